@@ -5,14 +5,17 @@ its chance comes from a seed, and it sees the files of this machine as they are 
 stays inside, but for the folders that it shares.
 """
 
+import errno
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from hashlib import sha256
+from itertools import count
 from pathlib import Path
 from typing import IO
 
@@ -142,7 +145,8 @@ def run(
     words += ["time-travel=inf-cpu", f"time-travel-start={BEGIN_NS}"]
     words += ["con=null", "con0=fd:0,fd:1", "ssl=null"]
     inside = ["--", "-P", "-m", "cutheal.harness.exact.init", str(folder)]
-    with kernel.fixed_addresses():  # else the size of its memory is drawn, and servers write it into logs
+    # With random addresses the size of its memory would be drawn, and servers write it into logs.
+    with one_processor(), kernel.fixed_addresses():
         process = subprocess.Popen(
             [find_kernel(), *words, *inside],
             env={"HOME": str(folder), "SEED": str(seed), "JITTER": str(CALL_NS_MAX)},
@@ -151,14 +155,39 @@ def run(
             stderr=subprocess.STDOUT,
             start_new_session=True,
         )
-    try:
-        _wait_for_end(process, is_wanted)
-    finally:
-        with suppress(ProcessLookupError):  # the processes inside are ours as well
-            os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
+        try:
+            _wait_for_end(process, is_wanted)
+        finally:
+            with suppress(ProcessLookupError):  # the processes inside are ours as well
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
     status = folder / STATUS
     return int(status.read_text()) if status.exists() else None
+
+
+@contextmanager
+def one_processor() -> Iterator[None]:
+    """Keep this thread, and what it starts, on the processor that has the fewest other kernels.
+
+    The kernel and its programs take turns at each call. Where each has to wake up another processor for that,
+    a run takes more than twice as long.
+    """
+    allowed = os.sched_getaffinity(0)
+    places = ((turn, processor) for turn in count() for processor in sorted(allowed))
+    with socket.socket(socket.AF_UNIX) as claim:  # its name is free again however this process ends
+        for turn, processor in places:
+            try:
+                claim.bind(f"\0cutheal-exact-{processor}-{turn}")
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            else:
+                os.sched_setaffinity(0, {processor})
+                break
+        try:
+            yield
+        finally:
+            os.sched_setaffinity(0, allowed)
 
 
 def _wait_for_end(process: subprocess.Popen[bytes], is_wanted: Callable[[], bool]) -> None:
