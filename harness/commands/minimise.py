@@ -67,7 +67,7 @@ def _run(arguments: argparse.Namespace) -> int:
 def _minimise(arguments: argparse.Namespace, case: Case) -> int:
     began = monotonic()
     deadline = began + arguments.budget
-    folder, bundles = Path(case.folder), folder_of(arguments.bundle) / "minimise"
+    folder, bundles = case.place, folder_of(arguments.bundle) / "minimise"
     with (
         lanes_and_pace(arguments.lanes, LANES_PER_CORE) as (lanes, pace),
         TestRuns(case.arguments, folder, lanes=lanes, bundles=bundles, pace=pace) as tests,

@@ -69,7 +69,7 @@ def add_exact(parser: argparse.ArgumentParser) -> None:
 def _run(arguments: argparse.Namespace) -> int:
     case = Case.read(arguments.bundle)
     lanes, bundles = min(arguments.lanes, arguments.runs), folder_of(arguments.bundle) / "replay"
-    place = Path(case.folder)
+    place = case.place
     tests: ExactRuns | TestRuns
     if arguments.exact:
         seed = 1 if case.exact is None else case.exact

@@ -88,6 +88,12 @@ class Case(msgspec.Struct, frozen=True, kw_only=True):
         except ValueError as mistake:
             raise BadCase(f"{path}: {mistake}") from None
 
+    @property
+    def place(self) -> Path:
+        """Where pytest is to start: here, if the bundle has come from elsewhere and the test is here."""
+        was = Path(self.folder)
+        return Path.cwd() if not was.is_dir() and Path(self.test.partition("::")[0]).exists() else was
+
     def to_json(self) -> str:
         """Return it as JSON that can be read and changed by hand."""
         folder = os.fsencode(self.folder).decode("utf-8", "backslashreplace")  # JSON has no other names
