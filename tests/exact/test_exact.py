@@ -3,6 +3,7 @@
 `cutheal exact install` builds the kernel; without it these tests are skipped.
 """
 
+import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
@@ -82,6 +83,33 @@ def test_the_same_seed_brings_the_same_meeting_also_with_a_print_more(run):
     # What follows a print may come some microseconds later, and else as it came before.
     assert [after(line) for line in more if line != "look here"] == [after(line) for line in one]
     assert other != one
+
+
+RACE = """
+import mmap, os, time
+shared = mmap.mmap(-1, 1)
+if os.fork() == 0:
+    shared[0] = 1
+    for _ in range(5000): time.time()
+    shared[0] = 2
+    os._exit(0)
+seen, times = set(), []
+while shared[0] != 2:
+    seen.add(shared[0])
+    times.append(time.monotonic_ns())
+print("seen between two calls:", 1 in seen, "time went on:", times == sorted(set(times)))
+"""
+
+
+def test_others_go_on_while_a_program_computes_and_looks_at_the_clock(run):
+    assert run("race", RACE)[0] == "seen between two calls: True time went on: True"
+
+
+def test_a_kernel_takes_one_processor_and_leaves_the_caller_as_it_was():
+    before = os.sched_getaffinity(0)
+    with kernel.one_processor():
+        assert len(os.sched_getaffinity(0)) == 1
+    assert os.sched_getaffinity(0) == before
 
 
 def test_a_program_that_goes_on_without_a_call_is_named_with_its_place(run, monkeypatch):

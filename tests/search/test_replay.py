@@ -78,6 +78,16 @@ def test_a_test_that_is_gone_is_told_with_what_pytest_says(
     assert "/no folder" in capsys.readouterr().err
 
 
+def test_a_bundle_of_another_machine_is_replayed_where_its_test_is(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    case = Case(test="test_shop.py::test_orders", arguments=(), folder="/builds/17")
+    monkeypatch.chdir(tmp_path)
+    assert case.place == Path("/builds/17")
+    (tmp_path / "test_shop.py").touch()
+    assert case.place == tmp_path
+
+
 def test_a_nemesis_that_never_begins_is_an_error(inner: InnerRun) -> None:
     """No fault has happened, so the test has shown nothing; a marker needs no block."""
     result = inner(
