@@ -82,8 +82,12 @@ class Job(Struct, frozen=True, kw_only=True):
 
 
 def needed_folders(*folders: Path) -> tuple[str, ...]:
-    """Return these folders, and those of Python and of this package."""
-    return tuple(str(folder.absolute()) for folder in (*folders, Path(sys.prefix), PACKAGE))
+    """Return these folders, those of Python and of this package, and those of PATH.
+
+    Without a folder of PATH, another version of a program would run unnoticed.
+    """
+    on_path = [folder for folder in map(Path, os.get_exec_path()) if os.access(folder, os.X_OK)]
+    return tuple(str(folder.absolute()) for folder in (*folders, Path(sys.prefix), PACKAGE, *on_path))
 
 
 def steady_environment() -> dict[str, str]:

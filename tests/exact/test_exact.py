@@ -105,6 +105,13 @@ def test_others_go_on_while_a_program_computes_and_looks_at_the_clock(run):
     assert run("race", RACE)[0] == "seen between two calls: True time went on: True"
 
 
+def test_a_program_in_a_temporary_folder_of_the_path_is_there_inside(run, tmp_path_factory, monkeypatch):
+    program = tmp_path_factory.mktemp("older") / "shop"
+    program.write_text("version 1")
+    monkeypatch.setenv("PATH", str(program.parent), prepend=os.pathsep)
+    assert run("look", f"print(open({str(program)!r}).read())")[0] == "version 1"
+
+
 def test_a_kernel_takes_one_processor_and_leaves_the_caller_as_it_was():
     before = os.sched_getaffinity(0)
     with kernel.one_processor():
