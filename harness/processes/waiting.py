@@ -165,7 +165,8 @@ def wait_for(  # noqa: PLR0913 - a condition and the patience it deserves: the r
     with _noting(name, condition):
         while not condition.holds():
             waited = monotonic() - begin
-            _let_interrupt(interrupt, condition)
+            if _let_interrupt(interrupt, condition):
+                break
             if waited >= deadline_real_s and waited >= deadline_real_s + (stretch(begin) if stretch else 0.0):
                 raise WaitTimeout(name, waited, condition.last_seen())
             remaining = max(deadline_real_s - waited, POLL_MIN_REAL_S)
@@ -259,15 +260,17 @@ def _noting(name: str, condition: _Condition[T]) -> Iterator[None]:
         raise
 
 
-def _let_interrupt(interrupt: Callable[[], object] | None, condition: _Condition[T]) -> None:
-    """Let the interrupt raise, unless the condition came true just before."""
+def _let_interrupt(interrupt: Callable[[], object] | None, condition: _Condition[T]) -> bool:
+    """Let the interrupt raise, unless the condition came true just before; tell whether that is so."""
     if interrupt is None:
-        return
+        return False
     try:
         interrupt()
     except Exception:
-        if not condition.holds():
-            raise
+        if condition.holds():
+            return True
+        raise
+    return False
 
 
 def pause(real_s: float) -> None:

@@ -42,14 +42,15 @@ def test_a_time_out_names_the_condition_the_time_and_the_last_look():
     assert caught.value.waited_real_s >= 0.01
 
 
-def test_an_interrupt_ends_the_wait_at_once():
+@pytest.mark.parametrize("deadline_real_s", [60, 0])
+def test_an_interrupt_ends_the_wait_at_once(deadline_real_s):
     written: list[str] = []
 
     def writes_and_dies():
         written.append("bye")
         raise ProcessLookupError("s1 died")
 
-    assert wait_for("bye", lambda: list(written), bool, 60, interrupt=writes_and_dies) == ["bye"]
+    assert wait_for("bye", lambda: list(written), bool, deadline_real_s, interrupt=writes_and_dies) == ["bye"]
     with pytest.raises(ProcessLookupError):
         wait_for("a line", lambda: None, lambda line: line is not None, 60, interrupt=writes_and_dies)
 
