@@ -11,11 +11,9 @@ import select
 import signal
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import Callable
 from numbers import Real
-from typing import Generic, NamedTuple, Self, TypeVar
+from typing import NamedTuple, Self, TypeVar
 
 from cutheal.clock import is_virtual, monotonic
 
@@ -161,17 +159,43 @@ def wait_for(  # noqa: PLR0913 - a condition and the patience it deserves: the r
     pytest-timeout, is noted what it interrupted.
     """
     begin = monotonic()
-    condition = _Condition(observe, accept, describe, tolerate)
-    with _noting(name, condition):
-        while not condition.holds():
+    seen: T
+    instead: str | None = "nothing yet"  # why the last look has seen nothing
+
+    def holds() -> bool:
+        nonlocal seen, instead
+        try:
+            seen, instead = observe(), None
+        except tolerate as error:
+            instead = f"{type(error).__name__}: {error}"
+            return False
+        return accept(seen)
+
+    try:
+        while not holds():
             waited = monotonic() - begin
-            if _let_interrupt(interrupt, condition):
+            if interrupt is not None and _holds_at_last(interrupt, holds):
                 break
             if waited >= deadline_real_s and waited >= deadline_real_s + (stretch(begin) if stretch else 0.0):
-                raise WaitTimeout(name, waited, condition.last_seen())
+                raise WaitTimeout(name, waited, instead or describe(seen))  # noqa: TRY301 - is let through
             remaining = max(deadline_real_s - waited, POLL_MIN_REAL_S)
             pause(min(max(poll_real_s, pause_after(waited)), remaining))
-    return condition.value
+    except BaseException as end:
+        if not isinstance(end, Exception):  # it ends the whole test
+            end.add_note(f"while waiting for {name}; last seen: {instead or describe(seen)}")
+        raise
+    return seen
+
+
+def _holds_at_last(interrupt: Callable[[], object], holds: Callable[[], bool]) -> bool:
+    """Let the interrupt raise, unless the condition came true just before; tell whether that is so."""
+    try:
+        interrupt()
+    except Exception:
+        if holds():
+            return True
+        raise
+    return False
 
 
 def pause_after(waited_real_s: float) -> float:
@@ -217,60 +241,6 @@ def wake_on(*numbers: signal.Signals) -> int:
     for number in numbers:
         signal.signal(number, lambda _number, _frame: None)
     return readable
-
-
-@dataclass(eq=False)
-class _Condition(Generic[T]):
-    """What is observed and when it is good; remembers the last look."""
-
-    observe: Callable[[], T]
-    accept: Callable[[T], bool]
-    describe: Callable[[T], str]
-    tolerate: tuple[type[Exception], ...]
-
-    def __post_init__(self) -> None:
-        self._error: Exception | None = None
-        self._is_seen = False
-
-    def holds(self) -> bool:
-        try:
-            self.value: T = self.observe()
-        except self.tolerate as error:
-            self._error = error
-            return False
-        self._error = None
-        self._is_seen = True
-        return self.accept(self.value)
-
-    def last_seen(self) -> str:
-        if self._error is not None:
-            return f"{type(self._error).__name__}: {self._error}"
-        return self.describe(self.value) if self._is_seen else "nothing yet"
-
-
-@contextmanager
-def _noting(name: str, condition: _Condition[T]) -> Iterator[None]:
-    """Tell what ends the whole test, which is no `Exception`, what it ended."""
-    try:
-        yield
-    except Exception:
-        raise
-    except BaseException as end:
-        end.add_note(f"while waiting for {name}; last seen: {condition.last_seen()}")
-        raise
-
-
-def _let_interrupt(interrupt: Callable[[], object] | None, condition: _Condition[T]) -> bool:
-    """Let the interrupt raise, unless the condition came true just before; tell whether that is so."""
-    if interrupt is None:
-        return False
-    try:
-        interrupt()
-    except Exception:
-        if condition.holds():
-            return True
-        raise
-    return False
 
 
 def pause(real_s: float) -> None:
