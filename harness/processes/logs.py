@@ -70,26 +70,6 @@ class LogFile:
         """Return the last lines, an unfinished one included."""
         return last_lines(self.path, count)
 
-    def _wait_for(
-        self,
-        pattern: str,
-        mark: Mark | None,
-        within_real_s: float,
-        interrupt: Callable[[], object] | None = None,
-    ) -> str:
-        expression = re.compile(pattern)
-        follower = Follower(self.path, mark)
-        line = wait_for(
-            f"a line that matches {expression.pattern!r} in {self.path}",
-            lambda: follower.find(expression),
-            lambda line: line is not None,
-            within_real_s,
-            describe=lambda _: f"{follower.count} lines, the last one {follower.last!r}",
-            interrupt=interrupt,
-        )
-        assert line is not None
-        return line
-
 
 class Log(LogFile):
     """The log of one process: `Log(path).wait_for("ready", within_real_s=5)`."""
@@ -105,7 +85,18 @@ class Log(LogFile):
         Raises WaitTimeout with the last line seen; or ProcessDied or LauncherDied, when the process of this
         log is gone and had not written it.
         """
-        return self._wait_for(pattern, mark, within_real_s, self._interrupt)
+        expression = re.compile(pattern)
+        follower = Follower(self.path, mark)
+        line = wait_for(
+            f"a line that matches {expression.pattern!r} in {self.path}",
+            lambda: follower.find(expression),
+            lambda line: line is not None,
+            within_real_s,
+            describe=lambda _: f"{follower.count} lines, the last one {follower.last!r}",
+            interrupt=self._interrupt,
+        )
+        assert line is not None
+        return line
 
 
 class Follower:
@@ -208,7 +199,7 @@ class NodeLog(LogFile):
         Raises:
             WaitTimeout: no such line in time; says which was the last.
         """
-        return self._wait_for(pattern, mark, self.patience.real_s(within_s))
+        return Log(self.path).wait_for(pattern, mark, within_real_s=self.patience.real_s(within_s))
 
 
 class Arrivals:
