@@ -110,7 +110,13 @@ class Slots:
         """
         claim = _Claim(self.folder, self.capacity, min(weight, self.capacity), who)
         try:
-            self._collect(claim, on_wait, within_real_s)
+            with self._lock:
+                holds_already = any(other.count for other in self._claims)
+                self._claims.add(claim)
+            if holds_already:
+                claim.take_what_is_free()
+            else:
+                self._wait(claim, on_wait, within_real_s)
             yield claim.count
         finally:
             claim.release()
@@ -131,15 +137,7 @@ class Slots:
         finally:
             _close(turnstile)
 
-    def _collect(
-        self, claim: "_Claim", on_wait: Callable[[str], object] | None, within_real_s: float
-    ) -> None:
-        with self._lock:
-            holds_already = any(other.count for other in self._claims)
-            self._claims.add(claim)
-        if holds_already:
-            claim.take_what_is_free()
-            return
+    def _wait(self, claim: "_Claim", on_wait: Callable[[str], object] | None, within_real_s: float) -> None:
         begin, due_real_s = monotonic(), SAY_FIRST_REAL_S
 
         def say() -> None:
@@ -207,7 +205,6 @@ class _Claim:
         self._turnstile = _open(folder / TURNSTILE)
         self._free = [_open(folder / f"slot-{index}") for index in range(capacity)]
         self._mine: list[int] = []
-        self._is_at_turnstile = False
 
     @property
     def count(self) -> int:
@@ -216,13 +213,11 @@ class _Claim:
 
     def is_complete(self) -> bool:
         """Collect what is free, one claim at a time; return whether that is all."""
-        self._is_at_turnstile = self._is_at_turnstile or _lock(self._turnstile)
-        if self._is_at_turnstile:
+        if _lock(self._turnstile):  # who has it already gets it again
             self.take_what_is_free()
         if self.count < self.wanted:
             return False
         fcntl.flock(self._turnstile, fcntl.LOCK_UN)
-        self._is_at_turnstile = False
         return True
 
     def take_what_is_free(self) -> None:
