@@ -26,10 +26,11 @@ import json
 import os
 import threading
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
-from typing import Any, Self
+from typing import Any
 
 from cutheal.clock import REAL_PACE, Pace, monotonic_ns
 from cutheal.harness.checkers.explain import in_words
@@ -118,7 +119,7 @@ class History:
         return sum(one.outcome is outcome and (not fs or one.f in fs) for one in self.operations)
 
 
-class HistoryWriter:
+class HistoryWriter(AbstractContextManager["HistoryWriter"]):
     """Writes a history as it happens, from any thread; a context manager. Raises FileExistsError.
 
     `pace` is how fast the nodes live.
@@ -133,9 +134,6 @@ class HistoryWriter:
         self._closed = False
         if pace.speed != 1:
             self.write(NEMESIS, Kind.INFO, Call(f=SPEED, value=pace.speed), time_ns=pace.since_ns)
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.close()

@@ -66,7 +66,7 @@ class OpenRequests:
         self._telling.close()
 
 
-class Launcher:
+class Launcher(contextlib.AbstractContextManager["Launcher"]):
     """The launcher of this pytest process; start it from the main thread, close it at the end.
 
     `with Launcher.start(folder) as launcher: launcher.spawn(Launch(name="s1", log_path=log, argv=("true",)))`
@@ -133,9 +133,6 @@ class Launcher:
             launcher.close()
             raise
         return launcher
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
@@ -241,13 +238,11 @@ class Launcher:
             return
         asked = self._pending.pop(message.number)
         request = asked.requests[message.number]
+        answer: LauncherAnswer | Process = message
         if isinstance(message, protocol.Spawned) and isinstance(request, protocol.Spawn):
             kind = ContainerProcess if request.launch.container else Process
-            process = kind(self, message, request.launch)
-            self._processes[message.number] = process
-            asked.take(message.number, process)
-        else:
-            asked.take(message.number, message)
+            answer = self._processes[message.number] = kind(self, message, request.launch)
+        asked.take(message.number, answer)
 
     def _lose(self) -> None:
         """The launcher has ended, asked or not: answer for it from now on."""

@@ -9,8 +9,8 @@ import errno
 import os
 import socket
 from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from secrets import token_bytes
-from typing import Self
 
 from cutheal.harness.processes import kernel
 from cutheal.harness.processes.protocol import ProcessesSurvived
@@ -30,15 +30,12 @@ class PortTaken(NoPortsLeft):
     """The very port that was asked for is somebody else's; the message says whose."""
 
 
-class Reservations:
+class Reservations(AbstractContextManager["Reservations"]):
     """A set of reserved addresses: `with Reservations() as ports: first, second = ports.reserve(2)`."""
 
     def __init__(self) -> None:
         self._sockets: dict[str, socket.socket] = {}
         self._given_back: set[str] = set()
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.close()

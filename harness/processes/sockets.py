@@ -13,10 +13,9 @@ import stat
 import struct
 import sys
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from enum import StrEnum
 from pathlib import Path
-from typing import Self
 
 from msgspec import Struct
 
@@ -68,7 +67,7 @@ class Socket(Struct, frozen=True):
     user: int
 
 
-class SocketTable:
+class SocketTable(AbstractContextManager["SocketTable"]):
     """Asks the kernel; `with SocketTable() as table: table.inode(here, there)`.
 
     Args:
@@ -90,9 +89,6 @@ class SocketTable:
         if not all(map(self._finds_ours, unknown)):
             self.close()
             raise OSError("this kernel does not tell who has which socket")
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
@@ -306,7 +302,8 @@ def server_at(address: SocketAddress, pids: Sequence[int]) -> Server | None:
     if _holder(sockets, pids):
         return Server(Holder.BY_ITSELF)
     other = _holder(sockets, kernel.all_pids())
-    if other is None and _closed_users(pids) & {one.user for one in sockets}:
+    users = {one.user for one in sockets}
+    if other is None and any(users & _users_if_closed(pid) for pid in pids):
         return Server(Holder.UNREADABLY)
     return Server(Holder.BY_ANOTHER, _named(other) if other else kernel.UNSEEN)
 
@@ -321,22 +318,12 @@ def _holder(sockets: Sequence[Socket], pids: Sequence[int]) -> int | None:
     return next((pid for pid, _ in filter(None, found)), None)
 
 
-def _closed_users(pids: Collection[int]) -> set[int]:
-    """Return the users of those processes whose descriptors the kernel shows to nobody like us."""
-    return {user for pid in pids if _is_closed(pid) for user in _users_of(pid)}
-
-
-def _is_closed(pid: int) -> bool:
-    try:
-        Path(f"/proc/{pid}/cwd").readlink()  # who may read this link may read those of all descriptors
-    except OSError as error:
-        return isinstance(error, PermissionError)
-    return False
-
-
-def _users_of(pid: int) -> list[int]:
-    try:
-        status = Path(f"/proc/{pid}/status").read_text(errors="replace")
-    except OSError:
-        return []
-    return [int(user) for user in status.partition("\nUid:")[2].partition("\n")[0].split()]
+def _users_if_closed(pid: int) -> set[int]:
+    """Return the users of a process whose descriptors the kernel shows to nobody like us; else none."""
+    with suppress(OSError):  # it has ended
+        try:
+            Path(f"/proc/{pid}/cwd").readlink()  # who may read this link may read those of all descriptors
+        except PermissionError:
+            status = Path(f"/proc/{pid}/status").read_text(errors="replace")
+            return {int(user) for user in status.partition("\nUid:")[2].partition("\n")[0].split()}
+    return set()
