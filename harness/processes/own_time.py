@@ -15,12 +15,13 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import BinaryIO, Self
+from typing import Self
 
 from msgspec import Struct
 
 from cutheal.clock import Pace
 from cutheal.harness.processes.child import run_entry
+from cutheal.harness.processes.engine import captured
 from cutheal.harness.processes.wall_clock import CannotSetClock, Shift
 
 PROGRAM = Path(__file__).with_name("own_time")
@@ -148,14 +149,7 @@ def why_no_speed() -> str:
 def _run(command: Sequence[str]) -> str:
     """Return why it failed, or ""."""
     try:
-        ended = subprocess.run(
-            command,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=_WITHIN_REAL_S,
-            check=False,
-        )
+        ended = captured(command, _WITHIN_REAL_S)
     except (OSError, subprocess.TimeoutExpired) as error:
         return str(error)
     return (ended.stderr.strip() or f"status {ended.returncode}") if ended.returncode else ""
@@ -164,7 +158,7 @@ def _run(command: Sequence[str]) -> str:
 def _has_time(pid: int) -> bool:
     """Whether a process has a time of its own; one that has ended needs none."""
     try:
-        with _memory(pid, os.O_RDONLY) as memory:
+        with Path(f"/proc/{pid}/mem").open("rb") as memory:
             return len(os.pread(memory.fileno(), _SET.size, _AT)) == _SET.size
     except (FileNotFoundError, ProcessLookupError):
         return True
@@ -176,16 +170,12 @@ def _has_time(pid: int) -> bool:
 
 def _write(pid: int, day: bytes) -> None:
     """Have another line for the time of day count in a process, all at once."""
-    with suppress(FileNotFoundError, ProcessLookupError), _memory(pid, os.O_RDWR) as memory:
+    with suppress(FileNotFoundError, ProcessLookupError), Path(f"/proc/{pid}/mem").open("r+b") as memory:
         there = os.pread(memory.fileno(), _SET.size + 2 * _LINES_BYTES, _AT)
         (now,) = _SET.unpack_from(there)
         others = there[_SET.size :][(now & 1) * _LINES_BYTES :][_LINE.size : _LINES_BYTES]
         os.pwrite(memory.fileno(), day + others, _AT + _SET.size + ((now + 1) & 1) * _LINES_BYTES)
         os.pwrite(memory.fileno(), _SET.pack(now + 1), _AT)
-
-
-def _memory(pid: int, flags: int) -> BinaryIO:
-    return os.fdopen(os.open(f"/proc/{pid}/mem", flags | os.O_CLOEXEC), "rb", buffering=0)
 
 
 def _tracer_of(pid: int) -> list[int]:

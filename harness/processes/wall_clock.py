@@ -84,58 +84,41 @@ def set_clock(pid: int, shift: Shift) -> bool:
     except OSError as error:
         raise CannotSetClock(f"process {pid} lets nobody change its memory: {error.strerror}") from error
     try:
-        return _Vdso(memory, begin, end).lead(pid, shift)
+        return _lead(pid, memory, begin, os.pread(memory, end - begin, begin), shift)
     finally:
         os.close(memory)
 
 
-class _Vdso:
-    """The functions of one process."""
+def _lead(pid: int, memory: int, begin: int, vdso: bytes, shift: Shift) -> bool:
+    """Have all functions of a vDSO, which begins there in the memory of a process, lead to the other code."""
+    place = len(vdso) - _ROOM  # of the numbers, and the code behind them
+    if vdso[place + _NUMBERS.size :].rstrip(b"\0") not in (b"", CODE):
+        raise CannotSetClock("this kernel leaves no room behind its functions")
+    functions = {place + PLACES[name]: at for name, at in _functions(vdso) if name in PLACES}
+    if len(functions) < len(PLACES):
+        raise CannotSetClock("this kernel gives programs other functions to ask for the time")
+    busy = [begin + place + at for at in CALCULATES]
+    busy += [begin + at + byte for at in functions.values() for byte in range(1, _JUMP_BYTES)]
+    if not set(busy).isdisjoint(_places_of_threads(pid)):
+        return False
+    numbers = _NUMBERS.pack(shift.begin_ns, round(shift.drift * 2**32), shift.ahead_ns)
+    os.pwrite(memory, numbers + CODE, begin + place)
+    for target, at in functions.items():
+        jump = b"\xe9" + struct.pack("<i", target - at - 5)
+        os.pwrite(memory, jump + vdso[at + 5 : at + _JUMP_BYTES], begin + at)
+    return True
 
-    def __init__(self, memory: int, begin: int, end: int) -> None:
-        self._memory = memory
-        self._begin = begin
-        self._image = os.pread(memory, end - begin, begin)
-        self._place = end - begin - _ROOM
-        """Where the numbers are, and the code behind them."""
 
-    def lead(self, pid: int, shift: Shift) -> bool:
-        """Have them all lead to the other code."""
-        code_at = self._place + _NUMBERS.size
-        if self._image[code_at:].rstrip(b"\0") not in (b"", CODE):
-            raise CannotSetClock("this kernel leaves no room behind its functions")
-        functions = {self._place + PLACES[name]: at for name, at in self._functions() if name in PLACES}
-        if len(functions) < len(PLACES):
-            raise CannotSetClock("this kernel gives programs other functions to ask for the time")
-        busy = [self._begin + self._place + at for at in CALCULATES]
-        busy += [self._begin + at + byte for at in functions.values() for byte in range(1, _JUMP_BYTES)]
-        if not set(busy).isdisjoint(_places_of_threads(pid)):
-            return False
-        numbers = _NUMBERS.pack(shift.begin_ns, round(shift.drift * 2**32), shift.ahead_ns)
-        self._write(self._place, numbers + CODE)
-        for target, at in functions.items():
-            jump = b"\xe9" + struct.pack("<i", target - at - 5)
-            self._write(at, jump + self._image[at + 5 : at + _JUMP_BYTES])
-        return True
-
-    def _write(self, at: int, data: bytes) -> None:
-        os.pwrite(self._memory, data, self._begin + at)
-
-    def _functions(self) -> Iterator[tuple[bytes, int]]:
-        """Yield the name and place of each, as an ELF file tells them."""
-        (headers,) = struct.unpack_from("<Q", self._image, 32)
-        size, count = struct.unpack_from("<2H", self._image, 54)
-        kinds = {
-            struct.unpack_from("<I", self._image, at)[0]: at
-            for at in range(headers, headers + size * count, size)
-        }
-        at, length = (struct.unpack_from("<Q", self._image, kinds[_DYNAMIC] + field)[0] for field in (8, 32))
-        tables = dict(struct.iter_unpack("<2Q", self._image[at : at + length]))
-        symbols, strings = tables[_SYMBOLS], tables[_STRINGS]  # one stands behind the other
-        for name, _, _, _, place, _ in _SYMBOL.iter_unpack(
-            self._image[symbols : strings - (strings - symbols) % 24]
-        ):
-            yield self._image[strings + name : self._image.index(b"\0", strings + name)], place
+def _functions(vdso: bytes) -> Iterator[tuple[bytes, int]]:
+    """Yield the name and place of each, as an ELF file tells them."""
+    (headers,) = struct.unpack_from("<Q", vdso, 32)
+    size, count = struct.unpack_from("<2H", vdso, 54)
+    kinds = {struct.unpack_from("<I", vdso, at)[0]: at for at in range(headers, headers + size * count, size)}
+    at, length = (struct.unpack_from("<Q", vdso, kinds[_DYNAMIC] + field)[0] for field in (8, 32))
+    tables = dict(struct.iter_unpack("<2Q", vdso[at : at + length]))
+    symbols, strings = tables[_SYMBOLS], tables[_STRINGS]  # one stands behind the other
+    for name, _, _, _, place, _ in _SYMBOL.iter_unpack(vdso[symbols : strings - (strings - symbols) % 24]):
+        yield vdso[strings + name : vdso.index(b"\0", strings + name)], place
 
 
 def _vdso(pid: int) -> tuple[int, int]:
