@@ -18,14 +18,8 @@ from cutheal.harness.processes.protocol import Home
 # there until he executes a program, and over nothing but what was made there. Invariant: what fails is an
 # OSError that names the step, and `why_not` says what to do about it.
 
-MOUNTS, NAMES, IPC, USERS, PROCESSES, NETWORK = (
-    0x00020000,
-    0x04000000,
-    0x08000000,
-    0x10000000,
-    0x20000000,
-    0x40000000,
-)
+MOUNTS, NAMES, IPC = 0x00020000, 0x04000000, 0x08000000
+USERS, PROCESSES, NETWORK = 0x10000000, 0x20000000, 0x40000000
 """Kinds of namespaces, as `unshare` takes them."""
 
 BIND, RECURSIVE, PRIVATE = 0x1000, 0x4000, 0x40000
