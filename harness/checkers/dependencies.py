@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from heapq import heappop, heappush
+from math import inf
 from typing import NamedTuple
 
 from cutheal.harness.checkers.explain import in_words
@@ -232,21 +233,20 @@ def _step(operation: Operation, step: Value) -> Step:
 
 def _ended_before(transactions: Sequence[Transaction]) -> Iterator[tuple[Transaction, Transaction]]:
     """Yield who had ended before who began; where a third one fits between them, that follows from others."""
-    running: list[tuple[int, int]] = []
+    running: list[tuple[int, int, Transaction]] = []
     ended: list[Transaction] = []  # and followed by nobody who has ended too
-    by_number = {one.number: one for one in transactions}
     for one in sorted(transactions, key=lambda one: one.operation.invoked):
         while running and running[0][0] < one.operation.invoked:
-            latest = by_number[heappop(running)[1]]
+            _, _, latest = heappop(running)
             ended = [other for other in ended if not other.operation.ended_before(latest.operation)]
             ended.append(latest)
         yield from ((other, one) for other in ended)
         if one.operation.returned is not None:
-            heappush(running, (one.operation.returned, one.number))
+            heappush(running, (one.operation.returned, one.number, one))
 
 
 # Invariant: whether there is one is decided in linear time, by the strongly connected parts of the graph
-# (Tarjan, 1972); only then is a short one looked for.
+# (Gabow, 2000); only then is a short one looked for.
 
 Successors = Callable[[int], Iterable[int]]
 """What has to come after a node."""
@@ -270,38 +270,29 @@ def circles(nodes: Iterable[int], after: Successors) -> Iterator[list[int]]:
 
 def knots(nodes: Iterable[int], after: Successors) -> Iterator[Sequence[int]]:
     """Yield each set of nodes that all come before one another, sorted; those of one node are left out."""
-    number: dict[int, int] = {}
-    low: dict[int, int] = {}
     open_: list[int] = []  # nodes whose part is not known yet
-    is_open: set[int] = set()
-    for root in nodes:
-        if root in number:
-            continue
-        way = [(root, iter(after(root)))]  # in place of recursion
-        number[root] = low[root] = len(number)
-        open_.append(root)
-        is_open.add(root)
-        while way:
-            node, others = way[-1]
-            for other in others:
-                if other not in number:
-                    number[other] = low[other] = len(number)
-                    open_.append(other)
-                    is_open.add(other)
-                    way.append((other, iter(after(other))))
-                    break
-                if other in is_open:
-                    low[node] = min(low[node], number[other])
-            else:
-                way.pop()
-                if way:
-                    low[way[-1][0]] = min(low[way[-1][0]], low[node])
-                if low[node] == number[node]:
-                    place = len(open_) - 1 - open_[::-1].index(node)
-                    part, open_[place:] = open_[place:], []
-                    is_open.difference_update(part)
-                    if len(part) > 1:
-                        yield sorted(part)
+    places: dict[int, float] = {}  # of each node in that list; infinity once its part is known
+    begins = [-1]  # the places at which a part may begin
+    way = [(-1, iter(nodes))]  # in place of recursion; it starts outside, from where all nodes are reached
+    while way:
+        place, others = way[-1]
+        for other in others:
+            if other not in places:
+                places[other] = len(open_)
+                begins.append(len(open_))
+                way.append((len(open_), iter(after(other))))
+                open_.append(other)
+                break
+            while begins[-1] > places[other]:  # a way back: all that came after that node are of its part
+                begins.pop()
+        else:
+            way.pop()
+            if begins[-1] == place:
+                begins.pop()
+                part, open_[place:] = open_[place:], []
+                places.update(dict.fromkeys(part, inf))
+                if len(part) > 1:
+                    yield sorted(part)
 
 
 def _circle_from(start: int, after: Successors, inside: frozenset[int], shorter_than: int) -> list[int]:

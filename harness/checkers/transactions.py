@@ -90,15 +90,12 @@ def check_transactions(operations: Iterable[Operation], isolation: str = "serial
 
 def _seen_by(one: Transaction, writers: Writers, promised: Isolation) -> Iterator[Finding]:
     """Yield what is wrong with the reads of one transaction, whatever others have read."""
-    before: list[Step] = []
-    for step in one.steps:
+    for place, step in enumerate(one.steps):
         if step.f == READ:
-            what = _disagreement(step, before, promised)
-            if what:
+            if what := _disagreement(step, one.steps[:place], promised):
                 yield Finding(key=step.key, what=what, operations=(one.operation,))
-            yield from _too_early(one, step, one.steps[len(before) :])
+            yield from _too_early(one, step, one.steps[place:])
             yield from _origins(one, step, writers)
-        before.append(step)
 
 
 def _disagreement(read: Step, before: Sequence[Step], promised: Isolation) -> str:
