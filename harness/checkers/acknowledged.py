@@ -5,13 +5,13 @@ with a key for each element.) Invariant: a write is called lost only if the valu
 older: whatever wrote it had ended before the lost one began, or nobody wrote it at all.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from cutheal.harness.checkers.explain import explained_loss, listed, on_a_line, told
 from cutheal.harness.checkers.models import cas_objection, written
 from cutheal.harness.checkers.operation import ABSENT, BadOperation, Operation, Outcome, Value
-from cutheal.harness.checkers.verdict import Conclusion, Finding, Verdict, by_key, concluded
+from cutheal.harness.checkers.verdict import Conclusion, Finding, Verdict, by_key, concluded, succeeded
 from cutheal.harness.excerpt import counted
 
 WRITES = ("write", "cas", "delete")
@@ -77,59 +77,38 @@ def check_acknowledged(operations: Iterable[Operation]) -> LostJudgement:
         BadOperation: an operation is none of these.
 
     """
-    parts = _by_key(operations)
-    lost, unread = [], []
-    for key, part in parts.items():
-        read = _last_read(part)
-        if read is None:
+    lost, unread, count = [], [], 0
+    for key, part in by_key(operations, other="write cas delete read").items():
+        for one in part:
+            if objection := cas_objection(one):
+                raise BadOperation(f"process {one.process}: {objection}")
+        acknowledged, reads = succeeded(part, *WRITES), succeeded(part, "read")
+        if not acknowledged:
+            continue
+        count += len(acknowledged)
+        if not reads or not all(one.ended_before(reads[-1]) for one in acknowledged):
             unread.append(key)
-        elif found := _lost(part, read):
+        elif found := _lost(part, acknowledged, reads[-1]):
             lost.append(found)
     return LostJudgement(
-        verdict=Verdict.NO if lost else Verdict.UNKNOWN if unread or not parts else Verdict.YES,
-        acknowledged=sum(_is_acknowledged(one) for part in parts.values() for one in part),
+        verdict=Verdict.NO if lost else Verdict.UNKNOWN if unread or not count else Verdict.YES,
+        acknowledged=count,
         lost=tuple(lost),
         unread=tuple(unread),
     )
 
 
-def _by_key(operations: Iterable[Operation]) -> Mapping[Value, Sequence[Operation]]:
-    """Operations that may have had an effect, of every key that somebody wrote to with success."""
-    parts = {}
-    for key, part in by_key(operations, other="write cas delete read").items():
-        for one in part:
-            if objection := cas_objection(one):
-                raise BadOperation(f"process {one.process}: {objection}")
-        if any(map(_is_acknowledged, part)):
-            parts[key] = [one for one in part if one.outcome is not Outcome.FAIL]
-    return parts
-
-
-def _is_acknowledged(operation: Operation) -> bool:
-    return operation.f in WRITES and operation.outcome is Outcome.OK
-
-
-def _last_read(part: Sequence[Operation]) -> Operation | None:
-    """Return the last read, if it began after everything acknowledged had ended."""
-    reads = [one for one in part if one.f == "read" and one.outcome is Outcome.OK]
-    last = max(reads, key=lambda one: one.invoked, default=None)
-    if last is None or not all(one.ended_before(last) for one in part if _is_acknowledged(one)):
-        return None
-    return last
-
-
-def _lost(part: Sequence[Operation], read: Operation) -> LostWrite | None:
+def _lost(part: Sequence[Operation], acknowledged: Sequence[Operation], read: Operation) -> LostWrite | None:
     """Return what is lost, if the value read is older than something acknowledged."""
-    found = read.result
-    writers = [one for one in part if one.f in WRITES and written(one) == found]
-    acknowledged = [one for one in part if _is_acknowledged(one)]
-    newer = {one.invoked: [other for other in acknowledged if one.ended_before(other)] for one in writers}
-    if any(not others for others in newer.values()):
-        return None
-    instead = max(writers, key=lambda one: one.invoked, default=None)
-    candidates = acknowledged if instead is None else newer[instead.invoked]
-    write = max(candidates, key=lambda one: one.returned or 0)
-    return LostWrite(write=write, read=read, found=found, instead=instead)
+    possible = [one for one in part if one.f in WRITES and one.outcome is not Outcome.FAIL]
+    writers = [one for one in possible if written(one) == read.result]
+    newer = acknowledged  # in the end: those that came after the last writer
+    for writer in writers:
+        newer = [one for one in acknowledged if writer.ended_before(one)]
+        if not newer:
+            return None
+    write = max(newer, key=lambda one: one.returned or 0)
+    return LostWrite(write=write, read=read, found=read.result, instead=writers[-1] if writers else None)
 
 
 SHOWN_MAX = 3

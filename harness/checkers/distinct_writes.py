@@ -18,9 +18,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from cutheal.harness.checkers.models import cas_values, written
-from cutheal.harness.checkers.operation import Operation, Outcome, Value
-
-_NEVER = float("inf")
+from cutheal.harness.checkers.operation import Operation, Outcome, Value, end_of
 
 
 def contradiction(operations: Sequence[Operation], begin: Value) -> tuple[Operation, ...] | None:
@@ -190,6 +188,4 @@ def _invoked(operation: Operation | None) -> float:
 
 
 def _returned(operation: Operation | None) -> float:
-    if operation is None:
-        return -1
-    return _NEVER if operation.returned is None else operation.returned
+    return -1 if operation is None else end_of(operation)

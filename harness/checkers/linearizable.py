@@ -106,8 +106,6 @@ class OrderSearch:
         self._turns = 0
         self.states = 0
         """How many were reached."""
-        self.total = len(self._known)
-        """How many operations have to be taken."""
 
     def run(self) -> Verdict:
         """Search until there is an order, all were tried, or the budget is spent."""
@@ -124,20 +122,22 @@ class OrderSearch:
                 self._go_on_from(place)
         return Verdict.NO
 
-    @property
-    def longest(self) -> tuple[OrderStep, ...]:
-        """The longest part that has an order, in this order."""
+    def counterexample(self, key: Value) -> "Counterexample":
+        """Return the longest part that has an order, and those that cannot come next after it."""
         steps, path = [], self._best.path
         while path is not None:
             steps.append(OrderStep(path.operation, path.state))
             path = path.before
-        return tuple(reversed(steps))
-
-    @property
-    def stuck(self) -> tuple[Operation, ...]:
-        """Those that cannot come next after the longest part, first the one that has to return first."""
         numbers, _ = self._open(self._best)
-        return tuple(sorted((self._known[number] for number in numbers), key=end_of))
+        stuck, *tried = sorted((self._known[number] for number in numbers), key=end_of)
+        return Counterexample(
+            key=key,
+            longest=tuple(reversed(steps)),
+            begin=self._model.begin,
+            stuck=stuck,
+            tried=tuple(tried),
+            total=len(self._known),
+        )
 
     def _go_on_from(self, place: _Place) -> None:
         """Take each operation that may come next, the most promising to be gone on from first."""
@@ -345,10 +345,15 @@ def check_linearizable(
                 undecided.append(key)
                 continue
             part = sorted((history[place] for place in parts[key]), key=lambda one: one.invoked)
-            verdict, search = _judged(part, model, limit, is_out_of_time)
-            states += search.states if search else 0
-            if verdict is Verdict.NO and search:
-                counterexamples.append(_counterexample(key, model, search))
+            clash = contradiction(part, model.begin) if type(model) in _REGISTERS else None
+            if clash == ():
+                continue
+            # Where some operations are known to have no order, the search only finds what to show of them.
+            search = OrderSearch(clash or part, model, limit, (lambda: False) if clash else is_out_of_time)
+            verdict = search.run()
+            states += search.states
+            if clash or verdict is Verdict.NO:
+                counterexamples.append(search.counterexample(key))
             elif verdict is Verdict.UNKNOWN:
                 undecided.append(key)
     is_judged = not undecided and any(one.outcome is Outcome.OK for one in history)
@@ -362,18 +367,6 @@ def check_linearizable(
     )
 
 
-def _judged(
-    part: Sequence[Operation], model: Model, states_max: int, is_out_of_time: Callable[[], bool]
-) -> tuple[Verdict, OrderSearch | None]:
-    """Return the verdict on one key, and the search if there was one."""
-    clash = contradiction(part, model.begin) if type(model) in _REGISTERS else None
-    if clash == ():
-        return Verdict.YES, None
-    search = OrderSearch(clash or part, model, states_max, (lambda: False) if clash else is_out_of_time)
-    verdict = search.run()
-    return Verdict.NO if clash else verdict, search
-
-
 def _by_key(history: Sequence[Operation], model: Model) -> Mapping[Value, Sequence[int]]:
     """Return where the operations of each key stand: a long history makes them when they are asked for."""
     places: dict[Value, array[int]] = defaultdict(lambda: array("q"))
@@ -384,15 +377,3 @@ def _by_key(history: Sequence[Operation], model: Model) -> Mapping[Value, Sequen
         if operation.outcome is not Outcome.FAIL:
             places[operation.key].append(place)
     return places
-
-
-def _counterexample(key: Value, model: Model, search: OrderSearch) -> Counterexample:
-    stuck, *tried = search.stuck
-    return Counterexample(
-        key=key,
-        longest=search.longest,
-        begin=model.begin,
-        stuck=stuck,
-        tried=tuple(tried),
-        total=search.total,
-    )
