@@ -39,23 +39,20 @@ _WORDS: dict[str, bool | float | None] = {
 
 _NUMBER = re.compile(r"[+-]?\d+(\.\d*)?([eE][+-]?\d+)?[NM]?$")
 
-Value = Any
-"""As `json.loads` returns it."""
 
-
-def edn_value(text: str) -> Value:
+def edn_value(text: str) -> Json:
     """Return the first value of a text: `[3 nil]` is [3, None]."""
     for _, value in edn_values(["[", text, "]"]):
         return value
     raise BadHistory(f"expected a value, got {text[:60]!r}")
 
 
-def edn_values(lines: Iterable[str]) -> Iterator[tuple[int, Value]]:
+def edn_values(lines: Iterable[str]) -> Iterator[tuple[int, Json]]:
     """Yield each value with the number of the line where it ends; a list at the top level one by one.
 
     Raises BadHistory.
     """
-    outer: list[tuple[str, list[Value]]] = []  # the collections that are open, each with what it has so far
+    outer: list[tuple[str, list[Json]]] = []  # the collections that are open, each with what it has so far
     number = 0
     for number, line in enumerate(lines, start=1):
         for token in _TOKENS.findall(line):
@@ -78,7 +75,7 @@ def edn_values(lines: Iterable[str]) -> Iterator[tuple[int, Value]]:
         raise BadHistory(f"line {number}: expected {_ENDS[outer[-1][0]]!r} before the end of the file")
 
 
-def _closed(outer: list[tuple[str, list[Value]]], token: str, number: int) -> Value:
+def _closed(outer: list[tuple[str, list[Json]]], token: str, number: int) -> Json:
     """Return the collection that ends here."""
     mark, values = outer.pop() if outer else ("", [])
     if _ENDS.get(mark) != token:
@@ -92,11 +89,11 @@ def _closed(outer: list[tuple[str, list[Value]]], token: str, number: int) -> Va
     return {name if isinstance(name, str) else json.dumps(name): next(pairs) for name in pairs}
 
 
-def _scalar(token: str, number: int) -> Value:
+def _scalar(token: str, number: int) -> Json:
     first = token[0]
     if token in _WORDS:
         return _WORDS[token]
-    if first == ":":
+    if first in ":\\":  # a keyword, a character
         return token[1:]
     if first == '"':
         if token == '"':
@@ -104,12 +101,10 @@ def _scalar(token: str, number: int) -> Value:
         return json.loads(token, strict=False)
     if first == "#":
         raise BadHistory(f"line {number}: expected no value that is to be left out, got {token!r}")
-    if first == "\\":
-        return token[1:]
     return _number(token)
 
 
-def _number(token: str) -> Value:
+def _number(token: str) -> Json:
     """Return a number, whose size (N) or precision (M) may be any; else the word itself."""
     if not _NUMBER.match(token):
         return token

@@ -174,7 +174,7 @@ class _Reading:
     def _begin(self, process: str, f: str, fields: Fields, operation: int | None) -> None:
         doer = process if operation is None else operation
         if doer in self._open:
-            running = self._operations.invoked(self._open[doer])
+            running = self._operations[self._open[doer]].invoked
             raise BadOperation(
                 f"process {process} invokes {f!r}: expected an end of its operation "
                 f"of index {running} before, be it an info"

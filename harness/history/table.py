@@ -80,10 +80,6 @@ class OperationTable(Sequence[Operation]):
         """Return what is done, and to which key."""
         return self._fs[place], self._keys[place]
 
-    def invoked(self, place: int) -> int:
-        """Return the index of its invocation."""
-        return self._invoked[place]
-
     def begin(
         self, process: str, f: str, key: Value, value: Value, *, index: int, time_ns: int, node: str
     ) -> int:
