@@ -63,8 +63,7 @@ class Content:
 
     def write(self, data: bytes | memoryview, at: int) -> int:
         """Write, and return how many bytes were."""
-        if self.file.is_written:
-            self._begin()
+        self._begin()
         self.writes += 1
         self.written_bytes += len(data)
         self.file.write(at, len(data))
@@ -72,15 +71,13 @@ class Content:
 
     def resize(self, size: int) -> None:
         """Cut it off there, or fill it up with zeros."""
-        if self.file.is_written:
-            self._begin()
+        self._begin()
         self.file.truncate(size)
         os.ftruncate(self.opened(), size)
 
     def allocate(self, at: int, length: int, mode: int) -> None:
         """Do what `fallocate` does."""
-        if self.file.is_written:
-            self._begin()
+        self._begin()
         if mode & (_PUNCH_HOLE | _ZERO_RANGE):
             self.file.punch(at, length)
         if not mode & _PUNCH_HOLE:
@@ -146,8 +143,9 @@ class Content:
 
     def _begin(self) -> None:
         """Look how long it is: while the disk had all of it, others may have changed it behind the disk."""
-        self.writes = self.written_bytes = 0
-        self.file.size = self.file.disk_size = self.length()
+        if self.file.is_written:
+            self.writes = self.written_bytes = 0
+            self.file.size = self.file.disk_size = self.length()
 
     def _put_back(self, block: int, held: bytes, seen: int) -> bool:
         """Return whether that changes anything in its first bytes."""

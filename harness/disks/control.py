@@ -164,7 +164,7 @@ class DiskControl:
 
     def forget(self) -> None:
         """Know nothing any more of what the folder held: it is about to be emptied."""
-        self._control.ask(do="forget")
+        self._control.ask(do="empty")
         self._end_flips()
 
     def counts(self) -> DiskCounts:
@@ -212,10 +212,11 @@ class DiskControl:
         note_event(f"on the disk of {self._node} cut off at {_places(places)}", self._note)
         return places
 
-    def _rot(self, do: str, **order: object) -> list[tuple[str, int]]:
+    def _rot(self, how: str, **order: object) -> list[tuple[str, int]]:
         if not self.is_down():
             raise ValueError(f"{self._node} runs: kill() it before its files are changed")
-        return msgspec.convert(self._control.ask(do=do, **order)["damages"], list[tuple[str, int]])
+        answer = self._control.ask(do="rot", how=how, **order)
+        return msgspec.convert(answer["damages"], list[tuple[str, int]])
 
     def _end_flips(self) -> None:
         while self._flips:

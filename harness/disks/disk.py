@@ -171,14 +171,10 @@ class DiskFolder:
             self.nodes.close_some()
         undone = [change for change in reversed(self.journal.changes) if isinstance(change, NameChange)]
         self.journal.forget()
-        self.names.undo(undone)
+        names = self.names.undo(undone)
         self.nodes.let_go_of_safe()
-        return LostData(
-            files=files,
-            names=[change.told for change in undone],
-            places=[place for change in undone for place in change.places],
-            changed=changed,
-        )
+        places = [place for change in undone for place in change.places]
+        return LostData(files=files, names=names, places=places, changed=changed)
 
     def _settle(self, changes: Sequence[Uncommitted]) -> None:
         if namings := [change for change in changes if isinstance(change, NameChange)]:

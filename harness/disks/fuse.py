@@ -331,16 +331,13 @@ class MountAnswers:
 
     _rmdir = _unlink
 
-    def _rename(self, asked: KernelRequest) -> bytes:
-        return self._renamed(asked, 8)
-
     def _rename2(self, asked: KernelRequest) -> bytes:
         flags, _ = FLAGS.unpack_from(asked.body, 8)
         if flags not in (0, NOREPLACE, EXCHANGE):
             raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
-        return self._renamed(asked, 16, flags)
+        return self._rename(asked, 16, flags)
 
-    def _renamed(self, asked: KernelRequest, begin: int, how: int = 0) -> bytes:
+    def _rename(self, asked: KernelRequest, begin: int = 8, how: int = 0) -> bytes:
         (folder,) = NUMBER.unpack_from(asked.body)
         source, target, _ = names(asked.body, begin)
         self._disk.names.rename((asked.node, source), (folder, target), how)

@@ -43,8 +43,6 @@ class NameChange(Uncommitted, kw_only=True, eq=False):
     number: int
     away: str = ""
     replaced: int = 0
-    told: tuple[str, ...] = ()
-    """What was done, and the path of each name; known once it is lost."""
 
     def holds(self) -> tuple[int, ...]:
         """Return the numbers of all that is needed to undo it."""
@@ -92,14 +90,14 @@ class NameChanger:
             NameChange(kind=kind, places=(source, target), number=number, away=away, replaced=replaced)
         )
 
-    def undo(self, changes: Sequence[NameChange]) -> None:
-        """Undo these changes, of which the last one comes first."""
-        for change in changes:
-            change.told = change.kind, *map(self._path, change.places)
+    def undo(self, changes: Sequence[NameChange]) -> list[tuple[str, ...]]:
+        """Undo these changes, of which the last one comes first; return what each was, and its paths."""
+        told = [(change.kind, *map(self._path, change.places)) for change in changes]
         for change in changes:
             self._undo(change)
             self._nodes.close_some()
         self.settle(changes)
+        return told
 
     def settle(self, changes: Sequence[NameChange]) -> None:
         """Forget how to undo these changes, and what had to go for them."""

@@ -19,7 +19,7 @@ import msgspec
 
 from cutheal.harness.carriers.loop import Loop
 from cutheal.harness.carriers.orders import Orders, serve
-from cutheal.harness.disks.control import FAILING, NO_DISK, RottenFiles
+from cutheal.harness.disks.control import FAILING, NO_DISK, Damage, RottenFiles
 from cutheal.harness.disks.disk import DiskFolder, Trouble
 from cutheal.harness.disks.fuse import MountSession
 from cutheal.harness.disks.mount import ACK, MOUNT, why_no_disk
@@ -31,6 +31,8 @@ from cutheal.harness.processes.kernel import allow_all_files
 
 TOLD_BYTES = 1 << 16
 """An engine describes its container besides."""
+
+ORDERS = ("tell", "sync", "lose_power", "empty", "rot", "trouble", "met", "heal")
 
 
 def main(argv: Sequence[str]) -> int:
@@ -91,30 +93,14 @@ class DiskServer:
             self._disk.sync_all()
 
     def _obey(self, order: Mapping[str, Any]) -> Mapping[str, object]:
-        match order["do"]:
-            case "tell":
-                answer = self._counts()
-            case "sync":
-                self._sync()
-                answer = {}
-            case "lose_power":
-                answer = self._lose_power(order["seed"])
-            case "forget":
-                answer = self._lose_power(None)
-                self._disk.nodes.owners.clear()
-            case "flip_bits" | "truncate" | "mend":
-                answer = self._rot(order)
-            case "trouble":
-                answer = self._trouble(order["kind"], order["slow_ms"])
-            case "met":
-                answer = {"calls": self._troubles[order["number"]].calls}
-            case "heal":
-                answer = self._heal(order["number"])
-            case other:
-                raise ValueError(f"no order is called {other!r}")
-        return answer
+        """Call the method that is called as the order is; all else in that are its arguments."""
+        arguments = dict(order)
+        do = arguments.pop("do")
+        if do not in ORDERS:
+            raise ValueError(f"no order is called {do!r}")
+        return getattr(self, f"_{do}")(**arguments) or {}
 
-    def _counts(self) -> dict[str, object]:
+    def _tell(self) -> dict[str, object]:
         disk = self._disk
         with disk.lock:
             return {"writes": disk.writes, "syncs": disk.syncs, "unsynced": disk.unsynced()}
@@ -129,14 +115,14 @@ class DiskServer:
         self._forget(lost.changed, lost.places)
         return {"files": msgspec.to_builtins(lost.files), "names": lost.names}
 
-    def _rot(self, order: Mapping[str, Any]) -> dict[str, object]:
-        match order["do"]:
-            case "flip_bits":
-                damages = self._files.flip_bits(order["pattern"], order["count"], order["seed"])
-            case "truncate":
-                damages = self._files.truncate(order["pattern"], order["size"])
-            case _:
-                damages = self._files.mend()
+    def _empty(self) -> None:
+        self._lose_power(None)
+        self._disk.nodes.owners.clear()
+
+    def _rot(self, how: str, **arguments: object) -> dict[str, object]:
+        if how not in ("flip_bits", "truncate", "mend"):
+            raise ValueError(f"no order is called {how!r}")
+        damages: list[Damage] = getattr(self._files, how)(**arguments)
         self._forget([damage.inode for damage in damages])
         return {"damages": [(damage.path, damage.at) for damage in damages]}
 
@@ -149,6 +135,9 @@ class DiskServer:
             if kind == FAILING:
                 self._disk.failing = trouble
         return {"number": number}
+
+    def _met(self, number: int) -> dict[str, object]:
+        return {"calls": self._troubles[number].calls}
 
     def _heal(self, number: int) -> dict[str, object]:
         trouble = self._troubles[number]
