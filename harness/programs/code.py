@@ -15,7 +15,7 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 
-from msgspec import Struct, convert, structs
+import msgspec
 
 from cutheal.harness.coroutines import returned
 from cutheal.harness.programs.plan import NodePlan
@@ -29,22 +29,22 @@ class CodeNotFound(Exception):
     """The code is not where its name says; the message is one line."""
 
 
-class Code(Struct, frozen=True, kw_only=True):
+class Code(msgspec.Struct, frozen=True):
     """A function: by module, by file, or both; `sys_path` is what else to search for modules."""
 
     module: str
     function: str
     file: str | None = None
-    sys_path: tuple[str, ...] = ()
+    sys_path: tuple[str, ...] = msgspec.field(default_factory=lambda: tuple(sys.path))
 
     def to_json(self) -> str:
         """The code's name as an argument of a process."""
-        return json.dumps(structs.asdict(self))
+        return json.dumps(msgspec.structs.asdict(self))
 
     @classmethod
     def from_json(cls, text: str) -> "Code":
         """Read back what `to_json` wrote."""
-        return convert(json.loads(text), cls)
+        return msgspec.convert(json.loads(text), cls)
 
 
 def code_of(target: Callable[..., Any] | str) -> Code:
@@ -58,7 +58,7 @@ def code_of(target: Callable[..., Any] | str) -> Code:
     if not name.isidentifier() or module not in sys.modules:
         raise ProgramError(f"{EXPECTED}, got {target!r}, which the process of a node could not import")
     file = getattr(sys.modules[module], "__file__", None)
-    return _code(module, name, str(Path(file).resolve()) if file else None)
+    return Code(module, name, str(Path(file).resolve()) if file else None)
 
 
 def load(code: Code) -> Any:
@@ -86,15 +86,11 @@ def _code_named(name: str) -> Code:
     if not function.isidentifier() or not (is_file or all(map(str.isidentifier, module.split(".")))):
         raise ProgramError(f"{EXPECTED}, got {name!r}")
     if not is_file:
-        return _code(module, function, None)
+        return Code(module, function)
     file = Path(module).resolve()
     if not file.is_file():
         raise ProgramError(f"{name!r}: there is no file {file}")
-    return _code(file.stem, function, str(file))
-
-
-def _code(module: str, function: str, file: str | None) -> Code:
-    return Code(module=module, function=function, file=file, sys_path=tuple(sys.path))
+    return Code(file.stem, function, str(file))
 
 
 def _module(code: Code) -> ModuleType:
@@ -104,7 +100,12 @@ def _module(code: Code) -> ModuleType:
     if code.file is None:
         where = ", ".join(filter(None, code.sys_path[:3]))
         raise CodeNotFound(f"there is no module {code.module!r} on sys.path ({where}, ...)")
-    return _module_of_file(code.module, code.file)
+    spec = importlib.util.spec_from_file_location(code.module, code.file)
+    if spec is None or spec.loader is None or not Path(code.file).is_file():
+        raise CodeNotFound(f"{code.file} cannot be imported as Python")
+    sys.modules[code.module] = module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
 
 
 def _find(module: str) -> ModuleSpec | None:
@@ -112,16 +113,6 @@ def _find(module: str) -> ModuleSpec | None:
         return importlib.util.find_spec(module)
     except (ModuleNotFoundError, ValueError):  # a parent that is none; a module run as a program
         return None
-
-
-def _module_of_file(name: str, file: str) -> ModuleType:
-    spec = importlib.util.spec_from_file_location(name, file)
-    if spec is None or spec.loader is None or not Path(file).is_file():
-        raise CodeNotFound(f"{file} cannot be imported as Python")
-    module = importlib.util.module_from_spec(spec)
-    sys.modules[name] = module
-    spec.loader.exec_module(module)
-    return module
 
 
 def _is_made_in(module: ModuleType, name: str, value: object) -> bool:

@@ -119,9 +119,7 @@ class Container:
     @property
     def ports(self) -> dict[str, int]:
         """Its ports, as far as they have a name or a number; 0: the next that is free."""
-        words = (*(self.argv or ()), *self.env.values())
-        named = {name for word in words for name in forms.port_names_in(word)}
-        ports = dict.fromkeys(sorted(named), 0) | dict(self.same_ports)
+        ports = forms.ports_in([*(self.argv or ()), *self.env.values()]) | dict(self.same_ports)
         ports |= {} if self.port is None else {"": self.port}
         return ports if "" in ports else {"": image_of(find_engine(), self.image).port} | ports
 
@@ -163,23 +161,17 @@ class Container:
             try:
                 engine.get(*words, tell=tell)
             except NoContainers as failed:
-                if not self._is_pulled_instead(engine, failed, tell):
+                if not set(self.image) & {"/", ":"}:  # a name that nobody has chosen is no registry's
                     raise
+                tell(f"{failed}\nso it is pulled:")
+                try:
+                    self._pull(engine, tell)
+                except NoContainers:
+                    raise failed from None
             _built.add(words)
 
     def _pull(self, engine: Engine, tell: Callable[[str], None]) -> None:
         engine.get("pull", _with_registry(self.image) if engine.is_podman else self.image, tell=tell)
-
-    def _is_pulled_instead(self, engine: Engine, failed: NoContainers, tell: Callable[[str], None]) -> bool:
-        """Try to pull what could not be built; a name that nobody has chosen is no registry's."""
-        if not set(self.image) & {"/", ":"}:
-            return False
-        tell(f"{failed}\nso it is pulled:")
-        try:
-            self._pull(engine, tell)
-        except NoContainers:
-            return False
-        return True
 
     def start(self, plan: NodePlan) -> Start:
         """Fork a process that runs the container. Others are waited for once: a later start is a restart."""

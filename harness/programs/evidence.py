@@ -9,7 +9,6 @@
 4. What is missing then is a note where nobody depends on it, and an error where somebody does.
 """
 
-import os
 from collections.abc import Mapping
 from enum import StrEnum
 from pathlib import Path
@@ -80,7 +79,7 @@ class ContainerReport(msgspec.Struct, frozen=True):
         """Put it into the file in one step: others read it meanwhile."""
         new = Path(f"{path}.new")
         new.write_bytes(msgspec.json.encode(self))
-        os.replace(new, path)  # noqa: PTH105 - the same
+        new.replace(path)
 
     @classmethod
     def read(cls, path: str | Path) -> "ContainerReport":

@@ -7,7 +7,7 @@ description is a ProgramError before any process is started.
 import os
 import re
 import shutil
-from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -52,10 +52,10 @@ class Addresses(Struct, frozen=True):
         return self[""].port
 
 
-def port_names_in(word: str) -> set[str]:
-    """Return the names of the ports that a word speaks of."""
-    found = (PORT_NAME.match(name) for name in names_in(word))
-    return {match[1] for match in found if match}
+def ports_in(words: Iterable[str]) -> dict[str, int]:
+    """Return the names of the ports that words speak of, each with 0: it has no number of its own."""
+    found = (PORT_NAME.match(name) for word in words for name in names_in(word))
+    return dict.fromkeys(sorted(match[1] for match in found if match), 0)
 
 
 def names_in(word: str) -> list[str]:
@@ -337,8 +337,7 @@ class Command:
     @property
     def ports(self) -> dict[str, int]:
         """Its ports, as far as they have a name or a number; 0: each node has another number."""
-        named = {name for word in self._words for name in port_names_in(word)}
-        numbers = dict.fromkeys(sorted(named), 0) | dict(self.same_ports)
+        numbers = ports_in(self._words) | dict(self.same_ports)
         return numbers | {"": self.port} if self.port else numbers
 
     def start(self, plan: NodePlan) -> Start:

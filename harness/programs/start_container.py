@@ -185,22 +185,6 @@ def _write_log(words: Sequence[str], written: int) -> int:
     return max(seen, written)
 
 
-class AtWork:
-    """Tells whether processes have anything to do: `at_work.look(pids, monotonic())`."""
-
-    def __init__(self) -> None:
-        self._pids: list[int] = []
-        self._busy_s = self._looked_at = 0.0
-
-    def look(self, pids: list[int], now: float) -> bool:
-        """Tell whether they had since the last look, or are others than then."""
-        busy_s = sum(map(kernel.busy_s, pids))
-        passed_s, worked_s = now - self._looked_at, busy_s - self._busy_s
-        is_same = pids == self._pids
-        self._pids, self._busy_s, self._looked_at = pids, busy_s, now
-        return not is_same or worked_s > passed_s * AT_WORK or any(map(_is_about_to_go_on, pids))
-
-
 def _is_about_to_go_on(pid: int) -> bool:
     """Tell whether it waits for a disk, or is the `sleep 40` of a script that does something afterwards."""
     if "D" in kernel.thread_states(pid):
@@ -225,7 +209,8 @@ class ContainerWatch:
         self._checked_at = 0.0
         self._first, self._lives = 0, 0
         self._others: dict[str, ContainerStage] = {}
-        self._at_work = AtWork()
+        self._pids: list[int] = []
+        self._busy_s = self._looked_at = 0.0
         self._busy_at = self._alone_since = monotonic()
         table = socket_on(self._own.parent, asked.host, socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG)
         self._table = SocketTable(kernel=socket.socket(fileno=table))
@@ -298,7 +283,13 @@ class ContainerWatch:
         if not self._first or not kernel.is_running(self._first):
             self._first = self._engine.state(self._asked.name)["Pid"]
             self._lives += 1
-        return not self._first or self._at_work.look(kernel.trees([self._first]), now)
+        if not self._first:
+            return True
+        pids = kernel.trees([self._first])
+        busy_s = sum(map(kernel.busy_s, pids))
+        has_worked = pids != self._pids or busy_s - self._busy_s > (now - self._looked_at) * AT_WORK
+        self._pids, self._busy_s, self._looked_at = pids, busy_s, now
+        return has_worked or any(map(_is_about_to_go_on, pids))
 
     def _is_time_to_check(self, told: ContainerReport, now: float) -> bool:
         """Tell whether it has a check that can say anything: who has a port has to have opened it."""

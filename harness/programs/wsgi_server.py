@@ -102,18 +102,17 @@ class WithProbes:
         if environ["PATH_INFO"] != PROBE_PATH:
             return self._application(environ, start_response)
         ids = parse_qs(environ["QUERY_STRING"]).get("id", [""])[0].split(",")
-        body = json.dumps(self._remember(ids[0]) if environ["REQUEST_METHOD"] == "POST" else self._tell(ids))
+        with self._lock:
+            body = json.dumps(self._answer(environ["REQUEST_METHOD"], ids))
         headers = [("Content-Type", "application/json"), ("Content-Length", str(len(body)))]
         start_response("200 OK", headers)
         return [body.encode()]
 
-    def _remember(self, probe_id: str) -> dict[str, object]:
-        with self._lock:
-            self._seen[probe_id] = time.monotonic()
-            if len(self._seen) > PROBES_REMEMBERED:
-                self._seen.popitem(last=False)
-        return {"id": probe_id}
-
-    def _tell(self, ids: list[str]) -> dict[str, object]:
-        with self._lock:
+    def _answer(self, method: str, ids: list[str]) -> dict[str, object]:
+        """Remember the probe of a POST; tell all others when probes came."""
+        if method != "POST":
             return {"seen": {probe_id: self._seen.get(probe_id) for probe_id in ids}}
+        self._seen[ids[0]] = time.monotonic()
+        if len(self._seen) > PROBES_REMEMBERED:
+            self._seen.popitem(last=False)
+        return {"id": ids[0]}
