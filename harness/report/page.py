@@ -16,7 +16,7 @@ from markupsafe import Markup
 from cutheal.harness.excerpt import counted, printable
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.report.reason import befell, in_force, in_words
-from cutheal.harness.report.run_record import RunRecord
+from cutheal.harness.report.run_record import RunRecord, Span
 from cutheal.harness.report.story import Document
 
 PAGE_FILE, PICTURE_FILE = "report.html", "report.svg"
@@ -300,12 +300,15 @@ def summary(record: RunRecord) -> str:
     def at(time_ns: int) -> str:
         return f"{(time_ns - record.first_ns) * record.speed / 1e9:.2f}"
 
+    def lasted(event: Span) -> str:
+        since = at(event.since_ns)
+        if event.until_ns is None:
+            return f"since {since}"
+        return since if event.until_ns == event.since_ns else f"{since} to {at(event.until_ns)}"
+
     earlier = len(events) - EVENTS_MAX
     lines = [f"{counted(earlier, 'earlier fault')}, then"] if earlier > 0 else []
-    for event in events[-EVENTS_MAX:]:
-        since = at(event.since_ns)
-        lasted = f"since {since}" if event.until_ns is None else f"{since} to {at(event.until_ns)}"
-        lines.append(f"{lasted} s: {event.what}")
+    lines += [f"{lasted(event)} s: {event.what}" for event in events[-EVENTS_MAX:]]
     then = in_words(in_force(events, record.failed_ns))
     failed = f"{at(record.failed_ns)} s: the test failed{then and f'; {then}'}"
     whose = [f"in seconds of the nodes, {record.speed:g} in a real one"] if record.speed > 1 else []

@@ -15,9 +15,9 @@ from cutheal.harness.carriers.messages import Said
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.faults.fault import FaultInForce, left_at
 from cutheal.harness.report.node_logs import LogTimes, read_log
-from cutheal.harness.report.page import write_page
+from cutheal.harness.report.page import summary, write_page
 from cutheal.harness.report.reason import in_force, in_words, reason, taken_by
-from cutheal.harness.report.run_record import EARLIER, Span, read_record, record_of, write_record
+from cutheal.harness.report.run_record import EARLIER, RunRecord, Span, read_record, record_of, write_record
 from cutheal.harness.report.story import lanes_of, story
 from tests.checkers.histories import NS, told
 from tests.programs.test_counter import COUNTER
@@ -319,3 +319,15 @@ def test_a_zone_is_heeded_and_a_line_without_one_is_of_the_run(form: str, hours:
 def test_most_lines_tell_no_time(line: str) -> None:
     """A number with colons is no time of the line."""
     assert LogTimes(clock_ns=0, utc_offset_s=0).monotonic_ns(line) is None
+
+
+def test_an_event_without_duration_is_told_with_one_time() -> None:
+    """What has lasted is told from when to when."""
+    faults = (
+        Span("s1 lost its power: nothing was lost", 2 * S, 2 * S),
+        Span("isolate s2 (hold)", 4 * S, 5 * S),
+        Span("isolate s3 (hold)", 6 * S),
+    )
+    record = RunRecord(test="test_a", began_ns=S, failed_ns=7 * S, clock_ns=0, faults=faults)
+    times = [line.partition(": ")[0] for line in summary(record).splitlines()]
+    assert times == ["1.00 s", "3.00 to 4.00 s", "since 5.00 s", "6.00 s"]
