@@ -1,9 +1,10 @@
-"""How `cutheal ... install` puts a program into the user's cache folder.
+"""How `cutheal ... install` puts a program into the user's cache folder, and `which` tells where it is.
 
 Invariant: a file at its final name is whole and checked, for it is written under another name in the same
 folder, checked, and renamed. Two installations at once need no lock: the later rename wins, with the same.
 """
 
+import argparse
 import hashlib
 import os
 import re
@@ -11,11 +12,13 @@ import signal
 import sys
 import tempfile
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.client import HTTPException
 from pathlib import Path
+from typing import Any
 
+from cutheal.harness.commands.output import ExitCode, complain, say
 from cutheal.harness.links.server_build import ENDING_SIGNALS
 from cutheal.harness.loopback import reach_loopback_directly
 
@@ -27,8 +30,55 @@ class InstallFailed(Exception):
     """It could not be installed; the message says what was tried, and what can be done."""
 
 
+Found = tuple[dict[str, Any], str]
+"""Where a program is: for `--json`, and for people."""
+
+
+def add_words(
+    parser: argparse.ArgumentParser, install: dict[str, Any], source: str, which: dict[str, Any]
+) -> None:
+    """Add `install` and `which`, each with its help and description; `source` is the help of `--from`."""
+    parser.set_defaults(source=None, sha256=None)
+    words = parser.add_subparsers(dest="word", required=True, metavar="install|which")
+    codes = "Exit codes: 0 installed, or there already; 3 no way to get it."
+    installer = words.add_parser("install", epilog=codes, **install)
+    installer.add_argument("--from", dest="source", metavar="FILE|URL", help=source)
+    installer.add_argument("--sha256", metavar="HEX", help="what --from must hash to")
+    finder = words.add_parser("which", epilog="Exit codes: 0 found; 3 there is none.", **which)
+    for command in (installer, finder):
+        command.add_argument("--json", action="store_true", help="print one JSON document on stdout")
+
+
+def run(
+    arguments: argparse.Namespace,
+    install: Callable[[str | None, str], None],
+    find: Callable[[], Found],
+    failures: tuple[type[Exception], ...],
+) -> int:
+    """Install from `--from` and `--sha256` where that is the word, then say where the program is."""
+    if (arguments.source is None) != (arguments.sha256 is None):
+        mistake = "--from and --sha256 go together: what comes from elsewhere is checked by its hash"
+        return _fail(arguments, mistake, ExitCode.MISTAKE)
+    try:
+        if arguments.word == "install":
+            with _cleaning_up_when_ended():
+                install(arguments.source, arguments.sha256 or "")
+        document, text = find()
+    except failures as problem:
+        return _fail(arguments, str(problem), ExitCode.NO_LINK_SERVER)
+    say(arguments, document, text)
+    return ExitCode.DONE
+
+
+def _fail(arguments: argparse.Namespace, problem: str, code: ExitCode) -> int:
+    complain(problem)
+    if arguments.json:
+        say(arguments, {"path": None, "error": problem}, "")
+    return code
+
+
 @contextmanager
-def cleaning_up_when_ended() -> Iterator[None]:
+def _cleaning_up_when_ended() -> Iterator[None]:
     """Let SIGTERM and Ctrl-C unwind the stack without a traceback, so that temporary folders go."""
 
     def unwind(number: int, _: object) -> None:

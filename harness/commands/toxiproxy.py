@@ -1,9 +1,7 @@
 """`cutheal toxiproxy install|which`: a Toxiproxy server into the user's cache folder, checked."""
 
 import argparse
-import json
 import shutil
-import sys
 import tempfile
 from pathlib import Path
 
@@ -69,68 +67,38 @@ def install_from(source: str, sha256: str) -> Path:
 def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
     """Add `toxiproxy install` and `toxiproxy which` to the command's words."""
     parser = commands.add_parser("toxiproxy", help="install the real Toxiproxy, or tell where it is")
-    parser.set_defaults(run=run)
-    words = parser.add_subparsers(dest="toxiproxy_command", required=True, metavar="install|which")
-    installer = words.add_parser(
-        "install",
-        help=f"install Toxiproxy {VERSION}",
-        description=f"Build Toxiproxy {VERSION} with Go (of PATH or PyPI) into the user's cache folder.",
-        epilog="Exit codes: 0 installed, or there already; 3 no way to get it.",
-    )
-    installer.add_argument("--from", dest="source", metavar="FILE|URL", help="take this server instead")
-    installer.add_argument("--sha256", metavar="HEX", help="what --from must hash to")
-    finder = words.add_parser(
-        "which",
-        help="say which Toxiproxy would be used",
-        description=f"Look in ${SERVER_VARIABLE}, on PATH and in the user's cache folder.",
-        epilog="Exit codes: 0 found; 3 there is none.",
-    )
-    for command in (installer, finder):
-        command.add_argument("--json", action="store_true", help="print one JSON document on stdout")
+    parser.set_defaults(run=_run)
+    install_help = {
+        "help": f"install Toxiproxy {VERSION}",
+        "description": f"Build Toxiproxy {VERSION} with Go (of PATH or PyPI) into the user's cache folder.",
+    }
+    which_help = {
+        "help": "say which Toxiproxy would be used",
+        "description": f"Look in ${SERVER_VARIABLE}, on PATH and in the user's cache folder.",
+    }
+    installing.add_words(parser, install_help, "take this server instead", which_help)
 
 
-def run(arguments: argparse.Namespace) -> int:
-    """Run `cutheal toxiproxy ...` and return its exit code."""
-    is_install = arguments.toxiproxy_command == "install"
-    if is_install and (arguments.source is None) != (arguments.sha256 is None):
-        problem = "--from and --sha256 go together: a server from elsewhere is checked by its hash"
-        return _fail(problem, as_json=arguments.json, code=output.ExitCode.MISTAKE)
-    try:
-        if is_install:
-            with installing.cleaning_up_when_ended():
-                _install_as_told(arguments)
-        found = server.search()
-    except (installing.InstallFailed, server.NoLinkServer) as problem:
-        return _fail(str(problem), as_json=arguments.json)
+def _run(arguments: argparse.Namespace) -> int:
+    return installing.run(arguments, _install_as_told, _find, (installing.InstallFailed, server.NoLinkServer))
+
+
+def _find() -> installing.Found:
+    found = server.search()
     for sentence in found.passed_over:
-        _say(f"not used: {sentence}")
+        output.complain(f"not used: {sentence}")
     place = found.place
     if place is None:
-        return _fail(f"no Toxiproxy on this machine; `{INSTALL_COMMAND}` installs it", as_json=arguments.json)
+        raise server.NoLinkServer(f"no Toxiproxy on this machine; `{INSTALL_COMMAND}` installs it")
     document = structs.asdict(place) | {"path": str(place.path)}
-    output.say(arguments, document, f"{place.path} (Toxiproxy {place.version}, {place.origin})")
-    return output.ExitCode.DONE
+    return document, f"{place.path} (Toxiproxy {place.version}, {place.origin})"
 
 
-def _install_as_told(arguments: argparse.Namespace) -> None:
-    if arguments.source is not None:
-        path = install_from(arguments.source, arguments.sha256)
-    else:
-        path = install(_say)
+def _install_as_told(source: str | None, sha256: str) -> None:
+    path = install(output.complain) if source is None else install_from(source, sha256)
     place = server.locate()
     if place is not None and place.path != path:
-        _say(f"installed {path}, but {place.path} ({place.origin}) goes before it")
-
-
-def _fail(problem: str, *, as_json: bool, code: output.ExitCode = output.ExitCode.NO_LINK_SERVER) -> int:
-    _say(problem)
-    if as_json:
-        sys.stdout.write(json.dumps({"path": None, "error": problem}) + "\n")
-    return code
-
-
-def _say(line: str) -> None:
-    sys.stderr.write(line + "\n")
+        output.complain(f"installed {path}, but {place.path} ({place.origin}) goes before it")
 
 
 def _check_version(path: Path, wanted: str | None) -> None:
