@@ -13,8 +13,8 @@ from cutheal.harness import checkers
 from cutheal.harness.checkers import MODELS, Judgement, LostJudgement, Operation, Verdict
 from cutheal.harness.checkers.explain import explained, explained_loss, in_words, operation_text, told
 from cutheal.harness.checkers.linearizable import STATES_MAX
-from cutheal.harness.commands.explore import duration
-from cutheal.harness.commands.output import ExitCode, Progress, add_json, add_number, complain, say
+from cutheal.harness.commands import explore, output
+from cutheal.harness.commands.output import ExitCode
 from cutheal.harness.excerpt import counted, printable
 from cutheal.harness.history import BadHistory, History, reader
 from cutheal.harness.questions import ACKNOWLEDGED, BUDGET_REAL_S, QUESTIONS, question_document, question_text
@@ -23,6 +23,8 @@ from cutheal.harness.questions import ACKNOWLEDGED, BUDGET_REAL_S, QUESTIONS, qu
 class BudgetSpentError(Exception):
     """The time ended while the history was read; the message says how far."""
 
+
+MODEL_NAMES = (*MODELS, ACKNOWLEDGED, *QUESTIONS)
 
 LOOKED_AT = 1000
 """Operations by which another model is recommended."""
@@ -55,28 +57,18 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         metavar="HISTORY",
         help="a history.jsonl, history.edn or the like, or the folder that a failed test left",
     )
-    parser.add_argument(
-        "--model",
-        required=True,
-        choices=[*MODELS, ACKNOWLEDGED, *QUESTIONS],
-        help="what the objects should be like",
-    )
+    parser.add_argument("--model", required=True, choices=MODEL_NAMES, help="what the objects should be like")
     parser.add_argument(
         "--bound",
         type=_seconds,
         metavar="X",
         help="for staleness, in seconds; for availability, a part of 1; for a bank, the sum of all accounts",
     )
-    parser.add_argument(
-        "--budget",
-        type=_budget,
-        default=BUDGET_REAL_S,
-        metavar="TIME",
-        help="how long reading and judging may take, such as 90s or 5m (default: 60s)",
-    )
+    budget = "how long reading and judging may take, such as 90s or 5m (default: 60s)"
+    output.add_budget(parser, budget, BUDGET_REAL_S, _budget)
     states = "states it may reach for each key, some 300 bytes each"
-    add_number(parser, "--states", states, STATES_MAX, least=0, most=999_999_999)
-    add_json(parser)
+    output.add_number(parser, "--states", states, STATES_MAX, least=0, most=999_999_999)
+    output.add_json(parser)
     parser.set_defaults(run=_run, mistakes=(BadHistory,))
 
 
@@ -85,7 +77,9 @@ def _run(arguments: argparse.Namespace) -> int:
     try:
         return _check(arguments)
     except MemoryError:
-        complain(f"{arguments.history}: expected more memory; a history takes about as much as its file")
+        output.complain(
+            f"{arguments.history}: expected more memory; a history takes about as much as its file"
+        )
         return ExitCode.DIED
     except (BadHistory, BrokenPipeError):
         raise  # the command has a code for each
@@ -106,7 +100,7 @@ def _check(arguments: argparse.Namespace) -> int:
         if is_spent(f"reading line {number:,}"):
             raise BudgetSpentError(f"after {arguments.budget:g} s it was read up to line {number:,}")
 
-    with Progress() as progress:
+    with output.Progress() as progress:
         try:
             history = reader.read_history(_file(arguments.history), note_lines)
             verdict, document, text = _judged(arguments, history, is_spent)
@@ -117,7 +111,7 @@ def _check(arguments: argparse.Namespace) -> int:
     if history.is_torn:
         text += "\nthe last line is not whole and was left out: whoever wrote it was killed"
     more = {"verdict": verdict, "model": arguments.model, "faults": len(history.faults)}
-    say(arguments, more | document | {"torn": history.is_torn}, text)
+    output.say(arguments, more | document | {"torn": history.is_torn}, text)
     return EXIT_CODES[verdict]
 
 
@@ -221,7 +215,7 @@ def _budget(text: str) -> float:
     """Read a time, or 0: enough for nothing."""
     with suppress(argparse.ArgumentTypeError):
         return _seconds(text)
-    return duration(text)
+    return explore.duration(text)
 
 
 def _seconds(text: str) -> float:

@@ -10,9 +10,8 @@ from shlex import quote
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
-from cutheal.harness.commands.explore import duration
-from cutheal.harness.commands.output import ExitCode, Progress, add_json, add_number, complain, say
-from cutheal.harness.commands.replay import add_bundle, add_lanes, folder_of
+from cutheal.harness.commands import explore, output, replay
+from cutheal.harness.commands.output import ExitCode
 from cutheal.harness.search.case import BadCase, Case
 from cutheal.harness.search.judge import OFTEN, FailureJudge, Rate
 from cutheal.harness.search.minimiser import Minimiser, NotAgain, SmallTest, left_of
@@ -36,23 +35,18 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         description="Look for the fewest faults, nodes and rounds under which a bundle's test still fails "
         "for the same reason, and write a test of its own with plain calls such as cluster.partition(...).",
     )
-    add_bundle(parser)
+    replay.add_bundle(parser)
     parser.add_argument(
         "--out",
         type=Path,
         metavar="FILE",
         help="a new file (default: beside the test, test_..._minimised.py)",
     )
-    parser.add_argument(
-        "--budget",
-        type=duration,
-        default=BUDGET_REAL_S,
-        metavar="TIME",
-        help="how long it looks, such as 90s, 5m or 8h; what it has by then counts (default: 10m)",
-    )
-    add_number(parser, "--runs", "how often the new file is run in the end", RUNS, "K")
-    add_lanes(parser, default=None)
-    add_json(parser)
+    budget = "how long it looks, such as 90s, 5m or 8h; what it has by then counts (default: 10m)"
+    output.add_budget(parser, budget, BUDGET_REAL_S, explore.duration)
+    output.add_number(parser, "--runs", "how often the new file is run in the end", RUNS, "K")
+    replay.add_lanes(parser, default=None)
+    output.add_json(parser)
     parser.set_defaults(run=_run, mistakes=(BadCase, CannotRun))
 
 
@@ -60,18 +54,18 @@ def _run(arguments: argparse.Namespace) -> int:
     try:
         return _minimise(arguments, _read(arguments))
     except NotAgain as problem:
-        complain(str(problem))
+        output.complain(str(problem))
         return ExitCode.UNDECIDED
 
 
 def _minimise(arguments: argparse.Namespace, case: Case) -> int:
     began = monotonic()
     deadline = began + arguments.budget
-    folder, bundles = case.place, folder_of(arguments.bundle) / "minimise"
+    folder, bundles = case.place, replay.folder_of(arguments.bundle) / "minimise"
     with (
         lanes_and_pace(arguments.lanes, LANES_PER_CORE) as (lanes, pace),
         TestRuns(case.arguments, folder, lanes=lanes, bundles=bundles, pace=pace) as tests,
-        Progress() as progress,
+        output.Progress() as progress,
     ):
         judge = FailureJudge(
             tests, lanes, deadline=deadline, reason=case.reason, last_runs=arguments.runs, tell=progress.tell
@@ -102,7 +96,7 @@ def _minimise(arguments: argparse.Namespace, case: Case) -> int:
     said = f"fails in {rate}" if rate.runs else "was not run: the time was up"
     said += f", with {left[text]}{less}" if rate.failed else ""
     document = {"file": str(path), "failed": rate.failed, "runs": rate.runs, "reason": judge.reason}
-    say(arguments, document, f"{text}\n{path}: {said}")
+    output.say(arguments, document, f"{text}\n{path}: {said}")
     return ExitCode.DONE if rate.failed else ExitCode.UNDECIDED
 
 
@@ -160,11 +154,11 @@ def _rate(runs: Iterable[RunReport], reason: str) -> Rate:
 def _say_schedule(arguments: argparse.Namespace, case: Case, small: SmallTest, rate: Rate) -> int:
     """Leave the smallest schedule where no plain test can be written."""
     if not rate.failed:
-        complain(f"no plain test: {small.why_not}; the time was up before it failed again")
+        output.complain(f"no plain test: {small.why_not}; the time was up before it failed again")
         return ExitCode.UNDECIDED
-    path = folder_of(arguments.bundle) / "minimised.json"
+    path = replay.folder_of(arguments.bundle) / "minimised.json"
     path.write_text(replace(case, blocks=small.schedules, done=()).to_json(), encoding="utf-8")
     document = {"schedule": str(path), "reason": case.reason, "why_not": small.why_not}
     fails = f"it fails with {left_of(small.schedules, case.blocks)}: cutheal replay {quote(str(path))}"
-    say(arguments, document, f"no plain test: {small.why_not}\n{fails}")
+    output.say(arguments, document, f"no plain test: {small.why_not}\n{fails}")
     return ExitCode.DONE

@@ -6,7 +6,7 @@ import os
 import select
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from functools import partial
 from typing import Any, Self
@@ -86,6 +86,13 @@ def add_number(
     told = f"{what} (default: {default})".lstrip()
     number = partial(whole_number, least=least, most=most)
     parser.add_argument(name, type=number, default=default, metavar=metavar, help=told)
+
+
+def add_budget(
+    parser: argparse.ArgumentParser, what: str, real_s: float, read: Callable[[str], float]
+) -> None:
+    """Add the option that says how long a command may take."""
+    parser.add_argument("--budget", type=read, default=real_s, metavar="TIME", help=what)
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:

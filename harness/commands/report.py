@@ -3,13 +3,12 @@
 import argparse
 from pathlib import Path
 
-from cutheal.harness.checkers import MODELS, BadOperation
-from cutheal.harness.commands.explore import duration
-from cutheal.harness.commands.output import ExitCode, add_json, complain, say
-from cutheal.harness.commands.session import code_of
+from cutheal.harness.checkers import BadOperation
+from cutheal.harness.commands import check, explore, session
+from cutheal.harness.commands.output import ExitCode, add_budget, add_json, complain, say
 from cutheal.harness.history import BadHistory
 from cutheal.harness.load.document import NoLoadDocument
-from cutheal.harness.questions import ACKNOWLEDGED, BUDGET_REAL_S, QUESTIONS
+from cutheal.harness.questions import BUDGET_REAL_S
 from cutheal.harness.report.page import write_page
 from cutheal.harness.report.story import NoBundle, story
 
@@ -30,16 +29,11 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
     parser.add_argument("--output", type=Path, metavar="FILE", help="write the page there instead")
     parser.add_argument(
         "--model",
-        choices=[*MODELS, ACKNOWLEDGED, *QUESTIONS],
+        choices=check.MODEL_NAMES,
         help="judge its histories so, as `cutheal check` does (default: the first model that fits)",
     )
-    parser.add_argument(
-        "--budget",
-        type=duration,
-        default=BUDGET_REAL_S,
-        metavar="TIME",
-        help="how long each history may be judged, such as 90s or 5m (default: 60s)",
-    )
+    budget = "how long each history may be judged, such as 90s or 5m (default: 60s)"
+    add_budget(parser, budget, BUDGET_REAL_S, explore.duration)
     add_json(parser)
     parser.set_defaults(run=_run, mistakes=(NoBundle, NoLoadDocument, BadHistory, BadOperation))
 
@@ -49,7 +43,7 @@ def _run(arguments: argparse.Namespace) -> int:
         document = story(arguments.bundle, arguments.model, arguments.budget)
         page = write_page(document, arguments.bundle, arguments.output)
     except OSError as problem:  # a part of the bundle cannot be read, or the page not be written there
-        if code_of(problem) is not None:
+        if session.code_of(problem) is not None:
             raise
         complain(f"{problem.filename}: {problem.strerror}")
         return ExitCode.MISTAKE
