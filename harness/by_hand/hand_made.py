@@ -1,9 +1,8 @@
 """What was done by hand as the text of a test: plain calls, and each answer beside its question."""
 
 import ast
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -100,27 +99,22 @@ ASSERTS = ("assert answer.", "with pytest.raises(")
 """How the lines begin that have an answer, one for each question."""
 
 
-def checked(ask: AskNode, answer: NodeAnswer, *, own_host: bool) -> list[ast.stmt]:
-    """Return what asks, and says what the answer has to be."""
-    asks = text_of(question(ask, own_host=own_host))
+def checked(ask: AskNode, asks: str, answer: NodeAnswer) -> str:
+    """Return what asks by this expression, and says what the answer has to be."""
     if answer.error:
         raised = _RAISED.get(answer.error, f"requests.exceptions.{answer.error}")
-        return statements_in(f"with pytest.raises({raised}):\n    {asks}")
+        return f"with pytest.raises({raised}):\n    {asks}"
     status, text = ("returncode", "stdout") if ask.command else ("status_code", "text")
     expected = f"{status} == {answer.status!r}"
     if answer.json is not None and answer.json is not ANY:
         expected = f"json() == {answer.json!r}"
     elif answer.text and answer.text is not ANY:
         expected = f"{text} == {answer.text!r}"
-    return statements_in(f"answer = {asks}\nassert answer.{expected}")
+    return f"answer = {asks}\nassert answer.{expected}"
 
 
 _RAISED = {"TimeoutExpired": "subprocess.TimeoutExpired", "WaitTimeout": "WaitTimeout"}
 """What a command raises that does not end; all else is of `requests`."""
-
-
-WriteQuestion = Callable[[int, AskNode], Sequence[ast.stmt]]
-"""Writes a question, whose number it is told."""
 
 
 class HandMade:
@@ -132,23 +126,21 @@ class HandMade:
         self._done = done
         self._module = module
         """From which the program comes."""
+        self._asked = [one.order for one in done if isinstance(one.order, AskNode)]
+        self._expressions = [text_of(question(ask, own_host=origin.own_host)) for ask in self._asked]
 
     def lesson(self, pauses_s: Sequence[float], folder: Path) -> str:
         """Return what runs in the test's place while it learns: every answer is right, and noted there."""
+        questions = [f"note_answer({str(folder)!r}, lambda: {asks})" for asks in self._expressions]
+        function = self._function(pauses_s, questions)
+        return f"from cutheal.harness.by_hand.saving import note_answer\n{function}"
 
-        def ask(_: int, ask: AskNode) -> list[ast.stmt]:
-            asks = text_of(question(ask, own_host=self._origin.own_host))
-            return statements_in(f"lesson.ask(lambda: {asks})")
-
-        learns = f"from cutheal.harness.by_hand.saving import Lesson\nlesson = Lesson({str(folder)!r})"
-        return f"{learns}\n{self._function(pauses_s, ask)}"
-
-    def _function(self, pauses_s: Sequence[float], ask: WriteQuestion) -> str:
-        """Return the function."""
+    def _function(self, pauses_s: Sequence[float], questions: Iterable[str]) -> str:
+        """Return the function, with these statements where something was asked."""
         (function,) = statements_in(f"def {self._name}(cluster):\n    pass")
         assert isinstance(function, ast.FunctionDef)
         agents = [f"cluster.agent({name!r}, {list(has)!r})" for name, has in self._origin.agents.items()]
-        done = [*statements_in("\n".join(agents)), *nested([*self._steps(pauses_s, ask)])]
+        done = [*statements_in("\n".join(agents)), *nested([*self._steps(pauses_s, iter(questions))])]
         function.body = done or function.body
         mark = ", ".join(f"{name}={value}" for name, value in self._origin.keywords.items())
         function.decorator_list = [expression_in(f"pytest.mark.cluster({mark})")]
@@ -156,10 +148,7 @@ class HandMade:
 
     def text(self, pauses_s: Sequence[float], answers: Sequence[NodeAnswer]) -> str:
         """Return the whole file."""
-        own_host = self._origin.own_host
-        function = self._function(
-            pauses_s, lambda number, ask: checked(ask, answers[number], own_host=own_host)
-        )
+        function = self._function(pauses_s, map(checked, self._asked, self._expressions, answers))
         uses = {node.id for node in ast.walk(ast.parse(function)) if isinstance(node, ast.Name)}
         program = self._origin.program.rpartition(":")[2]
         sections = (*_IMPORTS, {program: f"from {self._module} import {program}"})
@@ -167,9 +156,8 @@ class HandMade:
         about = f'"""By hand, on `{self._origin.command}`."""'
         return "\n\n".join([about, *("\n".join(lines) for lines in imports if lines), f"\n{function}\n"])
 
-    def _steps(self, pauses_s: Sequence[float], ask: WriteQuestion) -> Iterator[TestStep]:
+    def _steps(self, pauses_s: Sequence[float], questions: Iterator[str]) -> Iterator[TestStep]:
         in_force: list[int] = []
-        numbers = count()
         for one, pause_s in zip(self._done, pauses_s, strict=True):
             yield TestStep(statements_in(f"cluster.run_for({pause_s:g})") if pause_s else ())
             match one.order:
@@ -178,7 +166,7 @@ class HandMade:
                         in_force.remove(cut)
                         yield TestStep(cut=cut)
                 case AskNode():
-                    yield TestStep(ask(next(numbers), one.order))
+                    yield TestStep(statements_in(next(questions)))
                 case order if one.cut:
                     in_force.append(one.cut)
                     yield TestStep(cut=one.cut, call=order.call.text())

@@ -56,26 +56,19 @@ TRIM_REAL_S = 20.0
 """For so long single pauses are left out on trial: somebody waits at a prompt."""
 
 
-class Lesson:
-    """Notes in a folder what a run of the test is told."""
-
-    def __init__(self, folder: str) -> None:
-        self._file = Path(folder, LEARNT)
-        self._answers: list[NodeAnswer] = []
-
-    @staticmethod
-    def learnt(folder: Path) -> list[NodeAnswer]:
-        """Return what was noted there: nothing, where nothing was asked."""
-        file = folder / LEARNT
-        return msgspec.json.decode(file.read_bytes(), type=list[NodeAnswer]) if file.exists() else []
-
-    def ask(self, question: Callable[[], Any]) -> None:
-        """Ask, and note the answer."""
-        self._answers.append(hand_made.essence(answer_to(question)))
-        self._file.write_bytes(msgspec.json.encode(self._answers))
-
-
 LEARNT = "answers.json"
+
+
+def note_answer(folder: str, question: Callable[[], Any]) -> None:
+    """Ask, and note the answer in a folder; a run of the test does so while it learns."""
+    answers = [*_learnt(Path(folder)), hand_made.essence(answer_to(question))]
+    Path(folder, LEARNT).write_bytes(msgspec.json.encode(answers))
+
+
+def _learnt(folder: Path) -> list[NodeAnswer]:
+    """Return what was noted there: nothing, where nothing was asked."""
+    file = folder / LEARNT
+    return msgspec.json.decode(file.read_bytes(), type=list[NodeAnswer]) if file.exists() else []
 
 
 class Trial:
@@ -114,7 +107,7 @@ class Trial:
         orders = [RunOrder(source=self._test.lesson(pauses_s, folder)) for folder in folders]
         if {run.outcome for run in self._runs.each(orders)} != {RunOutcome.PASSED}:
             return False
-        learnt = [Lesson.learnt(folder) for folder in folders]
+        learnt = [_learnt(folder) for folder in folders]
         both = hand_made.common_answers([self._by_hand, *learnt])
         if any(one.status is ANY or one.error is ANY for one in both):  # nothing would be left to assert
             return False
