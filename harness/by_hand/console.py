@@ -13,7 +13,6 @@ from typing import Any
 import msgspec
 
 from cutheal.harness.by_hand import asking, saving
-from cutheal.harness.by_hand.events import Events
 from cutheal.harness.by_hand.hand_made import OrderDone, Origin
 from cutheal.harness.by_hand.watch import ClusterWatch
 from cutheal.harness.cluster import Cluster
@@ -56,12 +55,12 @@ def read_order(text: str | bytes) -> AnyOrder:
 class Console:
     """Takes orders: `console.do(read_order('{"order": "kill", "node": "s1"}'))`."""
 
-    def __init__(self, cluster: Cluster, events: Events, watch: ClusterWatch, origin: Origin) -> None:
+    def __init__(self, cluster: Cluster, watch: ClusterWatch, origin: Origin) -> None:
         self.cluster = cluster
         self._origin = origin
         self._done: list[OrderDone] = []
         """What a test is made of."""
-        self.events = events
+        self.events = watch.events
         self.watch = watch
         self._at_work = threading.Lock()
 

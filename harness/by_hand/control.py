@@ -21,7 +21,7 @@ from urllib.parse import parse_qs
 import msgspec
 
 from cutheal.harness.by_hand.console import MISTAKES, Console, failure_told, read_order
-from cutheal.harness.by_hand.events import Events, LiveEvent
+from cutheal.harness.by_hand.events import LiveEvent
 from cutheal.harness.by_hand.hand_made import Origin
 from cutheal.harness.by_hand.watch import ClusterWatch
 from cutheal.harness.cluster import Cluster
@@ -46,8 +46,7 @@ def taking_orders(cluster: Cluster, origin: Origin) -> Iterator[tuple[Console, s
 
     `with taking_orders(cluster, origin) as (console, url): ...`
     """
-    events = Events()
-    with ClusterWatch(cluster, events) as watch, _Server(Console(cluster, events, watch, origin)) as server:
+    with ClusterWatch(cluster) as watch, _Server(Console(cluster, watch, origin)) as server:
         threading.Thread(target=server.serve_forever, name="cutheal-control", daemon=True).start()
         try:
             yield server.console, f"http://{HOST}:{server.server_port}/{server.secret}"

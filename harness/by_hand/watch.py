@@ -40,9 +40,9 @@ Facts = dict[str, Any]
 class ClusterWatch:
     """Watches a cluster for the time of a `with` block."""
 
-    def __init__(self, cluster: Cluster, events: Events) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._events = events
+        self.events = Events()
         self.began = min(node.conditions[0][0] for node in cluster.nodes)
         """CLOCK_MONOTONIC time from which all times count."""
         self.speed = cluster.pace.speed
@@ -77,8 +77,8 @@ class ClusterWatch:
 
     def begin(self, fault: FaultInForce) -> None:
         """Tell of a fault that is in force, and in time of its end."""
-        self._events.add("fault", **self.fault(fault))
-        fault.watchers.append(lambda _: self._events.add("fault", **self.fault(fault)))
+        self.events.add("fault", **self.fault(fault))
+        fault.watchers.append(lambda _: self.events.add("fault", **self.fault(fault)))
 
     def follow(self, node: Node) -> None:
         """Tell from now on what becomes of a node."""
@@ -101,19 +101,19 @@ class ClusterWatch:
         why = ""
         if condition is Condition.CRASHED and node.process.exit:
             why = str(ProcessDied(node.process.exit))
-        self._events.add("node", at_ms=self.ms(since), node=node.name, condition=str(condition), why=why)
+        self.events.add("node", at_ms=self.ms(since), node=node.name, condition=str(condition), why=why)
 
     def _run(self) -> None:
-        while not self._ending.wait(LOOK_EVERY_REAL_S[bool(self._events.listeners)]):
+        while not self._ending.wait(LOOK_EVERY_REAL_S[bool(self.events.listeners)]):
             try:
                 self._cluster.check_alive()
             except NodeDied:
                 pass  # told by `_changed`
             except (ProcessDied, LauncherDied) as lost:
-                self._events.add("lost", at_ms=self.now_ms(), why=str(lost))
+                self.events.add("lost", at_ms=self.now_ms(), why=str(lost))
                 return
             logged = [*self._logged()]  # first: some lines tell of messages
-            self._events.add_all([*logged, *(("message", self._message(one)) for one in self._said())])
+            self.events.add_all([*logged, *(("message", self._message(one)) for one in self._said())])
 
     def _logged(self) -> Iterator[tuple[str, Facts]]:
         """Yield each line that nodes have logged since the last look; what tells of messages is put aside."""
@@ -136,11 +136,11 @@ class ClusterWatch:
         """Yield messages since the last look: as nodecore's logs tell them, or as noted on their way."""
         names = {node.address: node.name for node in self._cluster.nodes}
         for call in self._ended:
-            yield from node_logs.messages({"": self._calls.pop(call, [])}, names)
+            yield from node_logs.messages(self._calls.pop(call, []), names)
         self._ended = [call for call, lines in self._calls.items() if _has_ended(lines)]
         while len(self._calls) > CALLS_MAX:
             del self._calls[next(iter(self._calls))]
-        if not self._events.listeners:
+        if not self.events.listeners:
             return
         until_ns = monotonic_ns() - SILENCE_NS  # what was said later may go on
         for said in self._cluster.messages(max(0, self._heard_ns - LONG_NS)):

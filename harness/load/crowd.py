@@ -7,6 +7,7 @@ mistake in the test, and then it ends the load and is raised to whoever runs it.
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import chain, takewhile
 from random import Random
 from typing import Any
 
@@ -38,15 +39,15 @@ _BY_TYPE: tuple[tuple[tuple[type[BaseException], ...], str], ...] = (
 
 def kind_of(error: BaseException) -> str:
     """Return the status of an answer, such as `503`; else one of the words above, or the exception's name."""
-    chain = list(_chain(error))
-    for known in chain:
+    wrapped = list(_chain(error))
+    for known in wrapped:
         if isinstance(known, ApiError):
             return str(known.status)
         if isinstance(known, requests.HTTPError) and known.response is not None:
             return str(known.response.status_code)
-    if any(type(known).__name__ == "RemoteDisconnected" for known in chain):
+    if any(type(known).__name__ == "RemoteDisconnected" for known in wrapped):
         return CLOSED
-    kinds = (kind for types, kind in _BY_TYPE if any(isinstance(known, types) for known in chain))
+    kinds = (kind for types, kind in _BY_TYPE if any(isinstance(known, types) for known in wrapped))
     return next(kinds, type(error).__name__)
 
 
@@ -143,17 +144,13 @@ class Crowd:
         self._writer = writer
         self._end = float("inf")
         self._ending = threading.Event()
-        self._mistakes: list[BaseException] = []
+        self.mistake: BaseException | None = None
+        """The first exception of an operation that is none of the system under test."""
         self._unsent: list[int] = []
         self._threads = [
             threading.Thread(target=self._run, args=[one], name=f"cutheal-load-{one.number}", daemon=True)
             for one in clients
         ]
-
-    @property
-    def mistake(self) -> BaseException | None:
-        """The first exception of an operation that is none of the system under test."""
-        return self._mistakes[0] if self._mistakes else None
 
     def start(self) -> None:
         """Let all clients begin; they wait for the load's begin by themselves."""
@@ -189,7 +186,8 @@ class Crowd:
                 self._go_on_and_on(client)
         except BaseException as mistake:  # noqa: BLE001 - it is raised again, to whoever runs the load
             mistake.add_note(f"raised by a load's operation, in the thread of client {client.number}")
-            self._mistakes.append(mistake)
+            if self.mistake is None:
+                self.mistake = mistake
             self._ending.set()
         finally:
             client.close()
@@ -199,7 +197,8 @@ class Crowd:
         due = (self._writer.begin + at for at in intended_real_s(self._plan, client.number))
         for intended in due:
             if self._ending.wait(max(0.0, intended - monotonic())):
-                return _count_until(self._end, intended, due)
+                unsent = takewhile(lambda at: at < self._end < float("inf"), chain([intended], due))
+                return sum(1 for _ in unsent)
             self._send(client, intended)
         raise AssertionError("a schedule has no end")
 
@@ -221,11 +220,3 @@ class Crowd:
         ended = monotonic()
         self._writer.add(CallDone(ended, ended - intended, ended - sent, error, example))
         return not error
-
-
-def _count_until(end: float, first: float, rest: Any) -> int:
-    """Count the intended sends from `first` on that were due before the end."""
-    count, intended = 0, first
-    while intended < end < float("inf"):
-        count, intended = count + 1, next(rest)
-    return count

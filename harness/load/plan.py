@@ -5,7 +5,7 @@ Invariant: a plan that exists is right; what is wrong is said when it is made, i
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import count
+from itertools import accumulate, count
 from random import Random
 
 __tracebackhide__ = True  # a mistake is shown at the test's own line; --full-trace shows these too
@@ -80,12 +80,6 @@ def intended_real_s(plan: LoadPlan, client: int) -> Iterator[float]:
     """Yield one client's intended sends, in real seconds since the load began, without end."""
     assert plan.rate_per_real_s is not None, "a closed loop intends nothing"
     if plan.arrivals == POISSON:
-        return _poisson(plan.rate_per_real_s / plan.clients, Random(f"{plan.seed} {client}"))
+        random = Random(f"{plan.seed} {client}")
+        return accumulate(random.expovariate(plan.rate_per_real_s / plan.clients) for _ in count())
     return ((client + turn * plan.clients) / plan.rate_per_real_s for turn in count())
-
-
-def _poisson(rate_per_real_s: float, random: Random) -> Iterator[float]:
-    at = 0.0
-    while True:
-        at += random.expovariate(rate_per_real_s)
-        yield at

@@ -6,19 +6,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from cutheal.clock import monotonic
-from cutheal.harness import questions
-from cutheal.harness.checkers import (
-    MODELS,
-    Conclusion,
-    Finding,
-    LostJudgement,
-    Operation,
-    check_acknowledged,
-    explain,
-)
-from cutheal.harness.checkers.acknowledged import LostWrite
+from cutheal.harness import checkers, questions
+from cutheal.harness.checkers import MODELS, BadOperation, Finding, LostWrite, Operation, Value, explain
 from cutheal.harness.checkers.linearizable import Counterexample, OrderStep
-from cutheal.harness.checkers.operation import BadOperation, Value
 from cutheal.harness.excerpt import counted
 from cutheal.harness.history import History
 
@@ -77,7 +67,7 @@ Judged = tuple[Sequence[StoryFinding], str]
 """What is wrong with a history, and what was not found out."""
 
 
-def judge(history: History, model: str | None, budget_real_s: float = BUDGET_REAL_S) -> Judged:
+def judge(history: History, model: str | None, budget_real_s: float) -> Judged:
     """Judge a history.
 
     Args:
@@ -102,9 +92,9 @@ def judge(history: History, model: str | None, budget_real_s: float = BUDGET_REA
 def _judged_as(name: str, history: History, budget_real_s: float) -> Judged:
     until = monotonic() + budget_real_s
     answer = questions.judge(name, history, budget_real_s=budget_real_s)
-    if isinstance(answer, LostJudgement):
+    if isinstance(answer, checkers.LostJudgement):
         return [_lost(one) for one in answer.lost], ""
-    if isinstance(answer, Conclusion):
+    if isinstance(answer, checkers.Conclusion):
         return [_answered(found, name) for found in sorted(answer.findings, key=_is_less_telling)], ""
     lost = _lost_by_key(history.operations) if answer.counterexamples else {}
     found = [_without_order(one, lost.get(one.key), name) for one in answer.counterexamples]
@@ -128,7 +118,7 @@ def _without_order(found: Counterexample, gone: Operation | None, model: str) ->
 def _lost_by_key(operations: Sequence[Operation]) -> dict[Value, Operation]:
     """Return which acknowledged write of a key is not there at the end."""
     with suppress(BadOperation):  # of an object that is no register
-        return {one.write.key: one.write for one in check_acknowledged(operations).lost}
+        return {one.write.key: one.write for one in checkers.check_acknowledged(operations).lost}
     return {}
 
 

@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from functools import lru_cache
 from pathlib import Path
 
@@ -149,13 +149,8 @@ def _date(before: str) -> _Date | None:
 
 @lru_cache(64)
 def _zone(said: str | None) -> tzinfo | None:
-    if said is None:
-        return None
-    digits = said.lstrip("GMTUCZ").replace(":", "")
-    if not digits:
-        return UTC
-    minutes = int(digits[1:3]) * 60 + int(digits[3:])
-    return timezone(timedelta(minutes=-minutes if digits[0] == "-" else minutes))
+    """Read "+01:00", "GMT+0100", "UTC" or "Z". Raises ValueError."""
+    return datetime.strptime(said.lstrip("GMTUCZ") or "Z", "%z").tzinfo if said else None
 
 
 def _part_ns(part: str | None) -> int:
@@ -264,9 +259,9 @@ def address_in(lines: Iterable[LoggedLine]) -> str:
     return ""
 
 
-def messages(logs: Mapping[str, Sequence[LoggedLine]], names: Mapping[str, str]) -> list[SeenMessage]:
+def messages(lines: Iterable[LoggedLine], names: Mapping[str, str]) -> list[SeenMessage]:
     """Return requests and answers in the order in which they were sent."""
-    calls = [line for lines in logs.values() for line in lines if line.fields.get("event") in _CALLS]
+    calls = [line for line in lines if line.fields.get("event") in _CALLS]
     found: list[SeenMessage] = []
     open_calls: dict[str, SeenMessage] = {}
     for line in sorted(calls, key=lambda line: line.time_ns):

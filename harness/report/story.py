@@ -288,7 +288,7 @@ def _moments(told: Iterable[StoryMoment], run: RunStory) -> list[list[Any]]:
 
 
 def _messages(folder: Path, logs: dict[str, LogTail], nodes: Sequence[NodeRecord]) -> list[SeenMessage]:
-    lines = {name: log.lines for name, log in logs.items()}
+    lines = (line for log in logs.values() for line in log.lines)
     sent = node_logs.messages(lines, {node.address: node.name for node in nodes})
     names = {node.name for node in nodes}
     for path in sorted(folder.glob("*messages.jsonl")):
@@ -419,7 +419,7 @@ def _last(things: Sequence[Any], most: int, what: str, left_out: list[str]) -> S
     """Return the last of many, and note how many are left out."""
     if len(things) > most:
         left_out.append(f"the first {len(things) - most:,} {what}, which are in the bundle")
-    return things[len(things) - most :] if len(things) > most else things
+    return things[max(0, len(things) - most) :]
 
 
 def _event(operation: Operation) -> tuple[str, int, int]:
