@@ -32,16 +32,10 @@ PERCENTILES = (50.0, 90.0, 99.0, 99.9)
 class Latencies:
     """A histogram that can be written down, read back and merged."""
 
-    def __init__(self) -> None:
+    def __init__(self, latencies_us: Iterable[int] = ()) -> None:
         self._histogram: Any = HdrHistogram(LOWEST_US, HIGHEST_US, DIGITS)
-
-    @classmethod
-    def of(cls, latencies_us: Iterable[int]) -> "Latencies":
-        """Return the histogram of these."""
-        made = cls()
         for latency_us in latencies_us:
-            made.record(latency_us)
-        return made
+            self.record(latency_us)
 
     @classmethod
     def merged(cls, encoded: Iterable[str]) -> "Latencies":

@@ -100,12 +100,7 @@ class Running:
             WaitTimeout: one of them lives and does not.
 
         """
-        wait_for(
-            "the other workers to begin their part of the load",
-            lambda: [worker for worker in self._others if self._is_awaited(worker)],
-            lambda missing: not missing,
-            BEGIN_REAL_S,
-        )
+        self._await(self._others, "begin their part of the load", self._has_begun, BEGIN_REAL_S)
 
     def go_on(self, *, lasting_s: float, since: float | None = None) -> None:
         """Let the load go on for a while.
@@ -149,9 +144,9 @@ class Running:
         stopped = monotonic()
         self._folder.stop()
         stuck = self._crowd.stop()
-        for worker in self._others:
-            if not self._is_awaited(worker):
-                self._await_close(worker)
+        for worker in filter(self._has_begun, self._others):
+            with suppress(WaitTimeout):  # what it has not written is told by the result
+                self._await([worker], "end their part of the load", self._folder.has_closed, CLOSE_REAL_S)
         lasted_real_s = round(max(0.0, stopped - self.begin), 6)
         self._folder.end(absent=self._absent, lasted_real_s=lasted_real_s, faults=self._bands(stopped))
         self.raise_mistake()
@@ -171,33 +166,27 @@ class Running:
     def _gather(self) -> list[str]:
         """Return the other workers that join, and note why others do not."""
         called = sorted(self._helpers.present())
-        if not called:
-            return []
         with suppress(WaitTimeout):  # those that are too busy are named below
-            wait_for(
-                "the other workers to join the load",
-                lambda: set(called) & set(self._helpers.present()) <= set(self._folder.joined()),
-                bool,
-                GATHER_REAL_S,
-            )
+            self._await(called, "join the load", self._has_joined, GATHER_REAL_S)
         answers = self._folder.joined()
         said = {worker: answers.get(worker, f"no answer in {GATHER_REAL_S:g} s") for worker in called}
         self._absent = {worker: why for worker, why in said.items() if why}
         return [worker for worker, why in said.items() if not why]
 
-    def _is_awaited(self, worker: str) -> bool:
-        """Whether another worker has not begun its part, and still could."""
-        return not self._folder.samples_path(worker).exists() and worker in self._helpers.present()
+    def _has_joined(self, worker: str) -> bool:
+        return worker in self._folder.joined()
 
-    def _await_close(self, worker: str) -> None:
-        """Wait until another worker has written its last line, or has died."""
-        with suppress(WaitTimeout):  # what it has not written is told by the result
-            wait_for(
-                f"{worker} to end its part of the load",
-                lambda: self._folder.has_closed(worker) or worker not in self._helpers.present(),
-                bool,
-                CLOSE_REAL_S,
-            )
+    def _has_begun(self, worker: str) -> bool:
+        return self._folder.samples_path(worker).exists()
+
+    def _await(self, workers: list[str], what: str, has_done: Callable[[str], bool], real_s: float) -> None:
+        """Wait until each of these workers has done something, or has died."""
+
+        def missing() -> list[str]:
+            present = self._helpers.present()
+            return [worker for worker in workers if worker in present and not has_done(worker)]
+
+        wait_for(f"the other workers to {what}", missing, lambda names: not names, real_s)
 
     def _wait(self, observe: Callable[[], T], accept: Callable[[T], bool], within_s: float) -> None:
 
@@ -211,15 +200,12 @@ class Running:
         """What was cut, and which nodes did not run, while the load went on."""
         spans = [(fault.description, fault.in_force_since, fault.ended) for fault in self._cluster.faults]
         spans += [span for node in self._cluster.nodes for span in _not_running(node)]
-        bands = [
-            (what, max(since, self.begin) - self.begin, min(until or stopped, stopped) - self.begin)
-            for what, since, until in spans
-        ]
-        return [
-            Band(what, round(since, 6), round(until, 6))
-            for what, since, until in sorted(bands, key=lambda band: band[1])
-            if until > since
-        ]
+        bands = []
+        for what, since, until in spans:
+            begin, end = max(since, self.begin) - self.begin, min(until or stopped, stopped) - self.begin
+            if end > begin:
+                bands.append(Band(what, round(begin, 6), round(end, 6)))
+        return sorted(bands, key=lambda band: band.from_real_s)
 
 
 def _not_running(node: Node) -> Iterator[tuple[str, float, float | None]]:

@@ -24,7 +24,7 @@ CONDITIONS = {
 
 def result(latency_ms: int = 10, **changed: Any) -> LoadResult:
     """One load of a second, with a cut in its middle."""
-    latencies = Latencies.of([latency_ms * 1000] * 90 + [latency_ms * 9000] * 10)
+    latencies = Latencies([latency_ms * 1000] * 90 + [latency_ms * 9000] * 10)
     moments = [
         Tenth(at_real_s=n / 10, done=10, failed=n % 2, p50_ms=10.0, p99_ms=90.0, max_ms=95.0)
         for n in range(10)
@@ -35,7 +35,7 @@ def result(latency_ms: int = 10, **changed: Any) -> LoadResult:
         "lasted_real_s": 1.0,
         "latency": latencies,
         "service": latencies,
-        "failed_latency": Latencies.of([5000] * 5),
+        "failed_latency": Latencies([5000] * 5),
         "errors": {"503": 5},
         "examples": {"503": "ApiError: 503 busy"},
         "unsent": 0,

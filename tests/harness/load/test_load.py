@@ -168,12 +168,12 @@ def test_every_other_error_has_a_name() -> None:
 
 def test_histograms_merge() -> None:
     """What was written in parts is one again, and nothing is dropped, however long."""
-    whole = Latencies.of(range(1, 2_000))
-    parts = [Latencies.of(range(1, 1_000)).encoded(), "", Latencies.of(range(1_000, 2_000)).encoded()]
+    whole = Latencies(range(1, 2_000))
+    parts = [Latencies(range(1, 1_000)).encoded(), "", Latencies(range(1_000, 2_000)).encoded()]
     merged = Latencies.merged(parts)
     assert merged.as_json() == whole.as_json()
     assert merged.ms(50) == pytest.approx(1.0, rel=0.001)
-    assert Latencies.of([HIGHEST_US * 5]).max_ms == pytest.approx(HIGHEST_US / 1000, rel=0.001)
+    assert Latencies([HIGHEST_US * 5]).max_ms == pytest.approx(HIGHEST_US / 1000, rel=0.001)
     assert Latencies.merged([]).as_json()["p99"] == 0
 
 
