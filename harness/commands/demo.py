@@ -1,7 +1,6 @@
 """`cutheal demo`: R22-R24 on real processes, the specified tables beside what the cluster said."""
 
 import argparse
-import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
@@ -186,11 +185,11 @@ def run(arguments: argparse.Namespace) -> int:
         except FaultNotInForce as not_in_force:
             say(arguments, {"fault_not_in_force": str(not_in_force)}, f"not in force: {not_in_force}")
             return ExitCode.FAULT_NOT_IN_FORCE
-        if arguments.json:
-            print(json.dumps(_document(session, cluster, story)))
-        else:
-            _conclude(story)
-    return ExitCode.DONE if all(phase.matches for phase in story.phases) else ExitCode.NOT_SO
+        matches = all(phase.matches for phase in story.phases)
+        verdict = "every table is as specified" if matches else "a table differs from the specification"
+        lines = ["links during the cut, each probed:", *story.matrices["during"].lines(), LEGEND, verdict]
+        say(arguments, _document(session, cluster, story), "\n".join(lines))
+    return ExitCode.DONE if matches else ExitCode.NOT_SO
 
 
 @contextmanager
@@ -254,13 +253,6 @@ def _show(phase: Phase) -> None:
     Console().print(table)
     if not phase.matches:
         print(f"expected:\n{phase.expected.text()}")
-
-
-def _conclude(story: Story) -> None:
-    during = story.matrices["during"]
-    print("links during the cut, each probed:", *during.lines(), LEGEND, sep="\n")
-    verdict = all(phase.matches for phase in story.phases)
-    print("every table is as specified" if verdict else "a table differs from the specification")
 
 
 def _document(session: Session, cluster: Cluster, story: Story) -> dict[str, Any]:
