@@ -214,16 +214,17 @@ MOVED = {
     "nodecore.runtime.wire.state": "nodecore.runtime.wire.client",
     "nodecore.runtime.wire.values": "nodecore.runtime.wire.bodies",
     "nodecore.web.about_api": "nodecore.web.operator_api",
-    "nodecore.web.asking": "nodecore.web.request",
+    "nodecore.web.asking": "nodecore.web.application",
     "nodecore.web.at_once": "nodecore.web.server",
     "nodecore.web.catalog_api": "nodecore.web.operator_api",
     "nodecore.web.changes": "nodecore.web.client_api",
     "nodecore.web.described": "nodecore.web.openapi",
-    "nodecore.web.identity": "nodecore.web.peer_api",
+    "nodecore.web.identity": "nodecore.web.application",
     "nodecore.web.observer_api": "nodecore.web.operator_api",
     "nodecore.web.parameters": "nodecore.runtime.wire.parameters",
-    "nodecore.web.received": "nodecore.web.peer_api",
-    "nodecore.web.replies": "nodecore.web.request",
+    "nodecore.web.received": "nodecore.web.application",
+    "nodecore.web.replies": "nodecore.web.application",
+    "nodecore.web.request": "nodecore.web.application",
 }
 """Modules, and names in them, that have another place or name in `cutheal` today."""
 

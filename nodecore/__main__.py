@@ -22,7 +22,8 @@ from cutheal.nodecore.runtime import logs, loop
 from cutheal.nodecore.runtime.lookup import LookupFailed, MemberList, MemberLookup, first_list, member_lookup
 from cutheal.nodecore.runtime.wire.bodies import wall_ms
 from cutheal.nodecore.settings import SettingsError, check_raft, parse
-from cutheal.nodecore.web.application import node_application
+from cutheal.nodecore.web.application import Application
+from cutheal.nodecore.web.routes import ROUTES
 from cutheal.nodecore.web.server import Servers, bind
 from cutheal.stacks import dump_stacks_on
 
@@ -107,7 +108,7 @@ def _serve(config: NodeConfig, lookup: MemberLookup, bound: _Ports, make_core: C
     runtime = loop.Runtime(node, config, log, lookup)
     raft = _start_raft(config, runtime, bound["Raft"]) if "Raft" in bound else None
     status = (lambda: None) if raft is None else raft.status
-    application = node_application(runtime, lambda: servers.requests_now(), status, raft)  # noqa: PLW0108 - made below
+    application = Application(ROUTES, runtime, lambda: servers.requests_now(), status, raft)  # noqa: PLW0108 - made below
     limits = config.limits
     if raft is not None:  # who waits for CP has threads of his own
         limits = replace(limits, client_threads=limits.client_threads + limits.cp_waiting_max)

@@ -14,8 +14,8 @@ import msgspec
 
 from cutheal.nodecore.runtime.wire.members import NS
 from cutheal.nodecore.runtime.wire.parameters import FIELDS
-from cutheal.nodecore.web import client_api, operator_api, peer_api
-from cutheal.nodecore.web.routes import IPV4, NAME, OK, ROUTES, WORD, Route, text
+from cutheal.nodecore.web.application import Route
+from cutheal.nodecore.web.routes import IPV4, NAME, OK, ROUTES, WORD, text
 
 Schema = Mapping[str, Any]
 
@@ -92,15 +92,6 @@ _DESCRIPTION = (
 )
 
 
-_APIS: Mapping[str, type] = {
-    "client": client_api.ClientApi,
-    "catalog": operator_api.CatalogApi,
-    "operator": operator_api.OperatorApi,
-    "peer": peer_api.PeerApi,
-    "observer": operator_api.ObserverApi,
-}
-
-
 def document() -> dict[str, Any]:
     """Return the document."""
     paths: dict[str, dict[str, Any]] = {}
@@ -127,16 +118,15 @@ def parameters_of(route: Route) -> dict[str, bool]:
 
 
 def _operation(method: str, path: str, route: Route) -> dict[str, Any]:
-    api = route.handler.partition(".")[0]
-    doc = inspect.getdoc(route.handler_in(_APIS)) or ""
+    doc = inspect.getdoc(route.handler) or ""
     parameters = parameters_of(route)
-    statuses = {*route.refusals, *((403,) if api in ("client", "peer") else ())}
+    statuses = {*route.refusals, *((403,) if route.api in ("client", "peer") else ())}
     statuses |= {400, 413} if parameters or route.body is not None else set()
     statuses |= {503} if route.asks_core else set()
     done = {"description": "done, or what was asked for", "content": _content(route.answer)}
     operation: dict[str, Any] = {
         "operationId": f"{method.lower()} {path}",
-        "tags": [api],
+        "tags": [route.api],
         "summary": doc.partition("\n")[0].rpartition(f"{method} ")[2],
         "parameters": [
             {"name": parameter, "in": "query", "required": required, "schema": SCHEMAS[parameter]}

@@ -18,7 +18,8 @@ from cutheal.nodecore.core.node import Node
 from cutheal.nodecore.runtime.logs import LogWriter
 from cutheal.nodecore.runtime.loop import Runtime
 from cutheal.nodecore.runtime.wire.members import NS
-from cutheal.nodecore.web.application import Application, node_application
+from cutheal.nodecore.web.application import Application
+from cutheal.nodecore.web.routes import ROUTES
 from tests.doubles.local_cp import LocalCp
 from tests.runtime.scripted import Core, config
 
@@ -122,7 +123,7 @@ def wsgi_client_with_cp(**limits: int) -> Iterator[tuple[WsgiClient, LocalCp]]:
     """A client of a started node with CP, and its CP, which is all on this node; it dials no instance."""
     with _started(None, config(raft_port=1, limits=Limits(**limits)), is_mute=True) as runtime:
         cp = LocalCp(runtime.deliver)
-        yield WsgiClient(node_application(runtime, cp=cp)), cp  # type: ignore[arg-type]
+        yield WsgiClient(Application(ROUTES, runtime, cp=cp)), cp  # type: ignore[arg-type]
 
 
 @contextmanager
@@ -134,7 +135,7 @@ def wsgi_client(
     A mute one may be told any address: it sends nothing there.
     """
     with _started(core, node_config or config(), is_mute=is_mute) as runtime:
-        yield WsgiClient(node_application(runtime))
+        yield WsgiClient(Application(ROUTES, runtime))
 
 
 @contextmanager

@@ -115,9 +115,7 @@ def test_a_message_reaches_the_core_with_its_source() -> None:
     assert seen[4].message == SyncDelete(("a", "b"))
 
 
-@pytest.mark.parametrize(
-    ("method", "path"), [asked for asked in ROUTES if ROUTES[asked].handler.startswith("peer.")]
-)
+@pytest.mark.parametrize(("method", "path"), [asked for asked in ROUTES if ROUTES[asked].api == "peer"])
 def test_without_the_identity_a_peer_call_is_forbidden(method: str, path: str) -> None:
     settings = config(identity_header="X-Who", identity_value="us")
     with wsgi_client(node_config=settings) as ask:

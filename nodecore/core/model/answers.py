@@ -108,22 +108,10 @@ class Relayed(Struct, frozen=True, kw_only=True):
     body: bytes
 
 
-Answer = (
-    Done
-    | BeatAnswer
-    | records.Instances
-    | records.Instance
-    | InstancesAnswer
-    | SubscribersAnswer
-    | records.Service
-    | operations.ServicesAnswer
-    | operations.MetricsAnswer
-    | records.SwitchDomain
-    | operations.ResponsibleAnswer
-    | MembersAnswer
-    | RecordAnswer
-    | StateAnswer
-    | RefusedAnswer
-    | AskCp
-    | Relayed
-)
+AboutInstances = records.Instance | records.Instances | InstancesAnswer | BeatAnswer
+ForClients = Done | RefusedAnswer | Relayed | AboutInstances | SubscribersAnswer | records.Service
+"""What the client API answers."""
+AboutCluster = MembersAnswer | operations.ResponsibleAnswer | records.SwitchDomain
+ForOperators = AboutCluster | operations.ServicesAnswer | operations.MetricsAnswer | StateAnswer
+
+Answer = ForClients | ForOperators | RecordAnswer | AskCp

@@ -11,8 +11,8 @@ from msgspec import Struct
 from cutheal.nodecore.core.model import answers, events, operations, records
 from cutheal.nodecore.core.model.records import Instance, Instances, Service, bare_name, group_of, service_of
 from cutheal.nodecore.errors import Malformed
-from cutheal.nodecore.runtime.wire import bodies, switches
-from cutheal.nodecore.runtime.wire.members import HttpAnswer, json_answer, text_answer
+from cutheal.nodecore.runtime.wire import bodies
+from cutheal.nodecore.runtime.wire.members import HttpAnswer, text_answer
 
 JAVA_AGENT = "Nacos-Java-Client"
 """npm's client calls itself so too, and expects the same."""
@@ -111,9 +111,10 @@ def _cluster(view: operations.ServiceView, name: str) -> dict[str, object]:
     }
 
 
-def _updated(instance: Instance) -> str:
-    kind = "ephemeral" if instance.ephemeral else "persist"
-    return f"{instance.ip}:{instance.port}:unknown:{instance.cluster}:{kind}"
+def updated_body(instances: Iterable[Instance]) -> dict[str, object]:
+    """Return which instances have other metadata now."""
+    kinds = {True: "ephemeral", False: "persist"}
+    return {"updated": [f"{i.ip}:{i.port}:unknown:{i.cluster}:{kinds[i.ephemeral]}" for i in instances]}
 
 
 def metrics_body(metrics: operations.MetricsAnswer) -> dict[str, object]:
@@ -224,48 +225,6 @@ OUTCOME_HEADER = "X-Outcome"
 CODE_OK = 10200
 CODE_UNKNOWN_INSTANCE = 20404
 
-_PLAIN_READER = Reader()
-
-
-def encode_answer(  # noqa: C901, PLR0911, PLR0912  one case per answer
-    answer: answers.Answer, reader: Reader = _PLAIN_READER
-) -> HttpAnswer:
-    """Return the response for what the core answered a client."""
-    match answer:
-        case answers.Done():
-            return text_answer(200, "ok")
-        case answers.RefusedAnswer(status, message, definite):
-            return refusal(status, message, definite=definite)
-        case answers.Relayed(status=status, content_type=content_type, body=body):
-            return HttpAnswer(status, {"Content-Type": content_type}, body)
-        case answers.BeatAnswer():
-            return json_answer(_beat(answer))
-        case Instances(instances):
-            return json_answer({"updated": [_updated(instance) for instance in instances]})
-        case Instance():
-            return json_answer(_instance(answer))
-        case answers.InstancesAnswer():
-            return json_answer(list_body(answer, reader))
-        case answers.SubscribersAnswer():
-            return json_answer(subscribers_body(answer))
-        case Service():
-            clusters = [bodies.cluster_body(answer.checks_of(name)) for name in answer.clusters]
-            return json_answer(_service(answer) | {"namespaceId": answer.namespace, "clusters": clusters})
-        case operations.ResponsibleAnswer(address):
-            return json_answer({"responsibleServer": address})
-        case operations.MetricsAnswer():
-            return json_answer(metrics_body(answer))
-        case records.SwitchDomain():
-            return json_answer(switches.switches_body(answer))
-        case (
-            answers.StateAnswer()
-            | answers.MembersAnswer()
-            | operations.ServicesAnswer()
-            | answers.RecordAnswer()
-            | answers.AskCp()
-        ):
-            raise TypeError(f"{type(answer).__name__} is for who asked the core, who answers in other words")
-
 
 def refusal(status: int, sentence: str, *, definite: bool) -> HttpAnswer:
     """Return a no; a 503 also says whether it is certain that nothing was done."""
@@ -274,19 +233,27 @@ def refusal(status: int, sentence: str, *, definite: bool) -> HttpAnswer:
     return text_answer(status, sentence, **{OUTCOME_HEADER: "definite" if definite else "indefinite"})
 
 
-def _beat(answer: answers.BeatAnswer) -> dict[str, object]:
+def beat_body(answer: answers.BeatAnswer) -> dict[str, object]:
+    """Return the answer to a beat."""
     interval_ms = max(1, round(answer.interval_s * 1000))
     if not answer.known:
         return {"clientBeatInterval": interval_ms, "code": CODE_UNKNOWN_INSTANCE}
     return {"clientBeatInterval": interval_ms, "code": CODE_OK, "lightBeatEnabled": answer.light_beats}
 
 
-def _instance(instance: Instance) -> dict[str, object]:
+def instance_body(instance: Instance) -> dict[str, object]:
+    """Return GET /instance."""
     return _fields(instance, "service ip port weight healthy") | {
         "clusterName": instance.cluster,
         "instanceId": instance.instance_id,
         "metadata": dict(instance.metadata),
     }
+
+
+def service_body(service: Service) -> dict[str, object]:
+    """Return GET /service."""
+    clusters = [bodies.cluster_body(service.checks_of(name)) for name in service.clusters]
+    return _service(service) | {"namespaceId": service.namespace, "clusters": clusters}
 
 
 def _service(service: Service) -> dict[str, object]:

@@ -37,6 +37,10 @@ def text_answer(status: int, sentence: str, **headers: str) -> HttpAnswer:
     return HttpAnswer(status, {"Content-Type": bodies.TEXT_TYPE, **headers}, body)
 
 
+DONE = text_answer(200, "ok")
+"""What a client is told of a write, and a member of a message that was taken."""
+
+
 def json_answer(said: object, status: int = 200, /, **headers: str) -> HttpAnswer:
     """Return a JSON document; bytes are one already."""
     return HttpAnswer(status, {"Content-Type": bodies.JSON_TYPE, **headers}, _json(said))
@@ -325,7 +329,7 @@ def encode_peer_answer(answer: messages.PeerAnswer) -> HttpAnswer:  # noqa: PLR0
     """Return the response for what the core answered a peer."""
     match answer:
         case messages.Accepted():
-            return text_answer(200, "ok")
+            return DONE
         case messages.ReportAnswer(known, takes_versions, ring):
             headers = dict(_VERSIONS) if takes_versions else {}
             headers |= {} if ring is None else {RING_HEADER: ",".join(ring)}
