@@ -23,7 +23,6 @@ Passing = events.NodeEvent | events.NodeEffect
 Defect = Callable[[Passing], Passing]
 
 EFFECTS = (events.Reply, events.PeerReply, events.CallPeer)
-EVENTS = (events.CallReturned, events.CallFailed)
 
 SENTENCES = {
     "acknowledges-only": "A registration is confirmed and not done.",
@@ -145,7 +144,7 @@ class Defective:
         waiting = self.core.handle(seen, now)  # type: ignore[arg-type]
         while waiting:
             passing = self.defect(waiting.pop(0))
-            if isinstance(passing, EVENTS):
+            if isinstance(passing, events.CallEnded):
                 waiting += self.core.handle(passing, now)
             else:
                 effects.append(passing)  # type: ignore[arg-type]

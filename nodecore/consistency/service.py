@@ -16,7 +16,7 @@ from cutheal.nodecore.core.persistent.state_machines import held_of, plain
 from cutheal.nodecore.errors import BadRequest, NodeError, NotFound, NotImplementedYet, NotLoaded
 from cutheal.nodecore.runtime.loop import Listeners, NotifyListener
 
-Tell = Callable[[events.RecordsApplied | events.RecordsRestored], None]
+Tell = Callable[[events.FromCp], None]
 Machine = state_machines.PersistentLists | state_machines.ServiceRecords | state_machines.SwitchRecord
 
 

@@ -8,39 +8,110 @@ reply; the same events at the same times give the same effects in every process.
 from collections.abc import Iterable
 from functools import partial
 
-from msgspec import Struct
-
 from cutheal.nodecore.config import NodeConfig
 from cutheal.nodecore.core import member_changes, observer, store
 from cutheal.nodecore.core.due import earliest
 from cutheal.nodecore.core.model import answers, events, messages, operations, records
+from cutheal.nodecore.core.model.records import ServerStatus
 from cutheal.nodecore.core.naming.services import NO_CP
 from cutheal.nodecore.core.parts import NodeParts
 from cutheal.nodecore.core.persistent.requests import PersistentRequests, applied, restored
 from cutheal.nodecore.errors import BadRequest, NotImplementedYet, NotLoaded, OutcomeUnknown
 
 
-class ClientRequests:
-    """Executes what clients ask, forwards it, refuses it, or says what CP is to be asked (R10).
+class Node:
+    """One node.
 
-    Invariant: a write to an instance is executed only by the node that is responsible by its own ring, and
-    that is at most one hop away.
+    Args:
+        config: what it is told.
+        resources: the registered types of data (R8).
+        clock_offset_s: added to each `now` it gives the seconds of a clock that outlives this process.
+
+    Every `now` is real monotonic seconds; the durations of the configuration are scaled here. The driver
+    sends one Tick to start the node, and then one whenever `next_deadline()` is due.
     """
 
-    def __init__(self, parts: NodeParts) -> None:
-        self._parts = parts
-        self._out = parts.out
-        self._cp = PersistentRequests(parts) if parts.has_cp else None
+    def __init__(
+        self,
+        config: NodeConfig,
+        resources: Iterable[store.ResourceType] = store.RESOURCE_TYPES,
+        *,
+        clock_offset_s: float = 0.0,
+    ) -> None:
+        self._parts = NodeParts(config, resources, clock_offset_s)
+        self._membership = member_changes.MemberReports(self._parts)
+        self._cp = PersistentRequests(self._parts) if self._parts.has_cp else None
+        self._started = False
+        self._deadline: float | None = None
 
-    def take(self, request: events.ClientRequest, now: float) -> None:
-        """Answer a request, now or when the responsible node has."""
-        answer = self._answer(request, now)
-        if answer is not None:
-            self._out.add(events.Reply(request.request_id, answer))
+    def handle(self, event: events.NodeEvent, now: float) -> list[events.NodeEffect]:
+        """Take an event that happened at `now`; return what is to be done about it, in order."""
+        parts = self._parts
+        if self._deadline is not None and now - self._deadline > parts.timings.beat_s / 2:
+            parts.expiry.stall(now - self._deadline, now)
+        if not self._started:
+            self._start(now)
+        self._take(event, now)
+        due = self._earliest_due()
+        if due is not None and due <= now:  # most events make nothing due
+            self._advance(now)
+            due = self._earliest_due()
+        effects = parts.out.take()
+        if parts.pushes.note(effects, now):
+            due = earliest(due, parts.pushes.next_due())
+        self._deadline = due
+        return effects
 
-    def _answer(  # noqa: C901, PLR0911, PLR0912  one case per operation
+    def forwards(self, operation: operations.ClientOperation) -> bool:
+        """Tell whether another member is responsible for what a client asks: its answer would come later."""
+        members = self._parts.members
+        return (
+            isinstance(operation, operations.InstanceWrite)
+            and _is_ephemeral(operation)
+            and members.owner(operation.service) != members.own
+        )
+
+    @property
+    def written(self) -> int:
+        """The greatest number of a version that this node has seen or given."""
+        return self._parts.replica.clock.last
+
+    def next_deadline(self) -> float | None:
+        """Return when a Tick is due, in real seconds; None before the first event."""
+        return self._deadline
+
+    def _take(self, event: events.NodeEvent, now: float) -> None:  # noqa: C901  one case per event
+        parts = self._parts
+        match event:
+            case events.ClientRequest():
+                if (answer := self._answer_client(event, now)) is not None:
+                    parts.out.add(events.Reply(event.request_id, answer))
+            case events.PeerRequest(request_id=request_id, source=source, message=message):
+                parts.out.add(events.PeerReply(request_id, self._answer_peer(source, message, now)))
+            case events.CallReturned(call_id, outcome) | events.CallFailed(call_id, outcome):
+                parts.out.ended(call_id, outcome, now)
+            case events.MembersChanged():
+                self._membership.replace(event.addresses, now)
+            case events.PushAcked():
+                parts.pushes.acked(event)
+            case events.RecordsApplied():
+                applied(parts, event, now)
+            case events.RecordsRestored():
+                restored(parts, event, now)
+            case events.Probed():
+                parts.probing.probed(event, now, stalled=parts.expiry.is_stalled(now))
+            case events.Tick():
+                pass
+
+    # ---- what clients ask (R10) ------------------------------------------------------------------
+    #
+    # Invariant: a write to an instance is executed only by the node that is responsible by its own ring, and
+    # that is at most one hop away.
+
+    def _answer_client(  # noqa: C901, PLR0911, PLR0912  one case per operation
         self, request: events.ClientRequest, now: float
     ) -> answers.Answer | None:
+        """Execute it, refuse it, or say what CP is to be asked; None: the responsible node will answer."""
         parts = self._parts
         match request.operation:
             case operations.ReadState(with_data=with_data):
@@ -57,12 +128,12 @@ class ClientRequests:
                 if self._cp and (asked := self._cp.asked(operation)):
                     return asked
                 parts.switches.change(operation)
-                self._out.log("info", "switches_changed", **dict(operation.changes))
+                parts.out.log("info", "switches_changed", **dict(operation.changes))
                 return answers.Done()
             case _ if not parts.load.loaded:
                 sentence = "has not loaded its data yet: ask another node, or again later"
                 return answers.RefusedAnswer(NotLoaded.status, f"{parts.config.name} {sentence}")
-            case operation if request.forwarded_by is None and (said := parts.switches.refusal(operation)):
+            case operation if request.forwarded_by is None and (said := self._switched_off(operation)):
                 return said
             case operation if self._cp and (asked := self._cp.asked(operation)):
                 return asked
@@ -86,14 +157,16 @@ class ClientRequests:
                     return self._write(request, operation, now)
                 return parts.services.answer(operation, now)
 
-    def forwards(self, operation: operations.ClientOperation) -> bool:
-        """Tell whether another member is responsible for what a client asks."""
-        members = self._parts.members
-        return (
-            isinstance(operation, operations.InstanceWrite)
-            and _is_ephemeral(operation)
-            and members.owner(operation.service) != members.own
-        )
+    def _switched_off(self, operation: operations.ClientOperation) -> answers.RefusedAnswer | None:
+        """Say why a client's operation is not let through, None when it is."""
+        status = self._parts.switches.now.overridden_server_status
+        if status is None or status is ServerStatus.UP:
+            return None
+        reads = isinstance(operation, operations.NamingRead) and status is not ServerStatus.READ_ONLY
+        writes = isinstance(operation, operations.NamingWrite) and status is not ServerStatus.WRITE_ONLY
+        if not (reads or writes):
+            return None
+        return answers.RefusedAnswer(503, f"server is {status} now, please try again later!")
 
     def _write(
         self, request: events.ClientRequest, operation: operations.InstanceWrite, now: float
@@ -109,7 +182,7 @@ class ClientRequests:
             if request.forwarded_by is not None:
                 clock.saw(request.forwarded_by.written)
             if not isinstance(operation, operations.SetHealth):
-                return parts.writes.execute(operation, now)
+                return parts.naming.write(operation, now)
             return parts.health.set(operation)
         if request.forwarded_by is not None:
             peer = request.forwarded_by.address or "that named no address"
@@ -117,7 +190,7 @@ class ClientRequests:
             return answers.RefusedAnswer(BadRequest.status, sentence)
         ended, timeout_s = partial(self._forwarded, request, owner), parts.timings.forward_timeout_s
         forward = messages.Forward(operation, clock.last)
-        self._out.call(owner, forward, ended, events.Lane.FORWARD, timeout_s)
+        parts.out.call(owner, forward, ended, events.Lane.FORWARD, timeout_s)
         return None
 
     def _forwarded(
@@ -134,35 +207,20 @@ class ClientRequests:
             case _:
                 why = f"the responsible node {owner} did not answer: {outcome}; it may have executed this"
                 answer = answers.RefusedAnswer(OutcomeUnknown.status, why, definite=False)
-        self._out.add(events.Reply(request.request_id, answer))
+        self._parts.out.add(events.Reply(request.request_id, answer))
 
+    # ---- what peers say (R12-R15, R17), but a forwarded request: a client's ----------------------
+    #
+    # Invariant: what a peer sends is stored at once and never sent on: there is no gossip. Who names an
+    # address that is not on our list is given no data, and none are taken from it: members forget what was
+    # removed without asking it, and it would give that back. A foreign member does not always name itself.
 
-def _is_ephemeral(operation: operations.InstanceWrite) -> bool:
-    match operation:
-        case operations.RegisterInstance(instance=instance) | operations.Beat(instance=instance):
-            return instance is None or instance.ephemeral
-        case operations.SetHealth():
-            return True
-        case _:
-            return operation.ephemeral is not False
-
-
-class PeerRequests(Struct):
-    """What a loaded node does with its peers' messages (R12-R15, R17), but a forwarded request: a client's.
-
-    Invariant: what a peer sends is stored at once and never sent on: there is no gossip. Who names an address
-    that is not on our list is given no data, and none are taken from it: members forget what was removed
-    without asking it, and it would give that back. A foreign member does not always name itself.
-    """
-
-    _parts: NodeParts
-    _membership: member_changes.MemberReports
-
-    def answer(  # noqa: C901, PLR0911, PLR0912  one return per message
+    def _answer_peer(  # noqa: C901, PLR0911, PLR0912  one return per message
         self, source: str, message: messages.PeerMessage, now: float
     ) -> messages.PeerAnswer:
-        """Do what a peer's message asks and return the answer."""
         parts, replica = self._parts, self._parts.replica
+        if not parts.load.loaded:
+            return parts.load.heard(message, now)
         is_stranger = bool(source) and source not in parts.members
         if is_stranger and not isinstance(message, messages.Report | messages.ServiceStatus):
             return self._not_a_member(source, 403)
@@ -213,89 +271,7 @@ class PeerRequests(Struct):
         sentence = f"{source} is not on the list of members of {self._parts.members.own}"
         return answers.RefusedAnswer(status, sentence)
 
-
-class Node:
-    """One node.
-
-    Args:
-        config: what it is told.
-        resources: the registered types of data (R8).
-        clock_offset_s: added to each `now` it gives the seconds of a clock that outlives this process.
-
-    Every `now` is real monotonic seconds; the durations of the configuration are scaled here. The driver
-    sends one Tick to start the node, and then one whenever `next_deadline()` is due.
-    """
-
-    def __init__(
-        self,
-        config: NodeConfig,
-        resources: Iterable[store.ResourceType] = store.RESOURCE_TYPES,
-        *,
-        clock_offset_s: float = 0.0,
-    ) -> None:
-        self._parts = NodeParts(config, resources, clock_offset_s)
-        self._membership = member_changes.MemberReports(self._parts)
-        self._clients = ClientRequests(self._parts)
-        self._peers = PeerRequests(self._parts, self._membership)
-        self._started = False
-        self._deadline: float | None = None
-
-    def handle(self, event: events.NodeEvent, now: float) -> list[events.NodeEffect]:
-        """Take an event that happened at `now`; return what is to be done about it, in order."""
-        parts = self._parts
-        if self._deadline is not None and now - self._deadline > parts.timings.beat_s / 2:
-            parts.expiry.stall(now - self._deadline, now)
-        if not self._started:
-            self._start(now)
-        self._take(event, now)
-        due = self._earliest_due()
-        if due is not None and due <= now:  # most events make nothing due
-            self._advance(now)
-            due = self._earliest_due()
-        effects = parts.out.take()
-        if parts.pushes.note(effects, now):
-            due = earliest(due, parts.pushes.next_due())
-        self._deadline = due
-        return effects
-
-    def forwards(self, operation: operations.ClientOperation) -> bool:
-        """Tell whether another member is responsible for what a client asks: its answer would come later."""
-        return self._clients.forwards(operation)
-
-    @property
-    def written(self) -> int:
-        """The greatest number of a version that this node has seen or given."""
-        return self._parts.replica.clock.last
-
-    def next_deadline(self) -> float | None:
-        """Return when a Tick is due, in real seconds; None before the first event."""
-        return self._deadline
-
-    def _take(self, event: events.NodeEvent, now: float) -> None:  # noqa: C901  one case per event
-        parts = self._parts
-        match event:
-            case events.ClientRequest():
-                self._clients.take(event, now)
-            case events.PeerRequest():
-                if parts.load.loaded:
-                    answer = self._peers.answer(event.source, event.message, now)
-                else:
-                    answer = parts.load.heard(event.message, now)
-                parts.out.add(events.PeerReply(event.request_id, answer))
-            case events.CallReturned(call_id, outcome) | events.CallFailed(call_id, outcome):
-                parts.out.ended(call_id, outcome, now)
-            case events.MembersChanged():
-                self._membership.replace(event.addresses, now)
-            case events.PushAcked():
-                parts.pushes.acked(event)
-            case events.RecordsApplied():
-                applied(parts, event, now)
-            case events.RecordsRestored():
-                restored(parts, event, now)
-            case events.Probed():
-                parts.probing.probed(event, now, stalled=parts.expiry.is_stalled(now))
-            case events.Tick():
-                pass
+    # ---- what is due -----------------------------------------------------------------------------
 
     def _earliest_due(self) -> float | None:
         parts = self._parts
@@ -306,7 +282,7 @@ class Node:
             self._membership.timer.due,
             parts.verification.timer.due,
             parts.expiry.timer.due,
-            parts.load.next_due(),
+            parts.load.next_due() if parts.load.owed or not loaded else None,
             parts.sync.next_due() if loaded else None,
             parts.pushes.next_due(),
             parts.probing.due.earliest() if loaded and parts.has_cp else None,
@@ -317,7 +293,6 @@ class Node:
         self._started = True
         self._parts.replica.clock.begin(now)
         self._parts.expiry.timer.due = now + self._parts.timings.judge_s
-        self._parts.load.start(now)
 
     def _advance(self, now: float) -> None:
         """Do everything whose time has come."""
@@ -346,3 +321,13 @@ class Node:
         self._membership.report_to(parts.load.to_be_told())
         if parts.has_cp:
             parts.health.due = now + parts.switches.health_period_s
+
+
+def _is_ephemeral(operation: operations.InstanceWrite) -> bool:
+    match operation:
+        case operations.RegisterInstance(instance=instance) | operations.Beat(instance=instance):
+            return instance is None or instance.ephemeral
+        case operations.SetHealth():
+            return True
+        case _:
+            return operation.ephemeral is not False

@@ -31,13 +31,15 @@ def state_of(parts: NodeParts, now: float, *, with_data: bool) -> answers.StateA
 def metrics_of(parts: NodeParts) -> operations.MetricsAnswer:
     """Return the counts of this moment."""
     actual = records.ServerStatus.UP if parts.load.loaded else records.ServerStatus.STARTING
-    services, instances, services_owned, instances_owned = parts.services.count_owned()
+    services = parts.services
+    lists = {named: services.instances(*named) or records.Instances() for named in services.names()}
+    owned = [listed for (_, name), listed in lists.items() if parts.members.owns(name)]
     return operations.MetricsAnswer(
         status=parts.switches.now.overridden_server_status or actual,
-        services=services,
-        instances=instances,
-        services_owned=services_owned,
-        instances_owned=instances_owned,
+        services=len(lists),
+        instances=sum(len(listed.instances) for listed in lists.values()),
+        services_owned=len(owned),
+        instances_owned=sum(len(listed.instances) for listed in owned),
         records=len(parts.replica.store.sorted_keys()),
         pending=parts.sync.pending(),
         subscribers=parts.pushes.count,

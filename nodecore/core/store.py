@@ -288,8 +288,10 @@ class Replica(Struct):
     store: DatumStore
     beats: Heartbeats
     clock: HybridClock
-    _whole_lists: Callable[[], bool]
-    """Says whether a write replaces all that was written to its service before."""
+    _by_instance: bool
+    """False: a write replaces all that was written to its service before, unless a merge is owed."""
+    _owed: list[str]
+    """Members whose snapshot has still to be merged (R14)."""
     _lists: dict[str, VersionedList] = field(default_factory=dict)
     _with_gone: dict[str, None] = field(default_factory=dict)
     """Keys with something that was removed or has expired."""
@@ -318,7 +320,7 @@ class Replica(Struct):
         version = self.clock.next(now)
         written = {instance.identity: Entry(version, instance) for instance in instances}
         known = self.versions(key)
-        if self._whole_lists():
+        if not (self._by_instance or self._owed):
             kept = {i: replace(e, version=version) for i, e in known.entries.items() if e.is_listed}
             self.store_list(key, VersionedList(entries=kept | written, filled=version, deleted=version), now)
         else:

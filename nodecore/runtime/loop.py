@@ -248,7 +248,7 @@ class Runtime:
         except Exception as error:  # noqa: BLE001  a fault in one event must not end the thread that looks
             self._log_fault(events.MembersChanged(found.addresses), error)
 
-    def _submit(self, event: events.ClientRequest | events.PeerRequest) -> Future[Any]:
+    def _submit(self, event: events.Requested) -> Future[Any]:
         future: Future[Any] = Future()
         may_wait = this_thread.may_wait
         future.set_running_or_notify_cancel()
@@ -270,7 +270,7 @@ class Runtime:
             fulfil()
         return future
 
-    def _is_forwarded(self, event: events.ClientRequest | events.PeerRequest) -> bool:
+    def _is_forwarded(self, event: events.Requested) -> bool:
         if isinstance(event, events.PeerRequest) or event.forwarded_by is not None:
             return False
         return self._core.forwards(event.operation)

@@ -17,7 +17,7 @@ from msgspec import Struct, field
 
 from cutheal.nodecore.config import NodeConfig
 from cutheal.nodecore.core.model.answers import RefusedAnswer
-from cutheal.nodecore.core.model.events import CallFailed, CallPeer, CallReturned, Lane
+from cutheal.nodecore.core.model.events import CallEnded, CallFailed, CallPeer, CallReturned, Lane
 from cutheal.nodecore.core.model.messages import CallFailure, ForwardAnswer
 from cutheal.nodecore.errors import Malformed
 from cutheal.nodecore.runtime import inbox, logs
@@ -257,8 +257,6 @@ def _lines(headers: Mapping[str, str]) -> str:
     return "".join(f"{name}: {value}\r\n" for name, value in headers.items())
 
 
-PeerOutcome = CallReturned | CallFailed
-
 NACOS_VERSION = "1.4.2"
 
 
@@ -272,7 +270,7 @@ class Caller(Struct):
     _log: logs.LogWriter
     _counts: logs.EventCounts
 
-    def steps(self, exchange: PeerConnection, call: CallPeer) -> Iterator[PeerOutcome | None]:
+    def steps(self, exchange: PeerConnection, call: CallPeer) -> Iterator[CallEnded | None]:
         """Make a call: yield None whenever it has to wait for its connection, and at last its outcome."""
         kind, began_s = type(call.message).__name__, time.thread_time()
         try:
@@ -292,7 +290,7 @@ class Caller(Struct):
         self._counts.add("call_cpu_seconds", kind, amount=time.thread_time() - began_s)
         yield outcome
 
-    def _read(self, call: CallPeer, ending: Ending) -> PeerOutcome:
+    def _read(self, call: CallPeer, ending: Ending) -> CallEnded:
         if isinstance(ending, CallFailure):
             return CallFailed(call.call_id, ending)
         self._counts.add("call_body_bytes", type(call.message).__name__, "received", amount=len(ending.body))
@@ -303,7 +301,7 @@ class Caller(Struct):
             self._log.write("warning", "answer_malformed", **fields)
             return CallFailed(call.call_id, CallFailure.GARBLED)
 
-    def _note(self, call: CallPeer, outcome: PeerOutcome) -> None:
+    def _note(self, call: CallPeer, outcome: CallEnded) -> None:
         if isinstance(outcome, CallFailed):
             said = outcome.failure.value
             self._log_call("call_failed", call, failure=said)
@@ -341,7 +339,7 @@ class _Way(Struct, eq=False):
     link: str
     lane: Lane
     exchange: PeerConnection
-    calls: deque[Iterator[PeerOutcome | None]] = field(default_factory=deque)
+    calls: deque[Iterator[CallEnded | None]] = field(default_factory=deque)
     """The steps of the one that is open, and of those that wait behind it."""
     is_retired: bool = False
     """Whether it is closed after its last call."""
@@ -359,7 +357,7 @@ class Peers:
         self,
         config: NodeConfig,
         log: logs.LogWriter,
-        deliver: Callable[[PeerOutcome], None],
+        deliver: Callable[[CallEnded], None],
         counts: logs.EventCounts,
     ) -> None:
         self._caller = Caller(config, log, counts)

@@ -39,27 +39,22 @@ class InitialLoad(Struct):
     """This round: who has answered us that it has not loaded."""
     _have_reported: dict[str, None] = field(default_factory=dict)
     _rounds: int = 0
-    _due: float | None = None
+    _due: float = 0.0
+    """When the next round begins; the first one at once."""
     _merging: dict[str, bool] = field(default_factory=dict)
     _merge_due: dict[str, float] = field(default_factory=dict)
-
-    def start(self, now: float) -> None:
-        """Begin the first round."""
-        self._due = now
 
     def advance(self, now: float) -> None:
         """Ask the next peer of the round, or for the snapshots that have still to be merged."""
         if self.loaded:
             self._ask_for_merges(now)
-        elif self._asking is None and self._due is not None and now >= self._due:
+        elif self._asking is None and now >= self._due:
             self._ask_next(now)
 
     def next_due(self) -> float | None:
         """Return when something is to be asked next."""
         if not self.loaded:
             return self._due if self._asking is None else None
-        if not self.owed:
-            return None
         return earliest(*(self._merge_due.get(member, 0.0) for member in self.owed if self._may_ask(member)))
 
     def heard(self, message: messages.PeerMessage, now: float) -> messages.NotLoadedAnswer:
@@ -184,7 +179,6 @@ class InitialLoad(Struct):
 
     def _become_loaded(self, source: str) -> None:
         self.loaded = True
-        self._due = None
         keys = len(self._replica.store.sorted_keys())
         self._out.log("info", "loaded", source=source, keys=keys, owed=",".join(self.owed))
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from cutheal.nodecore.config import Timings
 from cutheal.nodecore.core import members, store
 from cutheal.nodecore.core.model import events, messages, records
-from cutheal.nodecore.core.naming.instances import patience_with
+from cutheal.nodecore.core.naming.instances import unhealthy_after_s
 
 
 class ListMerging(Struct):
@@ -63,7 +63,7 @@ class ListMerging(Struct):
         later = theirs if theirs.version > ours.version else ours
         if ours == theirs or later.instance is None or None in (ours.instance, theirs.instance):
             return later
-        silent_s = patience_with(later.instance, self._timings).unhealthy_after_s
+        silent_s = unhealthy_after_s(later.instance, self._timings)
         is_responsible = self._members.owner(records.service_of(key)) == source
         if now - self._members.agreed_since < silent_s or (later is theirs and not is_responsible):
             judge = max(ours, theirs, key=lambda entry: entry.health)

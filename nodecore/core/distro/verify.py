@@ -16,7 +16,7 @@ Invariant: a removal is remembered as long as any member, be it dead, cut off or
 removed.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from msgspec import Struct, field
@@ -24,56 +24,13 @@ from msgspec import Struct, field
 from cutheal.nodecore.config import Timings
 from cutheal.nodecore.core import due, members
 from cutheal.nodecore.core.distro import initial_load, merging, sync
-from cutheal.nodecore.core.model import events, messages, records
+from cutheal.nodecore.core.model import events, messages
 from cutheal.nodecore.core.model.answers import RefusedAnswer
 from cutheal.nodecore.core.model.messages import DigestAnswer, Pull, PullLists, Verify, VerifyDigest
 from cutheal.nodecore.core.store import Replica
 
 PullKind = type[Pull] | type[PullLists]
 """Datums are asked of who told checksums, versioned lists of who told their digests."""
-
-
-class Checksums(Struct):
-    """Verify with foreign members: they touch a key only if, by our own ring, their sender owns it.
-
-    Nor do they while a change of our own still waits for that sender. What it lacks is dropped only when the
-    rings are known to agree.
-    """
-
-    _replica: Replica
-    _members: members.Members
-    _sync: sync.Sync
-    _timings: Timings
-
-    def own(self) -> Verify:
-        """Return the checksums of all that this node is responsible for, with its ring."""
-        owned = self._replica.store.owned_keys(self._members.owns)
-        checksums = tuple((key, self._replica.store.checksum(key) or "") for key in owned)
-        return Verify(checksums=checksums, ring=self._members.ring)
-
-    def compared(self, source: str, message: Verify, now: float) -> tuple[list[str], list[str]]:
-        """Return the keys that differ from a member's checksums, and those that it no longer has."""
-        theirs, store = dict(message.checksums), self._replica.store
-        wrong = [k for k in sorted(theirs) if store.checksum(k) != theirs[k] and self._may_touch(source, k)]
-        held = store.sorted_keys() if self._rings_agree(message, now) else []
-        return wrong, [key for key in held if key not in theirs and self._may_touch(source, key)]
-
-    def take(self, source: str, pulled: Iterable[records.Datum], now: float) -> None:
-        """Store what was pulled, if it may still be touched."""
-        for datum in pulled:
-            if self._may_touch(source, datum.key):
-                self._replica.replace_list(datum.key, datum.value, now)
-
-    def _may_touch(self, source: str, key: str) -> bool:
-        resource = self._replica.store.resource_of(key)
-        if resource is None or self._members.owner(resource.service_of(key)) != source:
-            return False
-        return not self._sync.waits(source, key)
-
-    def _rings_agree(self, message: Verify, now: float) -> bool:
-        if message.ring is None:
-            return now - self._members.agreed_since >= 2 * self._timings.verify_s
-        return tuple(sorted(message.ring)) == self._members.ring
 
 
 class Verification(Struct):
@@ -86,7 +43,6 @@ class Verification(Struct):
     _timings: Timings
     _merging: merging.ListMerging
     _load: initial_load.InitialLoad
-    _checksums: Checksums
     _keys_max: int
     """So many lists are asked for at once."""
     timer: due.Every
@@ -111,7 +67,7 @@ class Verification(Struct):
         for member in own_kind:
             self._tell(member, self._told)
         if foreign:
-            checksums = self._checksums.own()
+            checksums = self._checksums()
             for member in foreign:
                 self._tell(member, checksums)
 
@@ -145,7 +101,7 @@ class Verification(Struct):
             case DigestAnswer(buckets=buckets) if buckets:
                 self._tell(member, messages.ListDigests(tuple(self._replica.summary.lists(buckets).items())))
             case RefusedAnswer(status) if told is not None and status in sync.STATUSES_OF_A_FOREIGN_PEER:
-                self._tell(member, self._checksums.own())  # another program has taken that address
+                self._tell(member, self._checksums())  # another program has taken that address
             case _:
                 pass
 
@@ -160,7 +116,7 @@ class Verification(Struct):
             began=replica.clock.began,
         )
 
-    def _tell(self, member: str, message: VerifyDigest | messages.ListDigests | Verify) -> None:
+    def _tell(self, member: str, message: messages.Comparing) -> None:
         self._verifying[member] = None
         told = message if isinstance(message, VerifyDigest) else None
         ended = partial(self._compared_there, member, told)
@@ -211,13 +167,6 @@ class Verification(Struct):
         ours = self._replica.summary
         self._pull(source, PullLists, [key for key, digest in message.digests if digest != ours.of(key)])
 
-    def told_checksums(self, source: str, message: Verify, now: float) -> None:
-        """Pull what differs of what a foreign member owns, and drop what it no longer has."""
-        wrong, gone = self._checksums.compared(source, message, now)
-        for key in gone:
-            self._replica.delete(key, now)
-        self._pull(source, Pull, wrong, gone)
-
     def forget_all(self) -> None:
         """Ask nobody for anything; what was sent may be answered."""
         self._wanted.clear()
@@ -252,11 +201,45 @@ class Verification(Struct):
             case messages.ListsAnswer():
                 self._wanted.pop(member, None)
             case messages.DataAnswer(data=data):
-                self._checksums.take(member, [datum for datum in data if datum.key in asked.keys], now)
+                for datum in data:
+                    if datum.key in asked.keys and self._may_touch(member, datum.key):
+                        self._replica.replace_list(datum.key, datum.value, now)
             case _:  # the next verify finds what still differs
                 self._wanted.pop(member, None)
                 self._out.log("warning", "pull_failed", member=member, keys=len(asked.keys), why=outcome)
         self._pull_next(member, type(asked))
+
+    # ---- with foreign members --------------------------------------------------------------------
+    #
+    # They touch a key only if, by our own ring, their sender owns it. Nor do they while a change of our own
+    # still waits for that sender. What it lacks is dropped only when the rings are known to agree.
+
+    def _checksums(self) -> Verify:
+        """Return the checksums of all that this node is responsible for, with its ring."""
+        owned = self._replica.store.owned_keys(self._members.owns)
+        checksums = tuple((key, self._replica.store.checksum(key) or "") for key in owned)
+        return Verify(checksums=checksums, ring=self._members.ring)
+
+    def told_checksums(self, source: str, message: Verify, now: float) -> None:
+        """Pull what differs of what a foreign member owns, and drop what it no longer has."""
+        theirs, store = dict(message.checksums), self._replica.store
+        wrong = [k for k in sorted(theirs) if store.checksum(k) != theirs[k] and self._may_touch(source, k)]
+        held = store.sorted_keys() if self._rings_agree(message, now) else []
+        gone = [key for key in held if key not in theirs and self._may_touch(source, key)]
+        for key in gone:
+            self._replica.delete(key, now)
+        self._pull(source, Pull, wrong, gone)
+
+    def _may_touch(self, source: str, key: str) -> bool:
+        resource = self._replica.store.resource_of(key)
+        if resource is None or self._members.owner(resource.service_of(key)) != source:
+            return False
+        return not self._sync.waits(source, key)
+
+    def _rings_agree(self, message: Verify, now: float) -> bool:
+        if message.ring is None:
+            return now - self._members.agreed_since >= 2 * self._timings.verify_s
+        return tuple(sorted(message.ring)) == self._members.ring
 
 
 def _differing(theirs: tuple[str, ...], ours: tuple[str, ...]) -> tuple[int, ...]:

@@ -95,18 +95,12 @@ class Tick(Struct, frozen=True):
     """Time has passed: the driver sends it when `next_deadline()` is due, and once at the start."""
 
 
-NodeEvent = (
-    ClientRequest
-    | PeerRequest
-    | CallReturned
-    | CallFailed
-    | MembersChanged
-    | PushAcked
-    | RecordsApplied
-    | RecordsRestored
-    | Probed
-    | Tick
-)
+Requested = ClientRequest | PeerRequest
+"""Followed by exactly one reply."""
+CallEnded = CallReturned | CallFailed
+FromCp = RecordsApplied | RecordsRestored
+
+NodeEvent = Requested | CallEnded | FromCp | MembersChanged | PushAcked | Probed | Tick
 
 # ---- effects ------------------------------------------------------------------------------------
 

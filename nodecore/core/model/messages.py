@@ -106,21 +106,11 @@ class Forward(Struct, frozen=True):
     """The greatest number that the sender has seen: its client may have, too, and writes after that."""
 
 
-PeerMessage = (
-    Report
-    | SyncData
-    | SyncDelete
-    | SyncLists
-    | Verify
-    | VerifyDigest
-    | ListDigests
-    | Pull
-    | PullLists
-    | FetchSnapshot
-    | ServiceStatus
-    | InstanceHealth
-    | Forward
-)
+Syncing = SyncData | SyncDelete | SyncLists
+Comparing = Verify | VerifyDigest | ListDigests
+Fetching = Pull | PullLists | FetchSnapshot
+
+PeerMessage = Report | Syncing | Comparing | Fetching | ServiceStatus | InstanceHealth | Forward
 
 
 class Accepted(Struct, frozen=True):
@@ -193,18 +183,11 @@ class ForwardAnswer(Struct, frozen=True):
     """The greatest number that it has seen or given: what the client writes next comes after that."""
 
 
-PeerAnswer = (
-    Accepted
-    | ReportAnswer
-    | DigestAnswer
-    | NotLoadedAnswer
-    | DataAnswer
-    | ListsAnswer
-    | SnapshotAnswer
-    | ForwardAnswer
-    | answers.RefusedAnswer
-)
+Fetched = DataAnswer | ListsAnswer | SnapshotAnswer
+Declined = NotLoadedAnswer | answers.RefusedAnswer
 """`Refused` here: the peer answered with an error status (403, 404, 501, 5xx ...)."""
+
+PeerAnswer = Accepted | ReportAnswer | DigestAnswer | Fetched | ForwardAnswer | Declined
 
 
 class CallFailure(StrEnum):

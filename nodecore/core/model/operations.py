@@ -260,23 +260,11 @@ class CpAnswered(Struct, frozen=True):
     value: records.Record | None = None
 
 
-ClientOperation = (
-    InstanceWrite
-    | CpAnswered
-    | GetInstance
-    | ListInstances
-    | ListSubscribers
-    | ServiceWrite
-    | GetService
-    | ReadServices
-    | FindResponsible
-    | ReadMembers
-    | ReadMetrics
-    | ReadSwitches
-    | ChangeSwitches
-    | ReadState
-    | ResetNode
-    | PutRecord
-    | RemoveRecord
-    | ReadRecord
-)
+NamingRead = GetInstance | ListInstances | GetService | ReadServices
+NamingWrite = InstanceWrite | ServiceWrite
+"""A switch can have a node refuse its clients these, or the reads."""
+
+OfRecord = PutRecord | RemoveRecord | ReadRecord
+OfNode = ReadState | ResetNode | ReadMetrics | ReadSwitches | ChangeSwitches | ReadMembers | FindResponsible
+
+ClientOperation = NamingRead | NamingWrite | ListSubscribers | OfRecord | OfNode | CpAnswered

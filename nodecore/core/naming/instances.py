@@ -20,30 +20,26 @@ BEAT_TIMEOUT = "preserved.heart.beat.timeout"
 DELETE_TIMEOUT = "preserved.ip.delete.timeout"
 
 
-class SilencePatience(Struct, frozen=True):
-    """How long one instance may be silent, in real seconds."""
-
-    unhealthy_after_s: float
-    remove_after_s: float
+def unhealthy_after_s(instance: records.Instance, timings: Timings) -> float:
+    """Return the real seconds of silence that make an instance unhealthy: its own, else the node's."""
+    return _own_s(instance, BEAT_TIMEOUT, timings.unhealthy_after_s)
 
 
-def patience_with(instance: records.Instance, timings: Timings) -> SilencePatience:
-    """Return the time-outs of an instance: its own (real milliseconds on the wire), else the node's."""
-    return SilencePatience(
-        unhealthy_after_s=_own_s(instance, BEAT_TIMEOUT, timings.unhealthy_after_s),
-        remove_after_s=_own_s(instance, DELETE_TIMEOUT, timings.remove_after_s),
-    )
+def _removed_after_s(instance: records.Instance, timings: Timings) -> float:
+    return _own_s(instance, DELETE_TIMEOUT, timings.remove_after_s)
 
 
 def _own_s(instance: records.Instance | None, name: str, default_s: float) -> float:
+    """On the wire they are real milliseconds."""
     value = next((text for known, text in instance.metadata if known == name), "") if instance else ""
     return int(value) / 1000 if value.isascii() and value.isdigit() and len(value) < 19 else default_s
 
 
 class InstanceRequests(Struct):
-    """Answers what any node can: instances, their lists, and the records of R4 (R10).
+    """Reads instances, their lists and the records of R4, which any node can, and executes writes (R10).
 
-    A record that is put here is stored first and then waits for every other member.
+    What is written is stored here first and then waits for every other member. What changes nothing waits for
+    nobody, but a registration is always told to all.
     """
 
     _replica: store.Replica
@@ -97,7 +93,7 @@ class InstanceRequests(Struct):
         accepted = self._pushes.subscribe(operation.namespace, operation.service, subscriber, now)
         return replace(listed, cache_s=self._switches.push_cache_s) if accepted else listed
 
-    def record(self, operation: PutRecord | operations.RemoveRecord | ReadRecord, now: float) -> Answer:
+    def record(self, operation: operations.OfRecord, now: float) -> Answer:
         """Do it here; a change is then sent to every other member, whoever owns the record."""
         key = operation.key
         if not records.is_ephemeral(key):
@@ -115,40 +111,9 @@ class InstanceRequests(Struct):
                 return RefusedAnswer(400, f"{key}: an instance list was expected, not {type(value).__name__}")
         return Done()
 
+    # ---- as the responsible node (R18, R27) ------------------------------------------------------
 
-def _one(operation: GetInstance, listed: records.Instances | None) -> Answer:
-    if listed is None:
-        return RefusedAnswer(404, f"no service {operation.service} found!")
-    if not any(entry.cluster == operation.cluster for entry in listed.instances):
-        sentence = f"no ips found for cluster {operation.cluster} in service {operation.service}"
-        return RefusedAnswer(404, sentence)
-    found = listed.find(operation.identity)
-    return found or RefusedAnswer(404, "no matched ip found!")
-
-
-def _protected(listed: list[records.Instance], threshold: float) -> list[records.Instance]:
-    """Return all as healthy when so few are that the rest would be overrun.
-
-    A threshold of 0 protects nothing: in the original it shows a lone dead instance as healthy (#2031).
-    """
-    healthy = sum(entry.healthy for entry in listed)
-    if threshold <= 0 or not listed or healthy / len(listed) > threshold:
-        return listed
-    return [replace(entry, healthy=True) for entry in listed]
-
-
-class Writes(Struct):
-    """Executes writes to instances, as the responsible node (R10, R18, R27).
-
-    Each is stored here first and then waits for every other member. What changes nothing waits for nobody,
-    but a registration is always told to all.
-    """
-
-    _replica: store.Replica
-    _sync: Sync
-    _switches: Switches
-
-    def execute(self, operation: operations.ListWrite | Beat, now: float) -> Answer:
+    def write(self, operation: operations.ListWrite | Beat, now: float) -> Answer:
         """Execute a write for which this node is responsible."""
         key = records.ephemeral_key(operation.namespace, operation.service)
         match operation:
@@ -221,6 +186,27 @@ class Writes(Struct):
 
     def _find(self, key: str, identity: records.InstanceId) -> records.Instance | None:
         return (self._replica.instances(key) or records.Instances()).find(identity)
+
+
+def _one(operation: GetInstance, listed: records.Instances | None) -> Answer:
+    if listed is None:
+        return RefusedAnswer(404, f"no service {operation.service} found!")
+    if not any(entry.cluster == operation.cluster for entry in listed.instances):
+        sentence = f"no ips found for cluster {operation.cluster} in service {operation.service}"
+        return RefusedAnswer(404, sentence)
+    found = listed.find(operation.identity)
+    return found or RefusedAnswer(404, "no matched ip found!")
+
+
+def _protected(listed: list[records.Instance], threshold: float) -> list[records.Instance]:
+    """Return all as healthy when so few are that the rest would be overrun.
+
+    A threshold of 0 protects nothing: in the original it shows a lone dead instance as healthy (#2031).
+    """
+    healthy = sum(entry.healthy for entry in listed)
+    if threshold <= 0 or not listed or healthy / len(listed) > threshold:
+        return listed
+    return [replace(entry, healthy=True) for entry in listed]
 
 
 class Expiry(Struct):
@@ -315,19 +301,16 @@ class Expiry(Struct):
             self._replica.beats.due.set(key, min(moments))
 
     def _patient_for_s(self, instance: records.Instance) -> float:
-        patience = patience_with(instance, self._timings)
-        if not instance.healthy:
-            return patience.remove_after_s
-        return min(patience.unhealthy_after_s, patience.remove_after_s)
+        removed_s = _removed_after_s(instance, self._timings)
+        return min(unhealthy_after_s(instance, self._timings), removed_s) if instance.healthy else removed_s
 
     def _judged(self, key: str, instance: records.Instance, heard_until: float) -> records.Instance | None:
         """Return the instance as it is to be from now on, None to remove it."""
         silent_s = heard_until - self._replica.beats.last(key, instance.identity, heard_until)
-        patience = patience_with(instance, self._timings)
         if instance.marked:
             return instance
-        if silent_s > patience.remove_after_s and self._switches.now.expire_instances:
+        if silent_s > _removed_after_s(instance, self._timings) and self._switches.now.expire_instances:
             return None
-        if silent_s > patience.unhealthy_after_s and instance.healthy:
+        if silent_s > unhealthy_after_s(instance, self._timings) and instance.healthy:
             return replace(instance, healthy=False)
         return instance

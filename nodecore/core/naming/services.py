@@ -13,7 +13,7 @@ from cutheal.nodecore import config, errors
 from cutheal.nodecore.core import members, store
 from cutheal.nodecore.core.distro.sync import Sync
 from cutheal.nodecore.core.model import answers, commands, events, operations, records
-from cutheal.nodecore.core.model.records import Instances, ServerStatus, Service, ephemeral_key, namespace_of
+from cutheal.nodecore.core.model.records import Instances, Service, ephemeral_key, namespace_of
 from cutheal.nodecore.core.persistent.state_machines import Projection
 
 ServiceOperation = operations.ServiceWrite | operations.GetService | operations.ReadServices
@@ -58,7 +58,7 @@ class Services(Struct):
             return store.checksum(self.instances(namespace, service) or Instances())
         return self._replica.store.checksum(ephemeral_key(namespace, service)) or ""
 
-    def _names(self) -> list[tuple[str, str]]:
+    def names(self) -> list[tuple[str, str]]:
         """Return namespace and name of each service, sorted."""
         keys = (*self._replica.store.sorted_keys(), *self._projection.sorted_keys())
         return sorted({*self.metadata, *((namespace_of(key), records.service_of(key)) for key in keys)})
@@ -130,12 +130,6 @@ class Services(Struct):
         """Forget all metadata."""
         self.metadata.clear()
 
-    def count_owned(self) -> tuple[int, int, int, int]:
-        """Return how many services and instances there are, and how many of each are this node's to judge."""
-        counts = {named: len((self.instances(*named) or Instances()).instances) for named in self._names()}
-        owned = [count for (_, name), count in counts.items() if self._members.owns(name)]
-        return len(counts), sum(counts.values()), len(owned), sum(owned)
-
     def _put(self, service: Service, *, is_new: bool) -> answers.Answer:
         name = service.name
         if self.exists(service.namespace, name) is is_new:
@@ -154,7 +148,7 @@ class Services(Struct):
         return answers.Done()
 
     def _views(self, asked: operations.ReadServices) -> Iterable[operations.ServiceView]:
-        named = self._names()
+        named = self.names()
         if asked.namespace is not None and asked.service is not None:
             named = [(asked.namespace, asked.service)] if self.exists(asked.namespace, asked.service) else []
         for namespace, name in named:
@@ -172,10 +166,6 @@ def _described(service: Service, instances: Instances) -> Service:
     """Return a service with all its clusters."""
     clusters = {entry.name for entry in service.checks} | {entry.cluster for entry in instances.instances}
     return replace(service, clusters=tuple(sorted(clusters)))
-
-
-_READS = operations.GetInstance | operations.ListInstances | operations.GetService | operations.ReadServices
-_WRITES = operations.InstanceWrite | operations.ServiceWrite
 
 
 class Switches:
@@ -211,17 +201,6 @@ class Switches:
     def change(self, operation: operations.ChangeSwitches) -> None:
         """Give the named fields their new values."""
         self.now = replace(self.now, **dict(operation.changes))
-
-    def refusal(self, operation: operations.ClientOperation) -> answers.RefusedAnswer | None:
-        """Say why a client's operation is not let through, None when it is."""
-        status = self.now.overridden_server_status
-        if status is None or status is ServerStatus.UP:
-            return None
-        reads = isinstance(operation, _READS) and status is not ServerStatus.READ_ONLY
-        writes = isinstance(operation, _WRITES) and status is not ServerStatus.WRITE_ONLY
-        if not (reads or writes):
-            return None
-        return answers.RefusedAnswer(503, f"server is {status} now, please try again later!")
 
     def judges(self, service: str) -> bool:
         """Say whether the beats of a service's instances are judged."""

@@ -2,6 +2,7 @@
 
 from typing import Any, assert_never
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from cutheal.nodecore.core.model import answers, commands, events, operations, records
@@ -45,18 +46,14 @@ def _take(parts: NodeParts, key: str, held: commands.GroupRecord | None, now: fl
         parts.probing.hurry(list_key, now)
 
 
-class PersistentRequests:
+class PersistentRequests(Struct):
     """Says what CP is to be asked for clients, and what its answer makes of it.
 
     What CP confirmed never touches an ephemeral list, but for the deletion of a service: its ephemeral half
     is done on the node that was asked (R25, R26).
     """
 
-    def __init__(self, parts: NodeParts) -> None:
-        self._naming = parts.naming
-        self._services = parts.services
-        self._switches = parts.switches
-        self._health = parts.health
+    _parts: NodeParts
 
     def asked(self, operation: operations.ClientOperation) -> answers.Answer | None:  # noqa: PLR0911  one return per kind
         """Return what CP is to be asked, or why not; None for what is not CP's business."""
@@ -68,7 +65,7 @@ class PersistentRequests:
             case operations.Beat(instance=Instance(ephemeral=False)):
                 return answers.RefusedAnswer(400, "a persistent instance does not beat: it is checked")
             case operations.SetHealth():
-                return self._health.set(operation)
+                return self._parts.health.set(operation)
             case operations.ChangeSwitches(here_only=False):
                 return _switches_asked(operation)
             case operations.GetInstance() | GetService():
@@ -81,13 +78,13 @@ class PersistentRequests:
         operation, value = said.operation, said.value
         match operation:
             case operations.GetInstance():
-                return self._naming.persistent_instance(operation, value)
+                return self._parts.naming.persistent_instance(operation, value)
             case GetService():
-                return self._services.get(operation, value if isinstance(value, Service) else None)
+                return self._parts.services.get(operation, value if isinstance(value, Service) else None)
             case ChangeMetadata():
                 return value if isinstance(value, Instances) else Instances()
             case operations.DeleteService():
-                self._services.delete_list(operation, now)
+                self._parts.services.delete_list(operation, now)
                 return answers.Done()
             case _:
                 return answers.Done()
@@ -107,17 +104,17 @@ class PersistentRequests:
     def _is_ephemeral(self, operation: operations.ListWrite) -> bool:
         match operation:
             case RegisterInstance(says_kind=False) | operations.DeregisterInstance(says_kind=False):
-                return self._switches.now.default_instance_ephemeral
+                return self._parts.switches.now.default_instance_ephemeral
             case RegisterInstance(instance=instance):
                 return instance.ephemeral
             case PatchInstance(ephemeral=None):
-                persistent = self._services.persistent(operation.namespace, operation.service) or Instances()
-                return self._knows_ephemeral(operation) or persistent.find(operation.identity) is None
+                listed = self._parts.services.persistent(operation.namespace, operation.service)
+                return self._knows_ephemeral(operation) or not (listed and listed.find(operation.identity))
             case operations.DeregisterInstance() | PatchInstance() | ChangeMetadata():
                 return operation.ephemeral is not False
 
     def _knows_ephemeral(self, operation: PatchInstance | operations.GetInstance) -> bool:
-        ephemeral = self._services.ephemeral(operation.namespace, operation.service) or Instances()
+        ephemeral = self._parts.services.ephemeral(operation.namespace, operation.service) or Instances()
         return ephemeral.find(operation.identity) is not None
 
     def _of_services(self, operation: operations.ServiceWrite) -> answers.AskCp:
@@ -129,7 +126,7 @@ class PersistentRequests:
             kind = CommandKind.SET_CHECKS if checks else CommandKind.DELETE
             record = Service(namespace=operation.namespace, name=operation.service, checks=checks)
         key = records.metadata_key(record.namespace, record.name)
-        listed = self._services.ephemeral(record.namespace, record.name) is not None
+        listed = self._parts.services.ephemeral(record.namespace, record.name) is not None
         given = None if kind is CommandKind.DELETE else record
         command = LogCommand(commands.METADATA_GROUP, key, kind, given, listed=listed)
         return answers.AskCp(command, operation)
@@ -145,8 +142,8 @@ class PersistentRequests:
             return None
         key = persistent_key(operation.namespace, operation.service)
         if operation.consistency is operations.Consistency.STALE:
-            applied = self._services.persistent(operation.namespace, operation.service)
-            return self._naming.persistent_instance(operation, applied)
+            applied = self._parts.services.persistent(operation.namespace, operation.service)
+            return self._parts.naming.persistent_instance(operation, applied)
         return answers.AskCp(commands.Query(group=commands.INSTANCES_GROUP, key=key), operation)
 
 
