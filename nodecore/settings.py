@@ -10,6 +10,7 @@ import re
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 from urllib.parse import urlsplit
@@ -57,8 +58,8 @@ def _parser() -> argparse.ArgumentParser:
         "Exit status: 0 after SIGTERM or Ctrl-C, 1 when a port is taken, 2 when the configuration is wrong.",
         allow_abbrev=False,
     )
-    for option, settings in _OPTIONS.items():
-        parser.add_argument(option, default=None, **settings)
+    for option, (metavar, meaning) in _OPTIONS.items():
+        _add_option(parser, option, metavar, meaning)
     parser.add_argument("--config", metavar="FILE", help="TOML file with the same names (client_port = 8848)")
     parser.add_argument(
         "--set",
@@ -70,69 +71,56 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-_OPTIONS: dict[str, dict[str, Any]] = {
-    "--name": {"help": "the node's name in logs and call ids (default: node)"},
-    "--host": {"help": "interface to listen on (default: 127.0.0.1)"},
-    "--client-port": {"type": int, "metavar": "PORT", "help": "port for clients (default: 8848; 0: any)"},
-    "--peer-port": {"type": int, "metavar": "PORT", "help": "port for other members (default: any)"},
-    "--address": {
-        "metavar": "IP:PORT",
-        "help": "what all members know this node by (default: host:client-port)",
-    },
-    "--member": {
-        "action": "append",
-        "dest": "members",
-        "metavar": "IP:PORT",
-        "help": "a member, this node included; repeatable or a comma list; none: standalone",
-    },
-    "--members-file": {
-        "metavar": "FILE",
-        "help": "a cluster.conf, read again when it changes: one ip[:port] a line, # comments; "
+_OPTIONS = {
+    "--name": ("NAME", "the node's name in logs and call ids (default: node)"),
+    "--host": ("HOST", "interface to listen on (default: 127.0.0.1)"),
+    "--client-port": ("PORT", "port for clients (default: 8848; 0: any)"),
+    "--peer-port": ("PORT", "port for other members (default: any)"),
+    "--address": ("IP:PORT", "what all members know this node by (default: host:client-port)"),
+    "--member": ("IP:PORT", "a member, this node included; repeatable or a comma list; none: standalone"),
+    "--members-file": (
+        "FILE",
+        "a cluster.conf, read again when it changes: one ip[:port] a line, # comments; "
         "ip:port=ip:port names the member and where it is dialled",
-    },
-    "--address-server": {
-        "metavar": "URL",
-        "help": "an HTTP server that answers GET with a cluster.conf; asked again every 5 s",
-    },
-    "--dial": {
-        "action": "append",
-        "metavar": "ADVERTISED=LINK",
-        "help": "where to dial a member: the link must lead to its peer port; repeatable",
-    },
-    "--raft-port": {
-        "type": int,
-        "metavar": "PORT",
-        "help": "have CP: persistent data on Raft, which listens on this port (0: any; default: no CP)",
-    },
-    "--raft-dial": {
-        "action": "append",
-        "metavar": "ADVERTISED=IP:PORT",
-        "help": "where to dial a member's Raft (default: its ip, its port minus 1000); repeatable",
-    },
-    "--raft-join": {
-        "action": "store_true",
-        "help": "join a cluster that runs: lead only when its leader has added this node",
-    },
-    "--probe-dial": {
-        "action": "append",
-        "metavar": "IP:PORT=IP:PORT",
-        "help": "where to dial an instance to check it; repeatable, and PUT /cutheal/probe-dial later",
-    },
-    "--data-dir": {"metavar": "DIR", "help": "journal and snapshot of Raft (default: in memory)"},
-    "--no-raft-sync": {
-        "action": "store_false",
-        "dest": "raft_sync",
-        "help": "acknowledge what the disk does not have yet: faster, but a power cut may take it",
-    },
-    "--time-scale": {"type": float, "metavar": "X", "help": "real seconds per document second (default: 1)"},
-    "--profile": {"help": "documented (default) or corrected"},
-    "--identity-header": {"metavar": "NAME", "help": "header that every call between members must carry"},
-    "--identity-value": {
-        "metavar": "VALUE",
-        "help": "its value; with CP the secret of Raft too: a password or a Fernet key",
-    },
-    "--log-level": {"metavar": "LEVEL", "help": "debug, info (default), warning or error"},
+    ),
+    "--address-server": ("URL", "an HTTP server that answers GET with a cluster.conf; asked again every 5 s"),
+    "--dial": ("ADVERTISED=LINK", "where to dial a member: the link must lead to its peer port; repeatable"),
+    "--raft-port": (
+        "PORT",
+        "have CP: persistent data on Raft, which listens on this port (0: any; default: no CP)",
+    ),
+    "--raft-dial": (
+        "ADVERTISED=IP:PORT",
+        "where to dial a member's Raft (default: its ip, its port minus 1000); repeatable",
+    ),
+    "--raft-join": ("", "join a cluster that runs: lead only when its leader has added this node"),
+    "--probe-dial": (
+        "IP:PORT=IP:PORT",
+        "where to dial an instance to check it; repeatable, and PUT /cutheal/probe-dial later",
+    ),
+    "--data-dir": ("DIR", "journal and snapshot of Raft (default: in memory)"),
+    "--no-raft-sync": (
+        "",
+        "acknowledge what the disk does not have yet: faster, but a power cut may take it",
+    ),
+    "--time-scale": ("X", "real seconds per document second (default: 1)"),
+    "--profile": ("PROFILE", "documented (default) or corrected"),
+    "--identity-header": ("NAME", "header that every call between members must carry"),
+    "--identity-value": ("VALUE", "its value; with CP the secret of Raft too: a password or a Fernet key"),
+    "--log-level": ("LEVEL", "debug, info (default), warning or error"),
 }
+"""What the value of each is called, and what it means; of which kind it is says `_READ`."""
+
+
+def _add_option(parser: argparse.ArgumentParser, option: str, metavar: str, meaning: str) -> None:
+    name = "members" if option == "--member" else option[2:].removeprefix("no-").replace("-", "_")
+    add, read = partial(parser.add_argument, option, dest=name, default=None, help=meaning), _READ[name]
+    if read is _flag:
+        add(action="store_false" if option.startswith("--no-") else "store_true")
+    elif read in (_addresses, _dial):
+        add(action="append", metavar=metavar)
+    else:
+        add(type={_port: int, _time_scale: float}.get(read, str), metavar=metavar)
 
 
 def _names(kind: type[Timings] | type[Limits]) -> str:
