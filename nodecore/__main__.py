@@ -139,7 +139,7 @@ def _start_raft(config: NodeConfig, runtime: loop.Runtime, bound: socket.socket)
         protocol.dial(found.raft_dial)
         protocol.member_change(found.addresses)
 
-    runtime.hear_members(change_members)
+    runtime.tell_members = change_members
     return protocol
 
 

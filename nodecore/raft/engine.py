@@ -22,7 +22,7 @@ from cutheal.nodecore.core.raft import member, messages
 from cutheal.nodecore.core.raft.status import RaftStatus
 from cutheal.nodecore.errors import NodeError, NoLeader, OutcomeUnknown
 from cutheal.nodecore.raft import machine, released, transport
-from cutheal.nodecore.raft.storage import Folder, Keeping, Storage, Unreadable
+from cutheal.nodecore.raft.storage import Folder, Storage, Unreadable
 from cutheal.nodecore.runtime import inbox, logs, loop
 
 _PAUSE_AFTER_FAULT_S = 0.1
@@ -34,7 +34,7 @@ LogRequest = str | ReadRequest
 """The text of a command, or a linearizable read."""
 
 
-MemberRequest = LogRequest | messages.HandOver | messages.SnapshotWanted | messages.MembersWanted
+MemberRequest = LogRequest | messages.Operating
 
 
 class MemberThread(Struct):
@@ -49,7 +49,8 @@ class MemberThread(Struct):
     _counts: logs.EventCounts
     _machine: machine.StateMachine
     _changed: Callable[[RaftStatus], None]
-    _status: RaftStatus
+    status: RaftStatus
+    """What the thread knew at its last turn."""
     _inbox: inbox.Inbox[tuple[MemberRequest, Future[Response]]] = field(default_factory=inbox.Inbox)
     _open: dict[int, tuple[MemberRequest, Future[Response]]] = field(default_factory=dict)
     """Those that wait, by the number that they have for `Raft`."""
@@ -75,10 +76,6 @@ class MemberThread(Struct):
             self._thread.join()
         self._inbox.close()
 
-    def status(self) -> RaftStatus:
-        """Return what the thread knew at its last turn."""
-        return self._status
-
     def put(self, asked: MemberRequest) -> Future[Response]:
         """Ask something, from any thread."""
         answer: Future[Response] = Future()
@@ -103,7 +100,7 @@ class MemberThread(Struct):
         except Exception as error:  # noqa: BLE001  the last resort: whoever waits must learn that it is over
             self._log.write("error", "raft_failed", error=repr(error))
             problem = f"Raft has failed: {error!r}"
-        self._publish(RaftStatus(members=self._status.members, problem=problem))
+        self._publish(RaftStatus(members=self.status.members, problem=problem))
         self._give_up()
         self._has_ended = True
         self._turn_away()
@@ -185,7 +182,7 @@ class MemberThread(Struct):
     def _perform(
         self, effect: messages.RaftEffect, raft: member.Raft, storage: Storage, links: transport.MemberLinks
     ) -> None:
-        if isinstance(effect, Keeping):
+        if isinstance(effect, messages.Keeping):
             storage.keep(effect)
             return
         match effect:
@@ -232,7 +229,7 @@ class MemberThread(Struct):
 
     def _give_up(self) -> None:
         """Nobody here knows any more what becomes of what was asked."""
-        why = self._status.problem or "Raft has failed on this node"
+        why = self.status.problem or "Raft has failed on this node"
         for number, (asked, _) in list(self._open.items()):
             unknown = OutcomeUnknown(f"{why}; it may or may not be done")
             self._answer(number, unknown if isinstance(asked, str) else NoLeader(why))
@@ -241,13 +238,13 @@ class MemberThread(Struct):
         """The thread has ended, and will hear of nothing more."""
         for _, answer in self._inbox.take():
             self._counts.add("raft_requests", "definite")
-            answer.set_exception(NoLeader(f"{self._status.problem}; nothing was done"))
+            answer.set_exception(NoLeader(f"{self.status.problem}; nothing was done"))
 
     # ---- what is told --------------------------------------------------------------------------------
 
     def _note(self, raft: member.Raft, storage: Storage) -> None:
         """Tell what has changed, the disk and the observers."""
-        if raft.commit_index > self._status.commit_index:
+        if raft.commit_index > self.status.commit_index:
             storage.committed(raft.commit_index)
         self._publish(
             RaftStatus(
@@ -262,7 +259,7 @@ class MemberThread(Struct):
         )
 
     def _publish(self, status: RaftStatus) -> None:
-        before, self._status = self._status, status
+        before, self.status = self.status, status
         if (before.role, before.leader, before.term) != (status.role, status.leader, status.term):
             self._log.write("info", "raft_leader", state=status.role, leader=status.leader, term=status.term)
         if before.members != status.members:

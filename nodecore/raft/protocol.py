@@ -57,7 +57,7 @@ class RaftProtocol(protocol.CPProtocol[NodeConfig, protocol.CPRequestProcessor])
         """Have these serve their groups; the later one of a group wins, and hears what comes from now on."""
         self._machine.add(processors)
         if self._engine is not None:
-            self._tell(self._engine.status())
+            self._tell(self._engine.status)
 
     def protocol_metadata(self) -> protocol.ProtocolMetadata:
         """Return leader, term and members of each group: the same for all, they share one Raft."""
@@ -69,7 +69,7 @@ class RaftProtocol(protocol.CPProtocol[NodeConfig, protocol.CPRequestProcessor])
 
     def status(self) -> RaftStatus:
         """Return this node's view of Raft."""
-        return RaftStatus() if self._engine is None else self._engine.status()
+        return RaftStatus() if self._engine is None else self._engine.status
 
     def get_data_async(self, request: protocol.ReadRequest) -> Future[protocol.Response]:
         """Read without waiting: through the log, or from what is applied here when `stale` is asked for."""

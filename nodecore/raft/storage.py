@@ -45,13 +45,6 @@ class KeptFile:
     is_synced: bool = True
     """Whether it outlives a power cut; without that only the end of the process."""
 
-    def __fspath__(self) -> str:
-        return str(self.path)
-
-    def beside(self, suffix: str) -> "KeptFile":
-        """Return the file that has this suffix in its place: `journal.beside(".term")`."""
-        return KeptFile(self.path.with_suffix(suffix), self.is_synced)
-
     def replace(self, data: bytes) -> None:
         """Have it hold this.
 
@@ -151,28 +144,96 @@ _GROWTH_BYTES = 256 * 1024
 _DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
-class Journal:
-    """The log on disk: neither a kill -9, a power cut nor a full disk loses an entry that was answered for.
+class Storage:
+    """Where a member keeps what it must not forget: here nowhere, so a restart forgets."""
 
+    def read(self) -> messages.KeptState:
+        """Return what there is."""
+        return messages.KeptState()
+
+    def keep(self, effect: messages.Keeping) -> None:
+        """Do what the effect says; return when the disk has it. Raises OSError: it has not."""
+
+    def committed(self, index: int) -> None:
+        """Hear how far the log is committed."""
+
+    def has_room(self, length: int) -> bool:  # noqa: ARG002 - for those that have a disk
+        """Tell whether the log can take a command of this length."""
+        return True
+
+    def close(self) -> None:
+        """Keep nothing any more."""
+
+
+class Folder(Storage):
+    """The files of one member: `raft.term`, `raft.journal`, `raft.snapshot`.
+
+    Neither a kill -9, a power cut nor a full disk loses an entry of the log that was answered for.
     Invariants: an append is there whole or not at all; there is room on a full disk for what Raft writes of
     its own accord; an entry that rotted is never taken for one that was being written when the power failed.
 
     Raises:
-        Unreadable: the file is there and is no journal, or has rotted.
+        Unreadable: one of them cannot be read, or has rotted.
+        NotOurs: they are those of another member.
     """
 
-    def __init__(self, kept: KeptFile) -> None:
-        self._kept = kept
-        kept.fresh.unlink(missing_ok=True)
-        self.entries: Sequence[messages.LogEntry] = ()
-        self.commit_index = 0
-        if kept.path.exists():
-            self.entries, self.commit_index = read_journal(kept.path)
-        else:
-            replace_journal(kept, ())
-        self._open(self.entries)
+    def __init__(self, path: Path, own: str, *, is_synced: bool) -> None:
+        path.mkdir(parents=True, exist_ok=True)
+        self._own = own
+        self._term, self._snapshot, self._journal = (
+            KeptFile(path / f"raft.{name}", is_synced) for name in ("term", "snapshot", "journal")
+        )
+        said = self._term.kept() or {}
+        if (owner := said.get("member", own)) != own:
+            raise NotOurs(owner, own)
+        try:
+            self._promises = msgspec.convert(said, messages.Promises)
+        except msgspec.ValidationError as error:
+            raise Unreadable(f"the term {self._term.path} cannot be read: {error}") from error
+        self._journal.fresh.unlink(missing_ok=True)
+        if not self._journal.path.exists():
+            replace_journal(self._journal, ())
+        self._entries, self._commit_index = read_journal(self._journal.path)
+        self._open(self._entries)
 
-    def write_behind(self, after: int, entries: Sequence[messages.LogEntry]) -> None:
+    def read(self) -> messages.KeptState:
+        """Return what was kept last."""
+        entries, self._entries = self._entries, ()  # they are the log's from now on
+        return messages.KeptState(
+            promises=self._promises,
+            snapshot=read_snapshot(self._snapshot.path),
+            entries=tuple(entries),
+            commit_index=self._commit_index,
+        )
+
+    def keep(self, effect: messages.Keeping) -> None:
+        """Do what the effect says, and sync it."""
+        match effect:
+            case messages.KeepPromises(promises):
+                self._term.keep(msgspec.to_builtins(promises) | {"member": self._own})
+            case messages.KeepEntries(after, entries):
+                self._write_behind(after, entries)
+            case messages.KeepSnapshot(snapshot):
+                write_snapshot(self._snapshot, snapshot)
+            case messages.Discard(index):
+                self._discard(index)
+
+    def committed(self, index: int) -> None:
+        """Remember how far the log is committed: a hint that saves time, and may be lost with the power."""
+        self._commit_index = index
+        self._write_end()
+
+    def has_room(self, length: int) -> bool:
+        """Tell whether so much leaves the spare room free; the file grows for it."""
+        return self._reserve(length + SPARE_BYTES)
+
+    def close(self) -> None:
+        """Close the journal."""
+        os.close(self._file)
+
+    # ---- the journal -----------------------------------------------------------------------------
+
+    def _write_behind(self, after: int, entries: Sequence[messages.LogEntry]) -> None:
         """Go on with these entries behind `after`. Raises OSError: the disk is full, the spare room too."""
         place = bisect_left(self._indexes, after + 1)
         if place < len(self._indexes):
@@ -181,18 +242,18 @@ class Journal:
         data = b"".join(records)
         self._reserve(len(data))
         write(self._file, data + _NOTHING, self._ends[-1])
-        self._kept.sync(self._file)
+        self._journal.sync(self._file)
         self._note(entries, records)
         self._write_end()
 
-    def discard(self, index: int) -> None:
+    def _discard(self, index: int) -> None:
         """Forget the entries up to this one; on a full disk, later."""
         if not self._indexes or self._indexes[0] > index:
             return
-        kept = [entry for entry in read_journal(self._kept.path)[0] if entry.index > index]
+        kept = [entry for entry in read_journal(self._journal.path)[0] if entry.index > index]
         before = self._file
         try:
-            replace_journal(self._kept, kept, self.commit_index)
+            replace_journal(self._journal, kept, self._commit_index)
         except OSError as error:
             if error.errno not in _DISK_FULL:
                 raise
@@ -200,27 +261,14 @@ class Journal:
         self._open(kept)
         os.close(before)
 
-    def committed(self, index: int) -> None:
-        """Remember how far the log is committed: a hint that saves time, and may be lost with the power."""
-        self.commit_index = index
-        self._write_end()
-
-    def has_room(self, length: int) -> bool:
-        """Tell whether so much leaves the spare room free; the file grows for it."""
-        return self._reserve(length + SPARE_BYTES)
-
-    def close(self) -> None:
-        """Close the file."""
-        os.close(self._file)
-
     def _open(self, entries: Sequence[messages.LogEntry]) -> None:
         """Go on with a file that holds these."""
         self._indexes: list[int] = []
         self._ends, self._sums = [HEADER.size], [0]
         """Where each entry ends, and what the sum of the next one goes on from; before the first one too."""
         self._note(entries, list(_records(entries, 0)))
-        self._file = os.open(self._kept, os.O_RDWR | os.O_CLOEXEC)
-        self._kept.sync(self._file)  # whoever was killed may have written and not yet synced
+        self._file = os.open(self._journal.path, os.O_RDWR | os.O_CLOEXEC)
+        self._journal.sync(self._file)  # whoever was killed may have written and not yet synced
         self._reserved = self._ends[-1]
         self._write_end()
         self.has_room(0)
@@ -235,11 +283,11 @@ class Journal:
         """Remove the entries from this place on."""
         del self._indexes[place:], self._ends[place + 1 :], self._sums[place + 1 :]
         self._write_end()
-        self._kept.sync(self._file)  # before what follows is written over: it was certain up to there
+        self._journal.sync(self._file)  # before what follows is written over: it was certain up to there
         write(self._file, _NOTHING, self._ends[-1])
 
     def _write_end(self) -> None:
-        write(self._file, _END.pack(self.commit_index, _FORMAT, self._ends[-1]), _END_AT)
+        write(self._file, _END.pack(self._commit_index, _FORMAT, self._ends[-1]), _END_AT)
 
     def _reserve(self, length: int) -> bool:
         """Have the disk keep so much room behind the last entry; return whether it has it.
@@ -329,86 +377,3 @@ def write_snapshot(kept: KeptFile, snapshot: messages.Snapshot) -> None:
     """Have the file hold this snapshot. Raises OSError: the disk is full; it is as it was."""
     data = msgspec.msgpack.encode(snapshot)
     kept.replace(SNAPSHOT_NAME + _SUM.pack(zlib.crc32(data)) + data)
-
-
-Keeping = messages.KeepPromises | messages.KeepEntries | messages.KeepSnapshot | messages.Discard
-"""The effects that are for the disk."""
-
-
-class Storage:
-    """Where a member keeps what it must not forget: here nowhere, so a restart forgets."""
-
-    def read(self) -> messages.KeptState:
-        """Return what there is."""
-        return messages.KeptState()
-
-    def keep(self, effect: Keeping) -> None:
-        """Do what the effect says; return when the disk has it. Raises OSError: it has not."""
-
-    def committed(self, index: int) -> None:
-        """Hear how far the log is committed."""
-
-    def has_room(self, length: int) -> bool:  # noqa: ARG002 - for those that have a disk
-        """Tell whether the log can take a command of this length."""
-        return True
-
-    def close(self) -> None:
-        """Keep nothing any more."""
-
-
-class Folder(Storage):
-    """The files of one member: `raft.term`, `raft.journal`, `raft.snapshot`.
-
-    Raises:
-        Unreadable: one of them cannot be read.
-        NotOurs: they are those of another member.
-    """
-
-    def __init__(self, path: Path, own: str, *, is_synced: bool) -> None:
-        path.mkdir(parents=True, exist_ok=True)
-        self._own = own
-        self._term, self._snapshot, self._log = (
-            KeptFile(path / f"raft.{name}", is_synced) for name in ("term", "snapshot", "journal")
-        )
-        said = self._term.kept() or {}
-        if (owner := said.get("member", own)) != own:
-            raise NotOurs(owner, own)
-        try:
-            self._promises = msgspec.convert(said, messages.Promises)
-        except msgspec.ValidationError as error:
-            raise Unreadable(f"the term {self._term.path} cannot be read: {error}") from error
-        self._journal = Journal(self._log)
-
-    def read(self) -> messages.KeptState:
-        """Return what was kept last."""
-        entries, self._journal.entries = self._journal.entries, ()  # they are the log's from now on
-        return messages.KeptState(
-            promises=self._promises,
-            snapshot=read_snapshot(self._snapshot.path),
-            entries=tuple(entries),
-            commit_index=self._journal.commit_index,
-        )
-
-    def keep(self, effect: Keeping) -> None:
-        """Do what the effect says, and sync it."""
-        match effect:
-            case messages.KeepPromises(promises):
-                self._term.keep(msgspec.to_builtins(promises) | {"member": self._own})
-            case messages.KeepEntries(after, entries):
-                self._journal.write_behind(after, entries)
-            case messages.KeepSnapshot(snapshot):
-                write_snapshot(self._snapshot, snapshot)
-            case messages.Discard(index):
-                self._journal.discard(index)
-
-    def committed(self, index: int) -> None:
-        """Remember it, with no hurry."""
-        self._journal.committed(index)
-
-    def has_room(self, length: int) -> bool:
-        """Tell whether the log can take a command of this length."""
-        return self._journal.has_room(length)
-
-    def close(self) -> None:
-        """Close the journal."""
-        self._journal.close()

@@ -166,7 +166,8 @@ class Runtime:
         self.probes = probes.Probes(self.deliver, dict(config.probe_dial))
         self._deadline_s: float | None = None
         self._running = False
-        self._tell_members: Callable[[MemberList], None] = lambda _found: None
+        self.tell_members: Callable[[MemberList], None] = lambda _found: None
+        """Called with every new list of members, when the core knows it."""
         self._timer = threading.Thread(target=self._run_timer, name="timer", daemon=True)
         lookup, known = lookup or member_lookup(config), MemberList(config.members, dict(config.dial))
         self.lookup = LookupWatch(lookup, known, config.address, log, self._members_found)
@@ -237,14 +238,10 @@ class Runtime:
         with self._lock:
             self._peers.keep_only(addresses)
 
-    def hear_members(self, told: Callable[[MemberList], None]) -> None:
-        """Call `told` with every new list of members from now on, when the core knows it."""
-        self._tell_members = told
-
     def _members_found(self, found: MemberList) -> None:
         try:
             self.change_members(found.addresses, found.dial)
-            self._tell_members(found)
+            self.tell_members(found)
         except Exception as error:  # noqa: BLE001  a fault in one event must not end the thread that looks
             self._log_fault(events.MembersChanged(found.addresses), error)
 

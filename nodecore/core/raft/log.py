@@ -18,9 +18,8 @@ class RaftLog:
         self.snapshot = snapshot
         self._entries = list(entries)
         is_next = self.first_index == snapshot.index + 1
-        if not is_next and not any(
-            (e.index, e.term) == (snapshot.index, snapshot.term) for e in self._entries
-        ):
+        has_its_end = any((e.index, e.term) == (snapshot.index, snapshot.term) for e in self._entries)
+        if not (is_next or has_its_end):
             self._entries.clear()
 
     @property

@@ -7,7 +7,6 @@ whatever a member says rests on what its disk has.
 """
 
 from collections.abc import Callable, Iterable
-from typing import assert_never
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -178,8 +177,6 @@ class Raft:
                 self.is_full = is_full
             case Tick():
                 pass
-            case _:
-                assert_never(event)
 
     def _advance(self, now: float) -> None:
         """Do everything whose time has come."""
@@ -259,8 +256,6 @@ class Raft:
             case messages.Appended() | messages.PartTaken() | messages.AskIndex():
                 if self.role is RaftRole.LEADER:
                     self._hear_as_leader(source, message, now)
-            case _:
-                assert_never(message)
 
     def _promise(self, promises: messages.Promises) -> None:
         self.promises = promises
@@ -410,10 +405,8 @@ class Raft:
     def _take_snapshot(self) -> None:
         self._snapshot_tried = index = self.applied_index
         if index > self.log.snapshot.index:
-            members = self.log.members_at(index).members
-            self._out.append(
-                messages.TakeSnapshot(messages.Snapshot(index, self.log.term_at(index) or 0, members))
-            )
+            term, members = self.log.term_at(index) or 0, self.log.members_at(index).members
+            self._out.append(messages.TakeSnapshot(messages.Snapshot(index, term, members)))
 
     # ---- a leader (3.5, 3.6, 6.4) --------------------------------------------------------------------------
 
@@ -533,20 +526,19 @@ class Raft:
 
     def _count(self, now: float) -> None:
         """Commit entries of this term that a majority has, and with them all before (section 3.6.2)."""
-        index = self._majority_has(
-            {member: p.match for member, p in self._reign.progress.items()}, self.log.last_index
-        )
+        index = self._majority_has(lambda progress: progress.match, self.log.last_index)
         if self.log.term_at(index) == self.term:
             self._commit(index)
-        confirmed = self._majority_has({m: p.round for m, p in self._reign.progress.items()}, self._round)
+        confirmed = self._majority_has(lambda progress: progress.round, self._round)
         for source, asked, read_index, round_ in self._reign.reads:
             if round_ <= confirmed:
                 self._say(source, messages.TellIndex(asked.asker, asked.number, read_index), now)
         self._reign.reads[:] = [read for read in self._reign.reads if read[3] > confirmed]
 
-    def _majority_has(self, others: dict[str, int], own: int) -> int:
+    def _majority_has(self, number_of: Callable[[MemberProgress], int], own: int) -> int:
         """Return the greatest number that a majority of the members has reached."""
-        reached = sorted(own if member == self.own else others[member] for member in self.members)
+        others = self._reign.progress
+        reached = sorted(own if member == self.own else number_of(others[member]) for member in self.members)
         return reached[(len(reached) - 1) // 2]
 
     def _begin_round(self) -> bool:
@@ -575,9 +567,8 @@ class Raft:
         ready = [member for member in coming if progress[member].match >= max(1, self.commit_index - NEARLY)]
         leaving = [member for member in members if member not in wanted and member != self.own]
         if leaving:
-            self._add(
-                [messages.LogEntry(0, 0, members=tuple(member for member in members if member != leaving[0]))]
-            )
+            staying = tuple(member for member in members if member != leaving[0])
+            self._add([messages.LogEntry(0, 0, members=staying)])
         elif ready:
             self._add([messages.LogEntry(0, 0, members=tuple(sorted([*members, ready[0]])))])
         elif self.own not in wanted and is_due:
@@ -590,11 +581,8 @@ def _rank(effect: messages.RaftEffect) -> int:
 
     Those it may send before, for it cannot commit them alone.
     """
-    return (
-        1
-        if isinstance(effect, messages.Send) and isinstance(effect.message, messages.Append)
-        else _rank_stored_first(effect)
-    )
+    is_append = isinstance(effect, messages.Send) and isinstance(effect.message, messages.Append)
+    return 1 if is_append else _rank_stored_first(effect)
 
 
 def _rank_stored_first(effect: messages.RaftEffect) -> int:

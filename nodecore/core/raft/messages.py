@@ -165,21 +165,12 @@ class TellIndex(Struct, frozen=True, tag=True, array_like=True):
     index: int
 
 
-RaftMessage = (
-    Append
-    | Appended
-    | Committed
-    | SnapshotPart
-    | PartTaken
-    | AskVote
-    | Vote
-    | Outdated
-    | StandNow
-    | Propose
-    | NotTaken
-    | AskIndex
-    | TellIndex
-)
+Replicating = Append | Appended | Committed | SnapshotPart | PartTaken
+Electing = AskVote | Vote | Outdated | StandNow
+HandingOn = Propose | NotTaken | AskIndex | TellIndex
+"""What clients ask of a member goes to its leader."""
+
+RaftMessage = Replicating | Electing | HandingOn
 
 # ---- events -----------------------------------------------------------------------------------------
 
@@ -228,9 +219,10 @@ class DiskChanged(Struct, frozen=True):
     is_full: bool
 
 
-RaftEvent = (
-    Heard | ClientsAsked | MembersWanted | HandOver | SnapshotWanted | SnapshotTaken | DiskChanged | Tick
-)
+Operating = MembersWanted | HandOver | SnapshotWanted
+"""What operators and the list of members ask for."""
+
+RaftEvent = Heard | ClientsAsked | Operating | SnapshotTaken | DiskChanged | Tick
 
 # ---- effects, to be done in their order; one that fails ends this member as a kill would ------------
 
@@ -305,16 +297,7 @@ class Ordered(Struct, frozen=True):
     problem: str
 
 
-RaftEffect = (
-    KeepPromises
-    | KeepEntries
-    | KeepSnapshot
-    | Discard
-    | Send
-    | Apply
-    | Restore
-    | Serve
-    | Fail
-    | TakeSnapshot
-    | Ordered
-)
+Keeping = KeepPromises | KeepEntries | KeepSnapshot | Discard
+"""The effects that are for the disk."""
+
+RaftEffect = Keeping | Send | Apply | Restore | Serve | Fail | TakeSnapshot | Ordered
