@@ -41,7 +41,6 @@ class Node:
         self._parts = NodeParts(config, resources, clock_offset_s)
         self._membership = member_changes.MemberReports(self._parts)
         self._cp = PersistentRequests(self._parts) if self._parts.has_cp else None
-        self._started = False
         self._deadline: float | None = None
 
     def handle(self, event: events.NodeEvent, now: float) -> list[events.NodeEffect]:
@@ -49,8 +48,9 @@ class Node:
         parts = self._parts
         if self._deadline is not None and now - self._deadline > parts.timings.beat_s / 2:
             parts.expiry.stall(now - self._deadline, now)
-        if not self._started:
-            self._start(now)
+        if parts.expiry.timer.due is None:  # the first event
+            parts.replica.clock.begin(now)
+            parts.expiry.timer.due = now + parts.timings.judge_s
         self._take(event, now)
         due = self._earliest_due()
         if due is not None and due <= now:  # most events make nothing due
@@ -288,11 +288,6 @@ class Node:
             parts.probing.due.earliest() if loaded and parts.has_cp else None,
             parts.health.due,
         )
-
-    def _start(self, now: float) -> None:
-        self._started = True
-        self._parts.replica.clock.begin(now)
-        self._parts.expiry.timer.due = now + self._parts.timings.judge_s
 
     def _advance(self, now: float) -> None:
         """Do everything whose time has come."""

@@ -306,7 +306,7 @@ class Runtime:
             case events.Notify():
                 self.listeners.publish(effect)
             case events.Push():
-                self.push.send(effect)
+                self.push.put(effect)
                 self.counts.add("pushes")
             case events.CheckInstance():
                 self.probes.send(effect)

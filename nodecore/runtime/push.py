@@ -17,22 +17,14 @@ ACK_BYTES_MAX = 4096
 """An acknowledgement has some 60 bytes."""
 
 
-class PushSocket:
-    """Sends from this interface what it is given; acknowledgements are delivered by its thread."""
+class PushSocket(inbox.Worker[Push]):
+    """Sends from this interface what it is given, at `close` too; its thread delivers acknowledgements."""
 
     def __init__(self, host: str, log: logs.LogWriter, deliver: Callable[[PushAcked], None]) -> None:
+        super().__init__("push", self._run)
         self._host = host
         self._log = log
         self._deliver = deliver
-        self._worker = inbox.Worker[Push]("push", self._run)
-
-    def send(self, push: Push) -> None:
-        """Have a push sent. Returns at once."""
-        self._worker.put(push)
-
-    def close(self) -> None:
-        """Send what was handed over, then end the thread. Raises RuntimeError: it does not end."""
-        self._worker.close()
 
     def _run(self) -> None:
         family = socket.AF_INET6 if ":" in self._host else socket.AF_INET
@@ -40,8 +32,8 @@ class PushSocket:
             udp.bind((self._host, 0))
             udp.setblocking(False)
             selector.register(udp, selectors.EVENT_READ)
-            selector.register(self._worker, selectors.EVENT_READ)
-            while not self._worker.is_closed:
+            selector.register(self, selectors.EVENT_READ)
+            while not self.is_closed:
                 if any(key.fileobj is udp for key, _ in selector.select()):
                     self._receive(udp)
                 self._send(udp)
@@ -49,7 +41,7 @@ class PushSocket:
 
     def _send(self, udp: socket.socket) -> None:
         """What cannot be sent is logged: the client polls, and is sent it again like what it did not get."""
-        for push in self._worker.take():
+        for push in self.take():
             packet, limit = encode_push(push), packet_bytes_max(push.subscriber.agent)
             if len(packet) > limit:
                 self._tell(push, f"{len(packet)} bytes, and this client reads {limit}")

@@ -7,7 +7,6 @@ application has seen to the identity.
 from msgspec.structs import replace
 
 from cutheal.nodecore.core.model import messages, records
-from cutheal.nodecore.core.model.messages import FetchSnapshot, PeerMessage, Pull, SnapshotAnswer, SyncDelete
 from cutheal.nodecore.errors import Malformed
 from cutheal.nodecore.runtime.wire import bodies, members, parameters
 from cutheal.nodecore.web.application import Request, await_reply, leave_if_long
@@ -21,18 +20,18 @@ def put_datum(request: Request) -> members.HttpAnswer:
 
 def delete_datum(request: Request) -> members.HttpAnswer:
     """DELETE /distro/datum: deleted keys."""
-    return _answer(request, SyncDelete(members.decode_keys(request.body())))
+    return _answer(request, messages.SyncDelete(members.decode_keys(request.body())))
 
 
 def get_datum(request: Request) -> members.HttpAnswer:
     """GET /distro/datum, with the keys in a JSON body."""
     keys = members.decode_keys(request.body())
-    return _answer(request, messages.PullLists(keys) if _by_version(request) else Pull(keys))
+    return _answer(request, messages.PullLists(keys) if _by_version(request) else messages.Pull(keys))
 
 
 def get_datums(request: Request) -> members.HttpAnswer:
     """GET /distro/datums: the snapshot."""
-    return _answer(request, FetchSnapshot())
+    return _answer(request, messages.FetchSnapshot())
 
 
 def put_checksum(request: Request) -> members.HttpAnswer:
@@ -74,13 +73,13 @@ def report(request: Request) -> members.HttpAnswer:
     return _answer(request, message, message.member.address)
 
 
-def _answer(request: Request, message: PeerMessage, source: str = "") -> members.HttpAnswer:
+def _answer(request: Request, message: messages.PeerMessage, source: str = "") -> members.HttpAnswer:
     source = source or request.header("Request-Source") or ""
     request.log_received(source, type(message).__name__, members.describe_keys(message))
     answer = await_reply(request.runtime.ask_as_peer(message, source))
-    if isinstance(answer, messages.DataAnswer | SnapshotAnswer):
+    if isinstance(answer, messages.DataAnswer | messages.SnapshotAnswer):
         leave_if_long(records.instances_in(*answer.data))
-    if isinstance(answer, SnapshotAnswer) and not _by_version(request):
+    if isinstance(answer, messages.SnapshotAnswer) and not _by_version(request):
         answer = replace(answer, lists=None)
     return members.encode_peer_answer(answer)
 

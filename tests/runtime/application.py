@@ -143,7 +143,7 @@ def _started(core: Core | None, settings: NodeConfig, *, is_mute: bool) -> Itera
     runtime = Runtime(core or Node(settings), settings, LogWriter("s1", "debug", io.StringIO()))
     if is_mute:  # neither checks instances nor pushes to subscribers
         runtime.probes.send = lambda _probe: None  # type: ignore[method-assign]
-        runtime.push.send = lambda _push: None  # type: ignore[method-assign]
+        runtime.push.put = lambda _push: None  # type: ignore[method-assign]
     runtime.start()
     try:
         if core is None and settings.members == (settings.address,):

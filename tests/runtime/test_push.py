@@ -162,4 +162,4 @@ def test_a_subscription_that_cannot_be_is_refused_by_name(
 
 def test_a_node_without_subscribers_has_no_udp_socket() -> None:
     with running(ScriptedCore(), NodeConfig(name="s1")) as runtime:
-        assert runtime.push._worker.thread.ident is None
+        assert runtime.push.thread.ident is None

@@ -37,9 +37,8 @@ _WORDS = {
 }
 
 
-def dump(value: object) -> bytes:
-    """Return `value` as compact UTF-8 JSON."""
-    return msgspec.json.encode(value)
+dump = msgspec.json.encode
+"""Returns a value as compact UTF-8 JSON."""
 
 
 def load(kind: type[_Value], body: bytes | str | msgspec.Raw, what: str) -> _Value:

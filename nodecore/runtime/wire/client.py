@@ -11,8 +11,7 @@ from msgspec import Struct
 from cutheal.nodecore.core.model import answers, events, operations, records
 from cutheal.nodecore.core.model.records import Instance, Instances, Service, bare_name, group_of, service_of
 from cutheal.nodecore.errors import Malformed
-from cutheal.nodecore.runtime.wire import bodies
-from cutheal.nodecore.runtime.wire.members import HttpAnswer, text_answer
+from cutheal.nodecore.runtime.wire import bodies, members
 
 JAVA_AGENT = "Nacos-Java-Client"
 """npm's client calls itself so too, and expects the same."""
@@ -226,11 +225,11 @@ CODE_OK = 10200
 CODE_UNKNOWN_INSTANCE = 20404
 
 
-def refusal(status: int, sentence: str, *, definite: bool) -> HttpAnswer:
+def refusal(status: int, sentence: str, *, definite: bool) -> members.HttpAnswer:
     """Return a no; a 503 also says whether it is certain that nothing was done."""
     if status != HTTPStatus.SERVICE_UNAVAILABLE:
-        return text_answer(status, sentence)
-    return text_answer(status, sentence, **{OUTCOME_HEADER: "definite" if definite else "indefinite"})
+        return members.text_answer(status, sentence)
+    return members.text_answer(status, sentence, **{OUTCOME_HEADER: "definite" if definite else "indefinite"})
 
 
 def beat_body(answer: answers.BeatAnswer) -> dict[str, object]:
