@@ -93,7 +93,7 @@ MOVED = {
     "harness.links.targets": "harness.links.proof.targets",
     "harness.links.targets.Target": "harness.faults.link.Target",
     "harness.links.toxiproxy": "harness.links.server",
-    "harness.links.verify": "harness.links.proof.verify",
+    "harness.links.verify": "harness.links.proof.matrix",
     "harness.links.wiring": "harness.links.proxies",
     "harness.links.wiring.Wiring": "harness.links.proxies.Proxies",
     "harness.load.attendance": "harness.load.load",

@@ -14,15 +14,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from io import BufferedReader
 from threading import RLock
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from msgspec import Struct
 
 from cutheal.harness.faults.link import socket_address
-
-if TYPE_CHECKING:
-    from toxiproxy import Toxiproxy
 
 READ_BYTES = 65_536
 LINE_END = b"\r\n"
@@ -256,14 +253,6 @@ class ToxiproxyApi:
             for start in range(0, len(calls), BATCH):
                 answers += self._batch(calls[start : start + BATCH])
         return answers
-
-    def library_client(self) -> "Toxiproxy":
-        """Return a toxiproxy-python client of this server."""
-        from toxiproxy import Toxiproxy  # noqa: PLC0415 - 0.1 s that only its users pay
-
-        client = Toxiproxy()
-        client.update_api_consumer(*socket_address(self.api_address))
-        return client
 
     def close(self) -> None:
         """Close the connection; the next call opens another."""

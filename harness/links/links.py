@@ -4,23 +4,22 @@ Invariant: the ledger is the truth. What the link server has is made to follow i
 compared with it, by the server's own view and by probes, before the call returns.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from threading import RLock
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from cutheal.clock import monotonic
 from cutheal.harness.faults.cut import Cut, Effects
 from cutheal.harness.faults.fault import CutInForce, say_nothing
 from cutheal.harness.faults.ledger import Ledger, LossObserver, Wanted, effects_of_all
-from cutheal.harness.faults.link import Link
+from cutheal.harness.faults.link import Link, socket_address
 from cutheal.harness.links.api import LinkServerDied, ToxiproxyApi
-from cutheal.harness.links.proof.datagrams import Datagrams
-from cutheal.harness.links.proof.matrix import FaultNotInForce, Matrix
+from cutheal.harness.links.proof.exchange import IMPATIENCE_REAL_S, PATIENCE_REAL_S
+from cutheal.harness.links.proof.matrix import FaultNotInForce, LinkFinding, Matrix, compare
+from cutheal.harness.links.proof.prober import Prober
 from cutheal.harness.links.proof.targets import TargetNotAnswering, Targets, by_path
-from cutheal.harness.links.proof.verify import LinkFinding, LookOut, Verifier
-from cutheal.harness.links.proxies import Proxies, Revive, give_up
+from cutheal.harness.links.proxies import Proxies, Revive, ServerView, effects_in, give_up
 from cutheal.harness.links.server import title
 from cutheal.harness.processes.process import Condition
 from cutheal.harness.programs.protocol import Probing
@@ -28,6 +27,15 @@ from cutheal.harness.topology import Edge
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
+
+    from cutheal.harness.links.proof.datagrams import Datagrams
+
+
+class LookOut(LossObserver, Protocol):
+    """Who sees to it that no party gets past its links."""
+
+    def around(self, links: Collection[Link], wanted: Wanted) -> tuple[str, ...]:
+        """Follow what is wanted of the links; return a line for each connection that went around a cut."""
 
 
 class Links:
@@ -57,8 +65,13 @@ class Links:
         self._ledger = Ledger()
         self._proxies = Proxies(api, prefix, revive)
         self._targets = Targets(probing, secret, start_real_s)
-        self._verifier = Verifier(self._proxies, self._targets)
-        self._cuts_made: set[Cut] = set()
+        self._prober = Prober(self._targets)
+        self.datagrams: Datagrams | None = None
+        """Further links, which are looked at with all others."""
+        self.guard: LookOut | None = None
+        """What it sees is a part of each proof."""
+        self.may_still_arrive = False
+        """Whether something that was sent during a cut may arrive after its heal."""
         self.on_restored: Callable[[], object] = lambda: None
         """Called when another link server carries the links: all connections have ended."""
         self.check_cut: Callable[[str, Collection[str]], object] = lambda _cut, _parties: None
@@ -77,11 +90,6 @@ class Links:
         return title(self.server.backend, self.server.version)
 
     @property
-    def may_still_arrive(self) -> bool:
-        """Whether something that was sent during a cut may arrive after its heal."""
-        return not all(cut.only_loses for cut in self._cuts_made)
-
-    @property
     def links(self) -> tuple[Link, ...]:
         """Return all links in the order in which they were added."""
         return tuple(self._proxies.links.values())
@@ -92,7 +100,11 @@ class Links:
 
     def toxiproxy(self) -> "Toxiproxy":
         """Return a toxiproxy-python client; what it changes shows in the next verification."""
-        return self.server.library_client()
+        from toxiproxy import Toxiproxy  # noqa: PLC0415 - 0.1 s that only its users pay
+
+        client = Toxiproxy()
+        client.update_api_consumer(*socket_address(self.server.api_address))
+        return client
 
     # ---- making links ----
 
@@ -114,26 +126,26 @@ class Links:
         """Remove every link from or to a party. Raises LinkServerDied."""
         with self._lock:
             gone = [link for link in self.links if party in (link.source, link.target)]
-            self._verifier.forget(link.name for link in gone)
+            self._prober.forget(link.name for link in gone)
             for upstream in self._proxies.remove(gone):
                 self._targets.remove(upstream)
-            if self._verifier.datagrams:
-                self._verifier.datagrams.remove(party)
+            if self.datagrams:
+                self.datagrams.remove(party)
 
     def restore(self, api: ToxiproxyApi) -> None:
         """Make all links again on a link server that replaces one that died, cut as they were; verified."""
         with self._lock:
-            self._verifier.close()
+            self._prober.close()
             for target in self._proxies.restore(api, self._wanted()):
                 self._targets.add(target)
             self.on_restored()
             self.see_parties()
-            self._look().proved("restoring the links on another link server")
+            self._look_at_all().proved("restoring the links on another link server")
 
     def close(self) -> None:
         """Remove every link. A link server that died has none any more."""
         with self._lock:
-            self._verifier.close()
+            self._prober.close()
             with suppress(LinkServerDied):
                 self._proxies.remove(self.links)
 
@@ -163,7 +175,7 @@ class Links:
             )
             self.see_parties()
             self.check_cut(fault.description, {party for edge in edges for party in edge})
-            self._cuts_made.add(cut)
+            self.may_still_arrive |= not cut.only_loses
             try:
                 self._put_in_force(fault)
             except BaseException:
@@ -198,22 +210,12 @@ class Links:
 
     def are_at_peace(self) -> bool:
         """Whether no link is cut and no party is dead or paused."""
-        return not (self.cut_now() or self._verifier.silent)
+        return not (self.cut_now() or self._targets.silent)
 
     def observe_loss(self, observer: LossObserver) -> None:
         """Tell an observer now, and at each cut and heal from now on, whose datagrams are lost."""
         with self._lock:
             self._ledger.observe_loss(observer)
-
-    def carry(self, datagrams: Datagrams) -> None:
-        """Cut and verify these links with all others from now on."""
-        self._verifier.datagrams = datagrams
-        self.observe_loss(datagrams)
-
-    def guard(self, guard: LookOut) -> None:
-        """Have it follow each cut and heal from now on; what it sees is a part of their proof."""
-        self._verifier.guard = guard
-        self.observe_loss(guard)
 
     # ---- how the parties are ----
 
@@ -238,9 +240,9 @@ class Links:
         """Say how a party's process is: links to one that is not `running` are judged by view only."""
         with self._lock:
             if condition == Condition.RUNNING:
-                self._verifier.silent.discard(party)
+                self._targets.silent.discard(party)
                 return
-            self._verifier.silent.add(party)
+            self._targets.silent.add(party)
             wanted = self._wanted()
             for link in self.links:
                 if party in (link.source, link.target):
@@ -260,16 +262,42 @@ class Links:
             LinkServerDied: no answer.
         """
         with self._lock:
-            return self._look(answered).proved("verifying the links")
+            return self._look_at_all(answered).proved("verifying the links")
 
     def matrix(self) -> Matrix:
         """Probe every link like `verify` and return what was found, as intended or not."""
         with self._lock:
             self.see_parties()
-            return self._look().seen
+            return Matrix(self._look_at_all().seen)
 
-    def _look(self, answered: Collection[str] = ()) -> LinkFinding:
-        return self._verifier.look(self._wanted(), self._proxies.links, answered=answered)
+    def _look_at_all(self, answered: Collection[str] = ()) -> LinkFinding:
+        self._prober.take_as_answered(self._named(answered))
+        probed = [link for link in self.links if link.name not in answered]
+        return self._look(self._wanted(), self._proxies.view(), probed, self._proxies.links)
+
+    def _look(
+        self, wanted: Wanted, view: ServerView, probed: Collection[Link] | None, touched: Collection[str] = ()
+    ) -> LinkFinding:
+        """Look at every link once.
+
+        Args:
+            wanted: what each link should be.
+            view: the link server's own, of after the last change.
+            probed: all others are judged by the view alone. None: nothing is sent, not even a datagram.
+            touched: names of those that are probed over a new connection too.
+        """
+        problems = self._proxies.problems(view, wanted)
+        patience_real_s = IMPATIENCE_REAL_S if problems else PATIENCE_REAL_S
+        readings = self._prober.look(probed, wanted, touched, patience_real_s) if probed else {}
+        finding = compare(self.links, wanted, effects_in(view, view), problems, readings)
+        if self.guard:
+            finding += LinkFinding(wrong=self.guard.around(self.links, wanted))
+        if self.datagrams and probed is not None:
+            finding += self.datagrams.look()
+        return finding
+
+    def _named(self, names: Iterable[str]) -> list[Link]:
+        return [self._proxies.links[name] for name in names]
 
     def _wanted(self) -> dict[str, Effects]:
         return self._ledger.wanted(self.links)
@@ -282,13 +310,15 @@ class Links:
         # 1. From here on the ledger wants the cut. Have connections open that it will meet.
         self._ledger.begin(fault)
         wanted = self._wanted()
-        self._verifier.make_ready(touched, before, wanted)
+        self._prober.make_ready(self._named(touched), before, wanted)
         # 2. Bring the link server there.
         plan = self._proxies.plan({name: before[name] for name in touched}, wanted)
         view = self._proxies.carry_out(plan.stages)
-        self._verifier.forget_made_anew(plan.made_anew, wanted)
+        #    Connections that ended with a proxy that was made anew, and not by the cut itself, are forgotten:
+        #    a busy kernel tells of their end only a moment later. That of the others remains to be seen.
+        self._prober.forget(link.name for link in self._prober.lasting(self._named(plan.made_anew), wanted))
         # 3. Look whether every link is as wanted.
-        self._verifier.look(wanted, touched, view).proved(f"cutting {fault.description}")
+        self._look(wanted, view, self.links, touched).proved(f"cutting {fault.description}")
         fault.in_force_since = monotonic()
 
     def _end(self, faults: Sequence[CutInForce], when: str) -> None:
@@ -296,28 +326,28 @@ class Links:
             before = self._wanted()
             for fault in faults:
                 fault.note_end()
-            # 1. Look whether the cuts held to the end.
-            held = self._verifier.look_at_cuts(before)
+            # 1. Look whether the cuts held to the end; whole links are not probed.
+            view = self._proxies.view()
+            held = self._look(before, view, [link for link in self.links if before[link.name]])
             # 2. From here on the ledger wants them no more. What was held arrives, and is answered, before
             #    anything else ends, which may close its connection.
             self._ledger.end(faults)
             wanted = self._wanted()
             changed = [name for name in wanted if wanted[name] != before[name]]
-            plan = self._proxies.plan_end(held.view, changed, wanted)
+            plan = self._proxies.plan_end(view, changed, wanted)
             unanswered = []
             if plan.let_go:
                 self._proxies.carry_out(plan.stages[:1])
-                unanswered = self._verifier.await_held(plan.let_go, wanted)
+                unanswered = self._prober.await_held(self._named(plan.let_go), wanted)
             view = self._proxies.carry_out(plan.stages[1:] if plan.let_go else plan.stages)
-            self._verifier.forget(changed)
+            self._prober.forget(changed)
         except BaseException:
             self._take_back(faults)
             raise
         # 3. Look whether every link is as wanted now; what was wrong before the heal is told in any case.
         try:
-            finding = self._verifier.look(wanted, changed, view)
-            lost = [f"{name}: what was held has not been answered" for name in unanswered]
-            replace(finding, wrong=(*finding.wrong, *lost)).proved(when)
+            lost = tuple(f"{name}: what was held has not been answered" for name in unanswered)
+            (self._look(wanted, view, self.links, changed) + LinkFinding(wrong=lost)).proved(when)
         except (FaultNotInForce, TargetNotAnswering) as after:
             if held.wrong:
                 after.add_note(f"and before that: {held.error(f'just before {when}')}")
@@ -330,12 +360,12 @@ class Links:
         touched = {name for fault in faults for name, _ in fault.effects} & self._proxies.links.keys()
         with suppress(LinkServerDied):  # which has nothing cut then
             self._proxies.recover(touched, self._wanted())
-        self._verifier.forget(touched)
+        self._prober.forget(touched)
 
     def _follow_party(self, party: str, before: Wanted, when: str) -> None:
         """Bring the links that lead to a party to what is wanted of them now."""
         wanted = self._wanted()
         leading = {link.name: before[link.name] for link in self.links if link.target == party}
         view = self._proxies.carry_out(self._proxies.plan(leading, wanted).stages)
-        self._verifier.forget(leading)
-        self._verifier.look_at_view(wanted, view).proved(when)
+        self._prober.forget(leading)
+        self._look(wanted, view, probed=None).proved(when)

@@ -49,6 +49,7 @@ class LinkNetwork(Links):
 
     time = None
     has_hosts = False
+    guard: GuardHost | None
 
     def __init__(
         self,
@@ -89,7 +90,6 @@ class LinkNetwork(Links):
         self.instances: list[CheckedInstance] = []
         self.relay: DatagramHost | None = None
         """Of the pushes to agents that subscribe; comes with the first of them."""
-        self._guard: GuardHost | None = None
 
     @property
     def names(self) -> list[str]:
@@ -99,7 +99,7 @@ class LinkNetwork(Links):
     @property
     def pids(self) -> list[int]:
         """Of the processes that it has besides the link server."""
-        return [one.process.pid for one in (self.relay, self._guard) if one]
+        return [one.process.pid for one in (self.relay, self.guard) if one]
 
     # ---- nodes ----
 
@@ -108,13 +108,13 @@ class LinkNetwork(Links):
         if protocol.has_front_door(self._program):
             self.check_cut = check_cut
         if self._is_guarded:
-            self._guard = GuardHost(self._launcher, self._reserve(1)[0], self._folder, roots)
-            self.guard(self._guard)
+            self.guard = GuardHost(self._launcher, self._reserve(1)[0], self._folder, roots)
+            self.observe_loss(self.guard)
 
     def know_processes(self) -> None:
         """Tell the guard of them."""
-        if self._guard:
-            self._guard.know_processes()
+        if self.guard:
+            self.guard.know_processes()
 
     def open(self, names: Sequence[str]) -> dict[str, Ports]:
         """Deal ports to new nodes, in ring order among themselves; make every link from and to them."""
@@ -135,8 +135,8 @@ class LinkNetwork(Links):
         if self._is_heard:
             self._ears |= {pair: self._reserve(1)[0] for pair in pairs}
         self._check(names, self.instances)
-        if self._guard:
-            self._guard.open_doors(door for name in names for door in self._doors_of(name))
+        if self.guard:
+            self.guard.open_doors(door for name in names for door in self._doors_of(name))
         return new
 
     def plan_with(self, plan: NodePlan, members: Mapping[str, str]) -> NodePlan:
@@ -208,7 +208,8 @@ class LinkNetwork(Links):
         """Make a link for the datagrams of each node to an agent; return where each node is to push to."""
         if self.relay is None:
             self.relay = DatagramHost(self._launcher, self._reserve(1)[0], self._folder)
-            self.carry(self.relay.datagrams)
+            self.datagrams = self.relay.datagrams
+            self.observe_loss(self.datagrams)
         return {node: self.relay.datagrams.open(node, agent) for node in nodes}
 
     def lead_pushes(self, agent: str, listening: Mapping[str, str], can_answer: Callable[[], bool]) -> None:
@@ -231,7 +232,7 @@ class LinkNetwork(Links):
 
     def messages(self, since_ns: int = 0) -> tuple[Said, ...]:
         """Return what was said through front doors."""
-        return self._guard.messages(since_ns) if self._guard else ()
+        return self.guard.messages(since_ns) if self.guard else ()
 
     def revive(self) -> str | None:
         """Replace a relay that does not answer."""
@@ -249,7 +250,7 @@ class LinkNetwork(Links):
     def close(self) -> None:
         """Remove every link, end what carries datagrams and watches, give all ports back."""
         try:
-            end_all([one.process for one in (self.relay, self._guard) if one], END_REAL_S)
+            end_all([one.process for one in (self.relay, self.guard) if one], END_REAL_S)
             super().close()
         finally:
             if self.relay:

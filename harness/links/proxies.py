@@ -109,6 +109,11 @@ class Proxies:
         """
         return self._view_of(self.api.proxies())
 
+    def problems(self, view: ServerView, wanted: Wanted) -> dict[str, str]:
+        """Return in what the link server's view is not as wanted, for each link of which it is not."""
+        found = {name: _problem(link, view[name], wanted[name]) for name, link in self.links.items()}
+        return {name: problem for name, problem in found.items() if problem}
+
     def plan(self, before: Mapping[str, Effects | None], wanted: Wanted) -> Plan:
         """Return how to bring links from the effects they have to those that are wanted.
 
@@ -219,6 +224,30 @@ class Proxies:
 def effects_in(view: ServerView, names: Iterable[str]) -> dict[str, Effects | None]:
     """Return what these links have by the link server's own view; None: no proxy."""
     return {name: changes.effects_seen(proxy) if (proxy := view[name]) else None for name in names}
+
+
+def _problem(link: Link, proxy: Proxy | None, wanted: Effects) -> str:
+    """Return in what the link server's view of a link is not as wanted, or nothing."""
+    if proxy is None:
+        return "the link server has no such proxy"
+    if (proxy.listen, proxy.upstream) != (link.listen, link.upstream):
+        return f"leads from {proxy.listen} to {proxy.upstream}, not from {link.listen} to {link.upstream}"
+    foreign = [
+        f"{toxic.name} ({toxic.type} {toxic.stream})"
+        for toxic in proxy.toxics
+        if changes.effect_of(toxic) is None and not changes.is_idle(toxic)
+    ]
+    if foreign:
+        return (
+            f"the link server has a toxic that is not ours: {', '.join(foreign)}; cut the link by "
+            "`cluster.cut`, or give your own client the address that the fixture `link` returns"
+        )
+    seen = changes.effects_seen(proxy)
+    return "" if seen == wanted else f"the link server says {_words(seen)}, expected {_words(wanted)}"
+
+
+def _words(effects: Effects) -> str:
+    return " and ".join(sorted(map(str, effects))) or "whole"
 
 
 def _target(link: Link, control: Proxy) -> Target:

@@ -10,10 +10,10 @@ import pytest
 from cutheal.harness.faults.cut import Cut, Effect, Stream, What
 from cutheal.harness.faults.link import Channel, Link, Target
 from cutheal.harness.links.links import Links
-from cutheal.harness.links.proof.datagrams import DatagramFinding
 from cutheal.harness.links.proof.matrix import (
     LEGEND,
     FaultNotInForce,
+    LinkFinding,
     StepOutcome,
     Witness,
     answers_stay_away,
@@ -196,12 +196,12 @@ def test_what_passes_beside_the_links_is_a_part_of_the_proof(
 ) -> None:
     """Datagrams, and calls that go around a cut."""
     beside = {
-        "datagrams": SimpleNamespace(look=lambda: DatagramFinding(wrong=("push-s1-C1",))),
+        "datagrams": SimpleNamespace(look=lambda: LinkFinding(wrong=("push-s1-C1",))),
         "guard": SimpleNamespace(around=lambda *_: ("push-s1-C1",)),
     }
     for name, seen in beside.items():
         with monkeypatch.context() as once:
-            once.setattr(links._verifier, name, seen)
+            once.setattr(links, name, seen)
             with pytest.raises(FaultNotInForce, match="push-s1-C1"):
                 links.verify()
 

@@ -15,15 +15,14 @@ from itertools import count
 from threading import RLock
 from typing import Any
 
-from msgspec import Struct
-
 from cutheal.clock import monotonic
 from cutheal.harness.carriers.datagrams import DATAGRAM_BYTES_MAX
 from cutheal.harness.carriers.orders import Control
 from cutheal.harness.faults.link import Channel, Link, socket_address
 from cutheal.harness.links.api import LinkServerDied
+from cutheal.harness.links.proof import matrix
 from cutheal.harness.links.proof.exchange import IMPATIENCE_REAL_S, PATIENCE_REAL_S, silence_real_s
-from cutheal.harness.links.proof.matrix import Cell, Reading, StepOutcome, Trip, Witness, matrix_of
+from cutheal.harness.links.proof.matrix import Cell, LinkFinding, Reading, StepOutcome, Trip, Witness
 from cutheal.harness.links.proof.targets import TargetNotAnswering
 from cutheal.harness.processes.ports import HOST
 from cutheal.harness.topology import Edge
@@ -48,14 +47,6 @@ class RelayControl(Control):
             return super().ask(**order)
         except OSError as error:
             raise LinkServerDied(f"the datagram relay at {self.address} does not answer: {error}") from error
-
-
-class DatagramFinding(Struct, frozen=True, kw_only=True):
-    """What a look at the datagram links found, in their order; `wrong` has a line for each that is wrong."""
-
-    expected: tuple[Cell, ...] = ()
-    seen: tuple[Cell, ...] = ()
-    wrong: tuple[str, ...] = ()
 
 
 class Datagrams:
@@ -116,7 +107,7 @@ class Datagrams:
             self._lost = edges_lost
             self._obey()
 
-    def look(self) -> DatagramFinding:
+    def look(self) -> LinkFinding:
         """Probe every link, and return how it was found.
 
         Raises:
@@ -129,12 +120,12 @@ class Datagrams:
             probed = {link: want for link, want in expected.items() if self._can_answer[link.name]()}
             found = self._prober.trips(probed, PATIENCE_REAL_S if told == expected else IMPATIENCE_REAL_S)
         seen = told | found
-        wrong = [link for link in expected if seen[link] != expected[link]]
-        return DatagramFinding(
-            expected=_cells(expected, found),
-            seen=_cells(seen, found),
-            wrong=tuple(f"{link.name}: expected {expected[link]}, seen {seen[link]}" for link in wrong),
-        )
+        wrong = [
+            f"{link.name}: expected {trip}, seen {seen[link]}"
+            for link, trip in expected.items()
+            if seen[link] != trip
+        ]
+        return LinkFinding(_cells(expected, found), _cells(seen, found), tuple(wrong))
 
     def close(self) -> None:
         """Close the prober's socket; the relay's process is its owner's to end."""
@@ -220,7 +211,7 @@ class DatagramProber:
 
 def _cells(trips: Mapping[Link, Trip], probed: Collection[Link]) -> tuple[Cell, ...]:
     judges = {link: Witness.PROBE if link in probed else Witness.LINK_SERVER for link in trips}
-    return matrix_of({link: Reading(new=trip, judge=judges[link]) for link, trip in trips.items()}).cells
+    return matrix.cells_of({link: Reading(new=trip, judge=judges[link]) for link, trip in trips.items()})
 
 
 def _trip(there_lost: bool, back_lost: bool) -> Trip:

@@ -1,15 +1,17 @@
 """What every ordered pair can really say to each other, and the error of a link that is not as intended.
 
-Invariant: a matrix says of each reading whether it was probed or is only the link server's word.
+Invariant: a link is judged by probes whenever its target can answer, else by the link server's own view, and
+the matrix says which.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from functools import cache
 
-from msgspec import Struct, to_builtins
+from msgspec import Struct, structs, to_builtins
 
 from cutheal.harness.faults.cut import Effect, Effects, Stream, What, on_stream
+from cutheal.harness.faults.ledger import Wanted
 from cutheal.harness.faults.link import Channel, Link
 from cutheal.harness.topology import Edge
 
@@ -200,6 +202,65 @@ class FaultNotInForce(Exception):
         return "\n".join(lines)
 
 
+class LinkFinding(Struct, frozen=True):
+    """What one look has found; `wrong` has one line for each link that is not as wanted."""
+
+    expected: tuple[Cell, ...] = ()
+    seen: tuple[Cell, ...] = ()
+    wrong: tuple[str, ...] = ()
+
+    def __add__(self, other: "LinkFinding") -> "LinkFinding":
+        return LinkFinding(self.expected + other.expected, self.seen + other.seen, self.wrong + other.wrong)
+
+    def proved(self, when: str) -> Matrix:
+        """Return the matrix.
+
+        Raises:
+            FaultNotInForce: a link is not as wanted.
+        """
+        if self.wrong:
+            raise self.error(when)
+        return Matrix(self.seen)
+
+    def error(self, when: str) -> FaultNotInForce:
+        """Return the error that tells what is wrong."""
+        return FaultNotInForce(when, self.wrong, Matrix(self.expected), Matrix(self.seen))
+
+
+def compare(
+    links: Iterable[Link],
+    wanted: Wanted,
+    said: Mapping[str, Effects | None],
+    problems: Mapping[str, str],
+    probed: Mapping[str, Reading],
+) -> LinkFinding:
+    """Hold what each link was found to be beside what is wanted of it; all goes by the names of links.
+
+    Args:
+        links: all of them.
+        wanted: what each should be.
+        said: what each has by the link server's word; None: no proxy.
+        problems: what is wrong by that word alone.
+        probed: what probes have found, where any were sent.
+    """
+    seen = {link: _with_word(probed.get(link.name), said[link.name]) for link in links}
+    expected = {link: reading_of(wanted[link.name], one.judge) for link, one in seen.items()}
+    wrong = []
+    for link, reading in seen.items():
+        if what := "; ".join(filter(None, (problems.get(link.name), reading.differs_from(expected[link])))):
+            wrong.append(f"{link.name}: {what}")
+    return LinkFinding(cells_of(expected), cells_of(seen), tuple(wrong))
+
+
+def _with_word(probed: Reading | None, said: Effects | None) -> Reading:
+    """Return how a link was found, with the link server's word on what no probe has told."""
+    if said is None:
+        return probed or Reading()
+    if probed is None:
+        return reading_of(said, Witness.LINK_SERVER)
+    return structs.replace(probed, configured=configured_trip(said, probed.judge))
+
+
 @cache
 def expected_trips(effects: Effects, judge: Witness = Witness.PROBE) -> tuple[Trip, Trip]:
     """Return what a new and an existing connection meet, as far as this judge can tell."""
@@ -262,9 +323,9 @@ def configured_trip(effects: Effects, judge: Witness) -> Trip | None:
     return expected_trips(effects)[0] if effects and is_open else None
 
 
-def matrix_of(readings: Mapping[Link, Reading]) -> Matrix:
+def cells_of(readings: Mapping[Link, Reading]) -> tuple[Cell, ...]:
     """Return how these links were found."""
-    return Matrix(tuple(Cell(link.source, link.target, link.table, one) for link, one in readings.items()))
+    return tuple(Cell(link.source, link.target, link.table, one) for link, one in readings.items())
 
 
 def _expected_step(stream: dict[What, Effect]) -> StepOutcome:

@@ -17,10 +17,17 @@ from uuid import uuid4
 from msgspec import Struct
 
 from cutheal.harness.faults.cut import Effects, Stream
+from cutheal.harness.faults.ledger import Wanted
 from cutheal.harness.faults.link import Link
 from cutheal.harness.links.api import is_idle
 from cutheal.harness.links.proof import matrix, targets
-from cutheal.harness.links.proof.exchange import ProbeExchange, ProbeProtocol, run_round, watch
+from cutheal.harness.links.proof.exchange import (
+    PATIENCE_REAL_S,
+    ProbeExchange,
+    ProbeProtocol,
+    run_round,
+    watch,
+)
 from cutheal.harness.links.proof.matrix import Reading, StepOutcome, Trip, Witness, delay_real_s
 from cutheal.harness.links.proof.targets import ASK_PATIENCE_REAL_S, TargetNotAnswering, Targets
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
@@ -239,43 +246,78 @@ class Prober:
         self._targets = asked
         self._kept: dict[str, socket] = {}
         self._standing: dict[str, list[Probe]] = {}
+        self._never_probed: set[str] = set()
+        """Links that only calls of their sources' own have crossed so far."""
         self._prefix = uuid4().hex[:8]
         self._numbers = count(1)
 
-    def make_ready(self, intents: Iterable[Intent]) -> None:
-        """Open the existing connection of each link anew where it ended, or waits for an answer.
+    def take_as_answered(self, links: Iterable[Link]) -> None:
+        """Believe these links without a probe: a call of their source's own was just answered over them."""
+        for link in links:
+            self._targets.starting.discard(link.upstream)
+            if link.name not in self._kept:
+                self._never_probed.add(link.name)
+
+    def lasting(self, links: Collection[Link], wanted: Wanted) -> list[Link]:
+        """Return the links of which an existing connection should live on."""
+        return [link for link in self._targets.answering(links) if matrix.lives_on(wanted[link.name])]
+
+    def make_ready(self, touched: Collection[Link], before: Wanted, wanted: Wanted) -> None:
+        """Have a connection open over each of these links: what becomes of it is a part of the proof.
+
+        It has carried an answer before: a cut could meet another one half made, as a new one. Where nothing
+        is said over it, the target has to take connections at least: a link server would wait for it.
 
         There is none where nothing is said over it and it is to live on: it would show nothing, and a server
         that sends unasked would send to nobody, for which Toxiproxy waits before it changes a toxic.
         """
-        for intent in intents:
-            link, kept = intent.link, self._kept.get(intent.link.name)
-            if matrix.lives_on(intent.effects) and not self._dialect(link).is_spoken:
+        links = self.lasting(touched, before)
+        self._targets.check_accepting(links)
+        new = [Intent(link, before[link.name]) for link in links if link.name in self._never_probed]
+        self.read(new, PATIENCE_REAL_S)
+        for link in links:
+            kept, dialect = self._kept.get(link.name), self._dialect(link)
+            if matrix.lives_on(wanted[link.name]) and not dialect.is_spoken:
                 continue
-            if kept is None or not is_idle(kept) or not self._dialect(link).is_lasting:
+            if kept is None or not is_idle(kept) or not dialect.is_lasting:
                 self._drop_kept(link.name)
                 # A link that refuses though it should not is no error here: its reading will tell.
                 with suppress(ConnectionRefusedError):
                     self._kept[link.name] = targets.direct_connection(link.listen)
 
-    def keeps(self, name: str) -> bool:
-        """Tell whether a link has an existing connection, which an earlier probe has left."""
-        return name in self._kept
-
-    def await_held(self, names: Collection[str], patience_real_s: float) -> list[str]:
+    def await_held(self, links: Collection[Link], wanted: Wanted) -> list[str]:
         """Wait for the answers to the silent probes of links whose hold has ended; return who got none.
 
         Where a target hangs up on who was silent for long, that it does so is its answer to what was held.
         """
-        held = [probe for name in names for probe in self._standing.get(name, ()) if probe.is_unanswered]
-        watch([probe.exchange for probe in held], patience_real_s)
+        answering = [link.name for link in self._targets.answering(links)]
+        due = [name for name in answering if not matrix.answers_stay_away(wanted[name])]
+        held = [probe for name in due for probe in self._standing.get(name, ()) if probe.is_unanswered]
+        watch([probe.exchange for probe in held], PATIENCE_REAL_S)
         return list(dict.fromkeys(probe.link.name for probe in held if not _has_been_heard(probe)))
 
-    def retire(self, name: str) -> None:
-        """Close all connections of a link whose cut has changed: the link server has closed them too."""
-        for probe in self._standing.pop(name, ()):
-            probe.exchange.close()
-        self._drop_kept(name)
+    def forget(self, names: Iterable[str]) -> None:
+        """Close all connections of links whose cut has changed: the link server has closed them too."""
+        for name in names:
+            for probe in self._standing.pop(name, ()):
+                probe.exchange.close()
+            self._drop_kept(name)
+
+    def look(
+        self, links: Collection[Link], wanted: Wanted, touched: Collection[str], patience_real_s: float
+    ) -> dict[str, Reading]:
+        """Read those of these links whose targets can answer; the `touched` over a new connection too."""
+        answering = self._targets.answering(links)
+        self._never_probed.difference_update(link.name for link in answering)
+        intents = [Intent(link, wanted[link.name], full=link.name in touched) for link in answering]
+        try:
+            return self.read(intents, patience_real_s)
+        except TargetNotAnswering:
+            left = self._targets.answering(answering)
+            if left == answering:
+                raise
+            # A port was closed just now, as it may be.
+            return self.read([intent for intent in intents if intent.link in left], patience_real_s)
 
     def read(self, intents: Sequence[Intent], patience_real_s: float) -> dict[str, Reading]:
         """Probe all links at once and return how each was found, by name.
@@ -307,8 +349,7 @@ class Prober:
 
     def close(self) -> None:
         """Close every connection."""
-        for name in {*self._standing, *self._kept}:
-            self.retire(name)
+        self.forget({*self._standing, *self._kept})
 
     # ---- what to send ----
 

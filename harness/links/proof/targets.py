@@ -7,7 +7,7 @@ Invariant: a target that does not answer around the links is named as such; a li
 
 import json
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache
 
 from msgspec import structs
@@ -51,6 +51,8 @@ class Targets:
         self._targets: dict[str, Target] = {}
         self.starting: set[str] = set()
         """Where the next round waits for a target that was started lately and has answered nobody yet."""
+        self.silent: set[str] = set()
+        """Parties whose process does not run, so that it answers no probe."""
         self._greetings: dict[int, int] = {}
         """Identity of each function that a user gave as a probe -> bytes that its servers say unasked."""
 
@@ -59,6 +61,12 @@ class Targets:
         if party not in self._dialects:
             self._dialects[party] = exchange.dialects(self._path_of(party), self._secret)
         return self._dialects[party][channel]
+
+    def answering(self, links: Collection[Link]) -> list[Link]:
+        """Return those of these links whose targets can answer a probe."""
+        unsure = {link.upstream for link in links if link.channel is Channel.PROBE or link.sometimes_closed}
+        deaf = {address for address in unsure if not listens(address)}
+        return [link for link in links if link.target not in self.silent and link.upstream not in deaf]
 
     def says_unasked(self, link: Link, heard_bytes: int) -> bool:
         """Tell whether what came over a link is no answer, but what servers of this program say unasked.
