@@ -21,7 +21,8 @@ from cutheal.harness.faults.link import Channel, Link, address_text, socket_addr
 from cutheal.harness.links.api import ToxiproxyApi
 from cutheal.harness.links.links import Links
 from cutheal.harness.links.proof.matrix import Matrix
-from cutheal.harness.links.proof.targets import TargetNotAnswering, direct_connection, listens
+from cutheal.harness.links.proof.targets import TargetNotAnswering, Targets, direct_connection, listens
+from cutheal.harness.links.proxies import Proxies
 from cutheal.harness.processes.ports import Reservations
 from cutheal.harness.processes.process import Condition
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
@@ -174,8 +175,8 @@ class ServerLink:
 class ServerLinks:
     """The links of one session to servers, one for each server."""
 
-    def __init__(self, make: Callable[[str], Links]) -> None:
-        self._make = make
+    def __init__(self, link_server: Callable[[], ToxiproxyApi]) -> None:
+        self._link_server = link_server
         self._ports = Reservations()
         self._made: dict[str, Links] = {}
         self.cuts: list[CutInForce] = []
@@ -193,7 +194,8 @@ class ServerLinks:
         named = _address_in(server)
         upstream = _accepting(named)
         if upstream not in self._made:
-            links = self._make(f"{PREFIX}{len(self._made) + 1}")
+            proxies = Proxies(self._link_server(), f"{PREFIX}{len(self._made) + 1}")
+            links = Links(proxies, Targets(probing=lambda _: None))
             (listen,) = self._ports.reserve(1)
             target = re.sub(r"[^\w.]+", "-", upstream)
             self.addresses[target] = upstream

@@ -31,7 +31,6 @@ from cutheal.harness.hosts.hosts import Hosts
 from cutheal.harness.hosts.network import HostNetwork
 from cutheal.harness.links.api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.links.link_servers import LinkHost
-from cutheal.harness.links.links import Links
 from cutheal.harness.links.network import LinkNetwork
 from cutheal.harness.links.server import Backend, choose
 from cutheal.harness.processes import Launcher, LauncherDied, LaunchRefused, SharedFolder, run_folders
@@ -98,7 +97,7 @@ class Session:
         self._ports = Reservations()
         self._slots = Slots(options.run_folder / SLOTS, self.slots_capacity)
         self.reuse = Reuse(self._slots, options.run_folder / STARTS_QUICKLY)
-        self.server_links = ServerLinks(lambda prefix: Links(self._links.api, prefix, lambda _: None))
+        self.server_links = ServerLinks(lambda: self.link_server)
         self._canary = Canary()
         self._launcher, self._links = self._begin()
         self._canary.start()
@@ -338,15 +337,9 @@ class Session:
         if has_own_host(spec.program):
             time = OwnTime.begin(self._speed(spec) or 1.0, has_power_cuts=spec.disk)
             return HostNetwork(Hosts(self._launcher, self._ports, folder, seed, time), spec.program)
+        secret, is_heard = identity_drawn(seed), self.options.node_log_level == "debug"
         return LinkNetwork(
-            self._links,
-            spec.program,
-            folder=folder,
-            launcher=self._launcher,
-            ports=self._ports,
-            secret=identity_drawn(seed),
-            cp=spec.cp,
-            is_heard=self.options.node_log_level == "debug",
+            self._links, spec.program, folder=folder, secret=secret, cp=spec.cp, is_heard=is_heard
         )
 
     def _seed(self, owner: str) -> int:

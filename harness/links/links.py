@@ -18,11 +18,10 @@ from cutheal.harness.links.api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.links.proof.exchange import IMPATIENCE_REAL_S, PATIENCE_REAL_S
 from cutheal.harness.links.proof.matrix import FaultNotInForce, LinkFinding, Matrix, compare
 from cutheal.harness.links.proof.prober import Prober
-from cutheal.harness.links.proof.targets import TargetNotAnswering, Targets, by_path
-from cutheal.harness.links.proxies import Proxies, Revive, ServerView, effects_in, give_up
+from cutheal.harness.links.proof.targets import TargetNotAnswering, Targets
+from cutheal.harness.links.proxies import Proxies, ServerView, effects_in
 from cutheal.harness.links.server import title
 from cutheal.harness.processes.process import Condition
-from cutheal.harness.programs.protocol import Probing
 from cutheal.harness.topology import Edge
 
 if TYPE_CHECKING:
@@ -42,29 +41,17 @@ class Links:
     """The links of one cluster on one link server. Its methods may be called from any thread.
 
     Args:
-        api: the link server.
-        prefix: before the name of every proxy, so that several clusters can share a server.
-        probing: returns how a target is probed, by its name; where it is not, connections alone are probed.
-        secret: the Fernet key of the nodes' Raft cluster, by which their Raft ports take probes.
-        start_real_s: how long a target that was started may take to answer, where that is longer than usual.
-        revive: called where the link server hangs in the middle of a change.
+        proxies: which carry them.
+        targets: to which they lead, and how these are probed.
     """
 
     _lock = RLock()
     """One for all: a link server that hangs is replaced with everybody's links."""
 
-    def __init__(
-        self,
-        api: ToxiproxyApi,
-        prefix: str = "",
-        probing: Callable[[str], Probing] = by_path,
-        secret: str = "",
-        start_real_s: float = 0.0,
-        revive: Revive = give_up,
-    ) -> None:
+    def __init__(self, proxies: Proxies, targets: Targets) -> None:
         self._ledger = Ledger()
-        self._proxies = Proxies(api, prefix, revive)
-        self._targets = Targets(probing, secret, start_real_s)
+        self._proxies = proxies
+        self._targets = targets
         self._prober = Prober(self._targets)
         self.datagrams: Datagrams | None = None
         """Further links, which are looked at with all others."""

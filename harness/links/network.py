@@ -16,8 +16,9 @@ from cutheal.harness.faults.link import Channel, Link, socket_address
 from cutheal.harness.links.guard.doors import FrontDoor
 from cutheal.harness.links.link_servers import DatagramHost, GuardHost, LinkHost, Roots, can_guard
 from cutheal.harness.links.links import Links
-from cutheal.harness.processes import Launch, Launcher
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.links.proof.targets import Targets
+from cutheal.harness.links.proxies import Proxies
+from cutheal.harness.processes import Launch
 from cutheal.harness.processes.process import END_REAL_S, end_all
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.nodecore import Nodecore
@@ -52,29 +53,16 @@ class LinkNetwork(Links):
     guard: GuardHost | None
 
     def __init__(
-        self,
-        server: LinkHost,
-        program: Program,
-        *,
-        folder: Path,
-        launcher: Launcher,
-        ports: Reservations,
-        secret: str,
-        cp: bool,
-        is_heard: bool,
+        self, server: LinkHost, program: Program, *, folder: Path, secret: str, cp: bool, is_heard: bool
     ) -> None:
-        super().__init__(
-            server.api,
-            prefix=folder.name,
-            probing=lambda party: protocol.probing_of(program_of(program, party)),
-            secret=secret,
-            start_real_s=program.boot_real_s or 0.0,
-            revive=server.revive,
+        targets = Targets(
+            lambda party: protocol.probing_of(program_of(program, party)), secret, program.boot_real_s or 0.0
         )
+        super().__init__(Proxies(server.api, folder.name, server.revive), targets)
         self._program = program
         self._folder = folder
-        self._launcher = launcher
-        self._reservations = ports
+        self._launcher = server.launcher
+        self._reservations = server.ports
         self._addresses: list[str] = []
         self._cp = cp
         self._is_guarded = not isinstance(program, Nodecore) and can_guard()

@@ -43,6 +43,11 @@ class Plan(Struct, frozen=True, kw_only=True):
 class Proxies:
     """Which proxy serves which link.
 
+    Args:
+        api: the link server.
+        prefix: before the name of every proxy, so that several clusters can share a server.
+        revive: called where the link server hangs in the middle of a change.
+
     Raises:
         LinkServerDied: no answer; whatever asks the link server raises it.
     """

@@ -13,6 +13,8 @@ import pytest
 from cutheal.harness.faults.link import Channel, Link
 from cutheal.harness.links.api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.links.links import Links
+from cutheal.harness.links.proof.targets import Targets
+from cutheal.harness.links.proxies import Proxies
 from cutheal.harness.links.server import find_server, server_argv, wait_ready
 from cutheal.harness.processes.ports import Reservations
 from cutheal.harness.programs.protocol import PROBE_PATH, Probing
@@ -146,7 +148,8 @@ class LinkWorld:
         self.links.restore(self.replace_server())
 
     def _linked(self) -> Links:
-        links = Links(self.server.api, "w1", lambda _: self._probing, self._secret, revive=self._revive)
+        proxies = Proxies(self.server.api, "w1", self._revive)
+        links = Links(proxies, Targets(lambda _: self._probing, self._secret))
         links.add(self._all_links)
         return links
 

@@ -18,6 +18,7 @@ from cutheal.harness.links.api import ApiCall, LinkServerDied
 from cutheal.harness.links.links import Links
 from cutheal.harness.links.proof import targets
 from cutheal.harness.links.proof.matrix import Witness
+from cutheal.harness.links.proxies import Proxies
 from cutheal.harness.topology import groups, one_way
 from tests.doubles.party import party
 from tests.doubles.peer import Caller
@@ -82,7 +83,7 @@ def test_a_target_may_take_as_long_to_start_as_its_program(
     world: LinkWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(targets, "START_PATIENCE_REAL_S", 0.01)
-    slow = Links(world.server.api, "w2", start_real_s=10.0)
+    slow = Links(Proxies(world.server.api, "w2"), targets.Targets(start_real_s=10.0))
     (listen,) = world.ports.reserve(1)
     port = world.nodes["s2"][0]
     slow.add([Link(source="s1", target="s2", channel=Channel.PEER, listen=listen, upstream=port.address)])

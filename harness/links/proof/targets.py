@@ -37,6 +37,11 @@ class TargetNotAnswering(Exception):
 class Targets:
     """All targets of a cluster, by the address where they listen.
 
+    Args:
+        probing: returns how a target is probed, by its name; where it is not, connections alone are probed.
+        secret: the Fernet key of the nodes' Raft cluster, by which their Raft ports take probes.
+        start_real_s: how long a target that was started may take to answer, where that is longer than usual.
+
     Raises:
         TargetNotAnswering: whatever asks targets around their links raises it where one does not answer.
     """
