@@ -70,7 +70,6 @@ class LinkNetwork(Links):
         self._has_doors = self._is_guarded and protocol.has_front_door(program)
         self._is_heard = self._is_guarded and is_heard
         self._ports: dict[str, Ports] = {}
-        self._listens: dict[tuple[str, str, str], str] = {}
         self._ears: dict[tuple[str, str], str] = {}
         """(source, target) -> what the source dials in place of the link, where it is heard."""
         self._agents: dict[str, list[str]] = {}
@@ -114,12 +113,12 @@ class LinkNetwork(Links):
         named = dict.fromkeys(port for ports in new.values() for port in ports.doors if port)
         ways += [(Channel.PORT, port) for port in named]
         links = [
-            self._link(channel, port, source, target)
+            self._link_of_nodes(channel, port, source, target)
             for channel, port in ways
             for source, target in pairs
             if not port or port in self._ports[target].named
         ]
-        self._add_dialled(links)
+        self.add(links)
         if self._is_heard:
             self._ears |= {pair: self._reserve(1)[0] for pair in pairs}
         self._check(names, self.instances)
@@ -133,7 +132,7 @@ class LinkNetwork(Links):
         alike = {name: at for name, at in members.items() if program_of(self._program, name) == own}
         others = {name: at for name, at in alike.items() if name != plan.name}
         links = {
-            name: Address(self._ears.get((plan.name, name)) or self._listens[Channel.PEER, plan.name, name])
+            name: Address(self._ears.get((plan.name, name)) or self._listen(Channel.PEER, plan.name, name))
             for name in members
             if name != plan.name
         }
@@ -143,13 +142,13 @@ class LinkNetwork(Links):
             dial=tuple((address, str(links[name])) for name, address in others.items()),
             links=links,
             raft_dial=tuple(
-                (address, self._listens[Channel.RAFT, plan.name, name])
+                (address, self._listen(Channel.RAFT, plan.name, name))
                 for name, address in others.items()
                 if self._cp
             ),
             doors={name: self._ports[name].doors for name in members if self._has_doors},
             probe_dial=tuple(
-                (instance.address, self._listens[Channel.PROBE, plan.name, instance.name])
+                (instance.address, self._listen(Channel.PROBE, plan.name, instance.name))
                 for instance in self.instances
             ),
         )
@@ -183,14 +182,10 @@ class LinkNetwork(Links):
 
     def link_agent(self, name: str, nodes: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
         """Link an agent to these nodes; return where it dials each of them."""
-        self._agents[name] = self._reserve(len(nodes))
-        dialled = tuple(zip(nodes, self._agents[name], strict=True))
-        links = [
-            Link(source=name, target=node, channel=Channel.CLIENT, listen=listen, upstream=nodes[node])
-            for node, listen in dialled
-        ]
+        links = [self._link(Channel.CLIENT, name, node, address) for node, address in nodes.items()]
+        self._agents[name] = [link.listen for link in links]
         self.add(links)
-        return dialled
+        return tuple((link.target, link.listen) for link in links)
 
     def open_pushes(self, agent: str, nodes: Iterable[str]) -> dict[str, str]:
         """Make a link for the datagrams of each node to an agent; return where each node is to push to."""
@@ -246,17 +241,12 @@ class LinkNetwork(Links):
             self._release(list(self._addresses))
 
     def _check(self, nodes: Sequence[str], instances: Sequence[CheckedInstance]) -> None:
-        pairs = list(product(nodes, instances))
-        links = [
-            Link(source=node, target=one.name, channel=Channel.PROBE, listen=listen, upstream=one.address)
-            for (node, one), listen in zip(pairs, self._reserve(len(pairs)), strict=True)
-        ]
-        self._add_dialled(links)
+        pairs = product(nodes, instances)
+        self.add([self._link(Channel.PROBE, node, one.name, one.address) for node, one in pairs])
 
-    def _add_dialled(self, links: Sequence[Link]) -> None:
-        """Make links of which nodes are told in their plans."""
-        self.add(links)
-        self._listens |= {(link.table, link.source, link.target): link.listen for link in links}
+    def _listen(self, channel: Channel, source: str, target: str) -> str:
+        """Return what the source of a link dials."""
+        return self._proxies.links[f"{channel}-{source}-{target}"].listen
 
     def _doors_of(self, node: str) -> Iterator[FrontDoor]:
         """Yield the front doors of a node, with the link by which each other node gets there.
@@ -265,12 +255,12 @@ class LinkNetwork(Links):
         """
         for (source, target), listen in self._ears.items():
             if target == node:
-                link = self._listens[Channel.PEER, source, node]
+                link = self._listen(Channel.PEER, source, node)
                 yield FrontDoor(party=node, port="", listen=listen, to=link, caller=source)
         ports = self._ports[node]
         for port, listen in ports.doors.items():
             way = f"{Channel.PORT}-{port}" if port else Channel.PEER, node
-            via = {source: at for (table, source, to), at in self._listens.items() if (table, to) == way}
+            via = {link.source: link.listen for link in self.links if (link.table, link.target) == way}
             own = ports.named.get(port, ports.client)
             yield FrontDoor(party=node, port=port, listen=listen, to=own, via=via)
 
@@ -305,20 +295,17 @@ class LinkNetwork(Links):
             dealt |= zip(names, self._reserve(len(names), number), strict=True)
         return dealt
 
-    def _link(self, channel: Channel, port: str, source: str, target: str) -> Link:
+    def _link_of_nodes(self, channel: Channel, port: str, source: str, target: str) -> Link:
         ports = self._ports[target]
-        (listen,) = self._reserve(1)
         upstream = ports.raft if channel is Channel.RAFT else ports.named.get(port, ports.peer)
-        return Link(
-            source=source,
-            target=target,
-            channel=channel,
-            listen=listen,
-            upstream=upstream,
-            asked=ports.peer,
-            port=port,
-            sometimes_closed=port in protocol.sometimes_closed(program_of(self._program, target)),
-        )
+        may_close = port in protocol.sometimes_closed(program_of(self._program, target))
+        link = self._link(channel, source, target, upstream)
+        return replace(link, asked=ports.peer, port=port, sometimes_closed=may_close)
+
+    def _link(self, channel: Channel, source: str, target: str, upstream: str) -> Link:
+        """Return a link that listens at a port of its own."""
+        (listen,) = self._reserve(1)
+        return Link(source=source, target=target, channel=channel, listen=listen, upstream=upstream)
 
     def _reserve(self, count: int, port: int = 0) -> list[str]:
         addresses = self._reservations.reserve(count, port)
