@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from cutheal.harness.carriers.messages import Said
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.fault import CutInForce, say_nothing
+from cutheal.harness.faults.fault import CutInForce, Explain, say_nothing
 from cutheal.harness.faults.link import Link
 from cutheal.harness.hosts.hosts import Hosts
 from cutheal.harness.links.api import ToxiproxyApi
@@ -50,11 +50,7 @@ class Network(Protocol):
     # ---- cuts ----
 
     def cut(
-        self,
-        edges: Sequence[Edge],
-        cut: Cut,
-        description: str = "",
-        explain: Callable[[Exception], str] = say_nothing,
+        self, edges: Sequence[Edge], cut: Cut, description: str = "", explain: Explain = say_nothing
     ) -> CutInForce:
         """Cut every edge (source, target) and return the fault, in force and proved."""
 

@@ -13,6 +13,10 @@ from cutheal.harness.topology import Edge
 _LEFT_AT = "cutheal_left_at"
 
 
+Explain = Callable[[Exception], str]
+"""Says how the cluster was, for an exception that comes out of the `with` block of a fault."""
+
+
 def say_nothing(_raised: Exception) -> str:
     """Explain nothing."""
     return ""
@@ -45,10 +49,7 @@ class FaultInForce:
     """Who may not hear whom, if it is a cut."""
 
     def __init__(
-        self,
-        description: str,
-        heal: Callable[[Any], None] = lambda _: None,
-        explain: Callable[[Exception], str] = say_nothing,
+        self, description: str, heal: Callable[[Any], None] = lambda _: None, explain: Explain = say_nothing
     ) -> None:
         self.description = description
         self._heal = heal
@@ -148,7 +149,7 @@ class CutInForce(FaultInForce):
         effects: frozenset[tuple[str, Effect]],
         heal: Callable[["CutInForce"], None],
         description: str = "",
-        explain: Callable[[Exception], str] = say_nothing,
+        explain: Explain = say_nothing,
     ) -> None:
         named = description or f"{cut} " + ", ".join(f"{a}->{b}" for a, b in edges)
         super().__init__(named, heal, explain)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from cutheal.clock import monotonic
 from cutheal.harness.faults.cut import Cut, Effects
-from cutheal.harness.faults.fault import CutInForce, say_nothing
+from cutheal.harness.faults.fault import CutInForce, Explain, say_nothing
 from cutheal.harness.faults.ledger import Ledger, LossObserver, Wanted, effects_of_all
 from cutheal.harness.faults.link import Link, socket_address
 from cutheal.harness.links.api import LinkServerDied, ToxiproxyApi
@@ -139,11 +139,7 @@ class Links:
     # ---- cutting and healing ----
 
     def cut(
-        self,
-        edges: Sequence[Edge],
-        cut: Cut,
-        description: str = "",
-        explain: Callable[[Exception], str] = say_nothing,
+        self, edges: Sequence[Edge], cut: Cut, description: str = "", explain: Explain = say_nothing
     ) -> CutInForce:
         """Cut every edge (source, target) and return the fault, in force and verified.
 
