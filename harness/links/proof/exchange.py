@@ -8,7 +8,6 @@ answers of the same round: after 10 ms, or five times as long as the slowest ans
 """
 
 import errno
-import selectors
 import socket
 import struct
 import threading
@@ -17,6 +16,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import cached_property
 from hashlib import sha256
+from selectors import EVENT_READ, EVENT_WRITE, BaseSelector, DefaultSelector
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from msgspec import Struct, field
@@ -71,13 +71,13 @@ class ProbeProtocol:
         """Tell whether all of an answer has come."""
         return bool(received)
 
-    def is_good(self, received: bytes) -> bool:
+    def is_good(self, received: bytes) -> bool:  # noqa: ARG002 - most answers do not say
         """Tell whether a whole answer is that of somebody who takes probes."""
-        return self.is_whole(received)
+        return True
 
     def is_to(self, received: bytes, probe_id: str) -> bool:  # noqa: ARG002 - most answers do not say
         """Tell whether a whole answer is to this probe, as far as an answer tells."""
-        return self.is_whole(received)
+        return True
 
 
 class Http(ProbeProtocol):
@@ -152,14 +152,6 @@ class Silent(ProbeProtocol):
     def is_whole(self, received: bytes) -> bool:  # noqa: ARG002 - nothing was asked
         """What a target says unasked, such as a database's banner, is no answer."""
         return False
-
-    def is_good(self, received: bytes) -> bool:  # noqa: ARG002 - nothing is said
-        """Whoever is connected to is there."""
-        return True
-
-    def is_to(self, received: bytes, probe_id: str) -> bool:  # noqa: ARG002 - nothing is said
-        """Nothing was said."""
-        return True
 
 
 def dialects(probe_path: str | None, secret: str) -> dict[Channel, ProbeProtocol]:
@@ -359,7 +351,7 @@ class ProbeExchange(Struct, kw_only=True, eq=False):
         if error == errno.EINPROGRESS:
             error = self.sock.connect_ex(where)  # on loopback it is connected, or refused, by now
         is_under_way = error in (errno.EINPROGRESS, errno.EALREADY)
-        return selectors.EVENT_WRITE if is_under_way else self._connected(error)
+        return EVENT_WRITE if is_under_way else self._connected(error)
 
     def proceed(self) -> int:
         """Go on after the selector woke us; return the events to wait for next, 0 when it is over."""
@@ -395,22 +387,22 @@ class ProbeExchange(Struct, kw_only=True, eq=False):
             return self._end(StepOutcome.CLOSED)
         except ConnectionResetError:
             return self._end(StepOutcome.RESET)
-        return selectors.EVENT_READ
+        return EVENT_READ
 
     def _receive(self, sock: socket.socket) -> int:
         try:
             data = sock.recv(RECEIVE_BYTES)
         except BlockingIOError:
-            return selectors.EVENT_READ
+            return EVENT_READ
         except ConnectionResetError:
             return self._end(StepOutcome.RESET)
         if not data:
             return self._end(StepOutcome.CLOSED)
         if not self.request:
-            return selectors.EVENT_READ  # a server that sends unasked: read, so that it is not kept waiting
+            return EVENT_READ  # a server that sends unasked: read, so that it is not kept waiting
         self.received += data
         is_whole = self.dialect.is_whole(bytes(self.received))
-        return self._end(StepOutcome.OK) if is_whole else selectors.EVENT_READ
+        return self._end(StepOutcome.OK) if is_whole else EVENT_READ
 
     def _end(self, outcome: StepOutcome) -> int:
         self.answer = outcome
@@ -428,8 +420,8 @@ def run_round(
     silent: Collection[ProbeExchange],
     patience_real_s: float,
     late: Collection[ProbeExchange] = (),
-) -> None:
-    """Run all exchanges at once.
+) -> float:
+    """Run all exchanges at once; return the real seconds that the slowest answer of `ending` took.
 
     Args:
         ending: those that should be answered, refused or closed; waited for up to the patience.
@@ -440,27 +432,29 @@ def run_round(
             measured by them.
     """
     deadline = monotonic() + patience_real_s
-    with selectors.DefaultSelector() as selector:
+    with DefaultSelector() as selector:
         for exchange in (*silent, *late):
             _register(selector, exchange, exchange.begin())
         _await_ends(selector, ending, PACE if silent or late else len(ending), deadline)
         # Even on loopback a busy kernel may take longer to connect than silence does.
         _pump_until(selector, deadline, lambda: all(exchange.connect is not None for exchange in silent))
-        _watch_silence(selector, ending, silent)
+        slowest_s = max((one.took_s for one in ending if one.answer is StepOutcome.OK), default=0.0)
+        _watch_silence(selector, silent, silence_real_s(slowest_s))
         _pump_until(selector, deadline, lambda: all(exchange.answer is not None for exchange in late))
+    return slowest_s
 
 
 def watch(exchanges: Collection[ProbeExchange], patience_real_s: float) -> None:
     """Wait for the ends of exchanges that have begun, up to the patience in real seconds."""
     deadline = monotonic() + patience_real_s
-    with selectors.DefaultSelector() as selector:
+    with DefaultSelector() as selector:
         for exchange in exchanges:
-            _register(selector, exchange, selectors.EVENT_READ)
+            _register(selector, exchange, EVENT_READ)
         _pump_until(selector, deadline, lambda: all(exchange.answer is not None for exchange in exchanges))
 
 
 def _await_ends(
-    selector: selectors.BaseSelector, exchanges: Collection[ProbeExchange], pace: int, deadline: float
+    selector: BaseSelector, exchanges: Collection[ProbeExchange], pace: int, deadline: float
 ) -> None:
     """Send, with at most `pace` answers outstanding, and wait for all of them.
 
@@ -479,17 +473,13 @@ def _await_ends(
             _pump(selector, left, waiting)
 
 
-def _pump_until(selector: selectors.BaseSelector, deadline: float, is_over: Callable[[], bool]) -> None:
+def _pump_until(selector: BaseSelector, deadline: float, is_over: Callable[[], bool]) -> None:
     while not is_over() and (left := deadline - monotonic()) > 0:
         _pump(selector, left, set())
 
 
-def _watch_silence(
-    selector: selectors.BaseSelector, ended: Collection[ProbeExchange], silent: Collection[ProbeExchange]
-) -> None:
-    slowest = max((exchange.took_s for exchange in ended if exchange.answer is StepOutcome.OK), default=0.0)
-    last_sent = max((exchange.sent_at for exchange in silent), default=0.0)
-    until = last_sent + silence_real_s(slowest)
+def _watch_silence(selector: BaseSelector, silent: Collection[ProbeExchange], real_s: float) -> None:
+    until = max((exchange.sent_at for exchange in silent), default=0.0) + real_s
     open_ones = {exchange for exchange in silent if exchange.answer is None}
     while open_ones and (left := until - monotonic()) > SELECTOR_REAL_S:
         _pump(selector, left - SELECTOR_REAL_S, open_ones)
@@ -498,12 +488,12 @@ def _watch_silence(
     _pump(selector, 0.0, open_ones)
 
 
-def _register(selector: selectors.BaseSelector, exchange: ProbeExchange, events: int) -> None:
+def _register(selector: BaseSelector, exchange: ProbeExchange, events: int) -> None:
     if events and exchange.sock is not None:
         selector.register(exchange.sock, events, exchange)
 
 
-def _pump(selector: selectors.BaseSelector, timeout_s: float, waiting: set[ProbeExchange]) -> None:
+def _pump(selector: BaseSelector, timeout_s: float, waiting: set[ProbeExchange]) -> None:
     for key, _ in selector.select(timeout_s):
         exchange: ProbeExchange = key.data
         events = exchange.proceed()

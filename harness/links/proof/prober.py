@@ -168,7 +168,7 @@ class Probe:
     def _request(self) -> StepOutcome:
         if self.arrived_at is not None:
             took_s = self.arrived_at - self.exchange.sent_at
-            return StepOutcome.LATE if self._is_by(Stream.UPSTREAM, took_s) else StepOutcome.OK
+            return StepOutcome.LATE if self._is_by(took_s, Stream.UPSTREAM) else StepOutcome.OK
         return self.exchange.answer or StepOutcome.SILENT
 
     @property
@@ -176,10 +176,10 @@ class Probe:
         if self.exchange.answer is not StepOutcome.OK:
             return self.exchange.answer or StepOutcome.SILENT
         if not self.exchange.dialect.is_remembered:
-            is_late = self._is_by_all(self.exchange.ended_at - self.exchange.sent_at)
+            is_late = self._is_by(self.exchange.ended_at - self.exchange.sent_at, *Stream)
         else:
             took_s = self.exchange.ended_at - (self.arrived_at or self.exchange.ended_at)
-            is_late = self._is_by(Stream.DOWNSTREAM, took_s)
+            is_late = self._is_by(took_s, Stream.DOWNSTREAM)
         return StepOutcome.LATE if self.standing or is_late else StepOutcome.OK
 
     @property
@@ -190,15 +190,10 @@ class Probe:
         steps = (StepOutcome.CONFIGURED if one is StepOutcome.LATE else one for one in self.expected.steps)
         return Trip(*steps)
 
-    def _is_by_all(self, took_s: float) -> bool:
-        """Tell whether both ways together took as long as all that delays them says."""
-        delays_s = [delay_s for stream in Stream if (delay_s := delay_real_s(self.effects, stream))]
+    def _is_by(self, took_s: float, *streams: Stream) -> bool:
+        """Tell whether the way over these streams took as long as all that delays them says."""
+        delays_s = [delay_s for stream in streams if (delay_s := delay_real_s(self.effects, stream))]
         return bool(delays_s) and took_s >= sum(delays_s) - CLOCKS_REAL_S
-
-    def _is_by(self, stream: Stream, took_s: float) -> bool:
-        """Tell whether a step took as long as what delays its stream says."""
-        delay_s = delay_real_s(self.effects, stream)
-        return delay_s is not None and took_s >= delay_s - CLOCKS_REAL_S
 
 
 def reading_of_probes(probes: list[Probe], judge: Witness) -> Reading:
@@ -397,8 +392,7 @@ class Prober:
         due = {due: [probe.exchange for probe in probes if probe.due is due] for due in Due}
         ending = [*controls.values(), *due[Due.END]]
         slack_s = matrix.LATE_MAX_MS / 1000 if due[Due.LATE_END] else 0.0
-        run_round(ending, due[Due.SILENCE], patience_real_s + 2 * slack_s, due[Due.LATE_END])
-        normal_s = max((one.took_s for one in ending if one.answer is StepOutcome.OK), default=0.0)
+        normal_s = run_round(ending, due[Due.SILENCE], patience_real_s + 2 * slack_s, due[Due.LATE_END])
         for probe in probes:
             probe.normal_s = normal_s
         self._targets.check(controls)

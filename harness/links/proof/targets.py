@@ -8,7 +8,8 @@ Invariant: a target that does not answer around the links is named as such; a li
 import json
 import socket
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import cache
+from functools import cache, partial
+from typing import TypeVar
 
 from msgspec import structs
 
@@ -20,6 +21,8 @@ from cutheal.harness.links.proof.matrix import StepOutcome
 from cutheal.harness.processes.ports import accepts
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs.protocol import PROBE_PATH, Probing
+
+T = TypeVar("T")
 
 ASK_PATIENCE_REAL_S = 2.0
 START_PATIENCE_REAL_S = 10.0
@@ -111,14 +114,8 @@ class Targets:
         if not starting:
             return
         try:
-            wait_for(
-                "targets to answer probes",
-                lambda: self.ask(target.upstream for target in starting),
-                lambda _: True,
-                self._start_real_s,
-                tolerate=(TargetNotAnswering,),
-            )
-        except WaitTimeout as timeout:
+            self._await("targets to answer probes", lambda: self.ask(one.upstream for one in starting))
+        except TargetNotAnswering as timeout:
             raise TargetNotAnswering(f"{timeout}{_advice(starting)}") from None
         for target in starting:
             self._learn(target)
@@ -169,18 +166,17 @@ class Targets:
         is_spoken = self.dialect(target.party, target.channel).is_spoken
         if is_spoken or not callable(probing) or target.channel not in (Channel.PEER, Channel.CLIENT):
             return
-        try:
-            words = wait_for(
-                f"{target.party} to answer probe=",
-                lambda: exchange.first_words(probing, target.upstream, self._greetings.get(id(probing))),
-                bool,
-                self._start_real_s,
-                tolerate=(exchange.ProbeFailed,),
-            )
-        except WaitTimeout as timeout:
-            raise TargetNotAnswering(str(timeout)) from None
+        listen = partial(exchange.first_words, probing, target.upstream, self._greetings.get(id(probing)))
+        words = self._await(f"{target.party} to answer probe=", listen, exchange.ProbeFailed)
         self._greetings[id(probing)] = words.greeting_bytes
         self._dialects[target.party][target.channel] = words
+
+    def _await(self, name: str, ask: Callable[[], T], not_yet: type[Exception] = TargetNotAnswering) -> T:
+        """Ask until that raises no more, for as long as a target may take to start."""
+        try:
+            return wait_for(name, ask, lambda _: True, self._start_real_s, tolerate=(not_yet,))
+        except WaitTimeout as timeout:
+            raise TargetNotAnswering(str(timeout)) from None
 
     def _control(self, target: Target) -> ProbeExchange:
         dialect = self.dialect(target.party, target.channel)
