@@ -49,7 +49,7 @@ MOVED = {
     "harness.exit_codes": "harness.commands.output",
     "harness.fault": "harness.faults.fault",
     "harness.growth": "harness.cluster.parties",
-    "harness.growth.Growth": "harness.cluster.parties.Membership",
+    "harness.growth.Growth": "harness.cluster.parties.Parties",
     "harness.history_reader": "harness.history.reader",
     "harness.kept_connections": "harness.http_client",
     "harness.link_host": "harness.links.link_servers",

@@ -16,7 +16,7 @@ from cutheal.harness.cluster.host import Host
 from cutheal.harness.cluster.leader import name_owned_by
 from cutheal.harness.cluster.nemesis import Nemeses
 from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.parties import Membership, Parties
+from cutheal.harness.cluster.parties import Parties
 from cutheal.harness.cluster.recording import LINK_SERVER_REPLACED, Recorder, Recording
 from cutheal.harness.cluster.report import ClusterReport, report_on
 from cutheal.harness.cluster.waits import NotReached, Waits
@@ -24,7 +24,6 @@ from cutheal.harness.disks.control import LostPower
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.fault import CutInForce, FaultInForce, note_event
 from cutheal.harness.links.network import CheckedInstance
-from cutheal.harness.processes.slots import Room
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, shortest_timeout_s
 from cutheal.harness.topology import Grudge, groups, one_way
@@ -62,21 +61,17 @@ class Topologies:
             CannotDo: the cluster has no CP, and `leader` is not None.
             NotReached: nobody came to lead.
         """
-        return topology.minority(self._names, self._choose, **self._side(leader))
+        return topology.minority(self._cluster.nodes, self._choose, **self._side(leader))
 
     def majority(self, *, leader: bool | None = None) -> Grudge:
         """Cut a random smallest majority of the nodes from the rest; the rest is as `minority` has it."""
-        return topology.majority(self._names, self._choose, **self._side(leader))
+        return topology.majority(self._cluster.nodes, self._choose, **self._side(leader))
 
     def _side(self, leader: bool | None) -> dict[str, str]:
         if leader is None:
             return {}
         leads = self._cluster.wait_leader(within_s=LEADER_WITHIN_S).name
         return {"including" if leader else "excluding": leads}
-
-    @property
-    def _names(self) -> list[str]:
-        return [node.name for node in self._cluster.nodes]
 
 
 Party = Node | Agent | CheckedInstance | Host | str
@@ -89,10 +84,9 @@ class Cluster(Waits):
     `topology` makes grudges among its nodes, for `grudge`: `topology.minority(leader=True)`.
     """
 
-    def __init__(self, parties: Parties, room: Room, release: Callable[[], None]) -> None:
+    def __init__(self, parties: Parties, release: Callable[[], None]) -> None:
         super().__init__(parties)
         self._release = release
-        self._membership = Membership(parties, room, self)
         self.links = parties.links
         """What joins its parties."""
         self.links.on_restored = lambda: note_event(LINK_SERVER_REPLACED, parties.note)
@@ -237,7 +231,7 @@ class Cluster(Waits):
             NoRoom: other clusters have the slots; `grow_to` asks for them at the start.
             NotReached: a running node has not read the list; nothing is changed.
         """
-        node = self._membership.add()
+        node = self._parties.add_node()
         for recording in self.recordings:
             recording.follow(node)
         return node
@@ -253,7 +247,7 @@ class Cluster(Waits):
             ValueError: the node is not in this cluster, or the last one.
             NotReached: a running node has not read the list.
         """
-        self._membership.remove(self._parties.node(node))
+        self._parties.remove_node(self._parties.node(node))
 
     def record(self) -> Recording:
         """Record a history for the time of a `with` block: what clients do, faults and downtimes.

@@ -18,11 +18,11 @@ from cutheal.harness.disks.mount import can_attach_for
 from cutheal.harness.disks.syncs import blind_spot
 from cutheal.harness.faults.fault import FaultInForce, Note
 from cutheal.harness.links.network import CheckedInstance
-from cutheal.harness.processes import Launch, Launcher, LauncherDied, Mark
+from cutheal.harness.processes import Launcher, LauncherDied, Mark
 from cutheal.harness.processes.engine import find_engine
 from cutheal.harness.processes.logs import Arrivals, NodeLog
 from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.process import Condition, end_all
+from cutheal.harness.processes.process import END_REAL_S, Condition, end_all
 from cutheal.harness.processes.slots import Room, usable_cores
 from cutheal.harness.processes.waiting import Patience
 from cutheal.harness.programs.nodecore import Nodecore
@@ -33,13 +33,18 @@ from cutheal.harness.programs.system import program_of
 __tracebackhide__ = True  # a mistake is shown at the test's own line; --full-trace shows these too
 
 AGENT_PORT = 8080
-END_REAL_S = 5.0
-"""After SIGKILL; the kernel takes milliseconds."""
+AGENT_ENTRY = "cutheal.harness.cluster.agent_process:main"
 BEAT_S = 5.0
 AGENT_TIMEOUT_S = 1.0
 AGENT_TIMEOUT_MIN_REAL_S = 0.3
 LISTENING_WITHIN_S = 200.0
 """Document seconds, as long as a cluster has to get ready; it takes some milliseconds."""
+
+TOLD_WITHIN_S = 60.0
+"""Document seconds until every running node has read the list anew; nodecore looks each second."""
+
+ANSWERS_WITHIN_S = 200.0
+"""The same until a new node answers at all: as long as a cluster may take to start."""
 
 
 @dataclass(eq=False)
@@ -62,6 +67,7 @@ class Parties:
     launcher: Launcher
     ports: Reservations
     links: Network
+    room: Room
 
     def __post_init__(self) -> None:
         self._identity = identity_drawn(self.seed)
@@ -150,7 +156,7 @@ class Parties:
         """Make a place for each, then fork all nodes at once."""
         self.links.follow(self._roots, self._check_cut)
         nodes = self._make_nodes(self.spec.names)
-        self.tell_members(nodes)
+        self._tell_members(nodes)
         processes = self.launcher.spawn_all([node.launch() for node in nodes])
         for node, process in zip(nodes, processes, strict=True):
             node.started(process)
@@ -159,29 +165,72 @@ class Parties:
             self._arrivals = Arrivals(lambda: [node.log for node in self.nodes])
         self.links.know_processes()
 
-    def make_node(self) -> Node:
-        """Deal the next node its addresses and links; it is no part of the parties before it is started."""
+    def add_node(self) -> Node:
+        """Start a further node when all running ones know it: what they change from then on waits for it."""
+        require(self.spec.program, Capability.GROWTH, "cluster.add_node()")
+        before = list(self.nodes)
+        count = len(before) + 1
+        check_fits(count, self.patience.time_scale, usable_cores(), self.spec.program.calls_per_pair_s)
+        self.room.fit(count)
         (node,) = self._make_nodes([f"s{self._numbered + 1}"])
         node.plan = replace(node.plan, raft_join=self.spec.cp)
+        try:
+            self._tell_members([*before, node])
+            self._await_told(before, node, is_member=True)
+            node.started(self.launcher.spawn(node.launch()))
+            self.nodes = sorted([*self.nodes, node], key=lambda node: node.address)
+            self.links.know_processes()
+            Waits(self).wait(f"{node.name} to answer", node.view_or_reason, _is_view, ANSWERS_WITHIN_S)
+            self.links.verify()
+        except BaseException:
+            self._end_node(node)
+            self._tell_members(before)
+            self.room.fit(len(before))
+            raise
         return node
 
-    def tell_members(self, members: Sequence[Node]) -> None:
+    def remove_node(self, node: Node) -> None:
+        """End a node when no other has it on its list, so that no client's write is forwarded to it."""
+        require(self.spec.program, Capability.GROWTH, f"cluster.remove_node({node.name})")
+        rest = [other for other in self.nodes if other is not node]
+        if not rest:
+            raise ValueError(f"{node.name} is the last node: a cluster keeps one; cluster.close() ends it")
+        try:
+            self._tell_members(rest)
+            self._await_told(rest, node, is_member=False)
+        except BaseException:
+            self._tell_members(self.nodes)
+            raise
+        self._end_node(node)
+        self.room.fit(len(rest))
+
+    def _tell_members(self, members: Sequence[Node]) -> None:
         """Write the list of members anew for each of them; who is dead or stopped reads it later."""
         in_order = sorted(members, key=lambda node: node.address)
         for node in in_order:
             node.plan = self.links.plan_with(node.plan, {other.name: other.address for other in in_order})
             node.plan.write_members_file()
 
-    def start_node(self, node: Node) -> None:
-        """Start a node that `make_node` made."""
-        node.started(self.launcher.spawn(node.launch()))
-        self.nodes = sorted([*self.nodes, node], key=lambda node: node.address)
-        self.links.know_processes()
+    def _await_told(self, nodes: Sequence[Node], about: Node, *, is_member: bool) -> None:
+        """Wait until all that run have read their lists; a program that does not say whom it knows has."""
+        running = [node for node in nodes if node.is_running]
+
+        def is_told(view: View | str) -> bool:
+            if not isinstance(view, View):
+                return False
+            return view.knows is None or (about.address in view.knows) == is_member
+
+        def untold() -> list[str]:
+            return [node.name for node in running if node.is_running and not is_told(node.view_or_reason())]
+
+        who = ", ".join(node.name for node in running) or "nobody"
+        what = f"know {about.name}" if is_member else f"have {about.name} off their lists"
+        Waits(self).wait(f"{who} to {what}", untold, lambda names: not names, TOLD_WITHIN_S)
 
     def _note(self, fault: FaultInForce) -> None:
         self.note(fault)
 
-    def end_node(self, node: Node) -> None:
+    def _end_node(self, node: Node) -> None:
         """End the node's process, if it has one, and its links for good; its ports stay reserved."""
         if node in self.nodes:
             node.removed()
@@ -208,10 +257,8 @@ class Parties:
             subscribes=subscribes,
             push=tuple(self._open_pushes(name)) if subscribes else (),
         )
-        log = self._log(name)
-        entry = "cutheal.harness.cluster.agent_process:main"
-        launch = Launch(name=name, log_path=log.path, argv=(plan.to_json(),), entry=entry)
-        agent = Agent(plan, log, self.launcher.spawn(launch))
+        process = self.launcher.fork(name, self.folder, AGENT_ENTRY, plan.to_json())
+        agent = Agent(plan, self._log(name), process)
         self.agents.append(agent)
         if subscribes:
             at = agent.wait_listening(within_s=LISTENING_WITHIN_S)
@@ -350,79 +397,6 @@ class Parties:
 
     def _log(self, name: str) -> NodeLog:
         return NodeLog(self.folder / f"{name}.log", self.patience)
-
-
-# Invariants: a node is started only when all running ones know it, so that what they change from then on also
-# waits for it; one is ended only when none has it on its list, so that no client's write is forwarded to it.
-
-TOLD_WITHIN_S = 60.0
-"""Document seconds until every running node has read the list anew; nodecore looks each second."""
-
-ANSWERS_WITHIN_S = 200.0
-"""The same until a new node answers at all: as long as a cluster may take to start."""
-
-
-class Membership:
-    """Adds nodes to one cluster and removes them."""
-
-    def __init__(self, parties: Parties, room: Room, waits: Waits) -> None:
-        self._parties = parties
-        self._room = room
-        self._waits = waits
-
-    def add(self) -> Node:
-        """See `Cluster.add_node`."""
-        parties, program = self._parties, self._parties.spec.program
-        require(program, Capability.GROWTH, "cluster.add_node()")
-        count = len(parties.nodes) + 1
-        check_fits(count, parties.patience.time_scale, usable_cores(), program.calls_per_pair_s)
-        self._room.fit(count)
-        before = list(parties.nodes)
-        node = parties.make_node()
-        try:
-            parties.tell_members([*before, node])
-            self._await_told(before, node, is_member=True)
-            parties.start_node(node)
-            self._waits.wait(f"{node.name} to answer", node.view_or_reason, _is_view, ANSWERS_WITHIN_S)
-            parties.links.verify()
-        except BaseException:
-            parties.end_node(node)
-            parties.tell_members(before)
-            self._room.fit(len(before))
-            raise
-        return node
-
-    def remove(self, node: Node) -> None:
-        """See `Cluster.remove_node`."""
-        parties = self._parties
-        require(parties.spec.program, Capability.GROWTH, f"cluster.remove_node({node.name})")
-        rest = [other for other in parties.nodes if other is not node]
-        if not rest:
-            raise ValueError(f"{node.name} is the last node: a cluster keeps one; cluster.close() ends it")
-        try:
-            parties.tell_members(rest)
-            self._await_told(rest, node, is_member=False)
-        except BaseException:
-            parties.tell_members(parties.nodes)
-            raise
-        parties.end_node(node)
-        self._room.fit(len(rest))
-
-    def _await_told(self, nodes: Sequence[Node], about: Node, *, is_member: bool) -> None:
-        """Wait until all that run have read their lists; a program that does not say whom it knows has."""
-        running = [node for node in nodes if node.is_running]
-
-        def is_told(view: View | str) -> bool:
-            if not isinstance(view, View):
-                return False
-            return view.knows is None or (about.address in view.knows) == is_member
-
-        def untold() -> list[str]:
-            return [node.name for node in running if node.is_running and not is_told(node.view_or_reason())]
-
-        who = ", ".join(node.name for node in running) or "nobody"
-        what = f"know {about.name}" if is_member else f"have {about.name} off their lists"
-        self._waits.wait(f"{who} to {what}", untold, lambda names: not names, TOLD_WITHIN_S)
 
 
 def _is_view(view: View | str) -> bool:

@@ -21,7 +21,7 @@ from cutheal.harness.links.api import LinkServerDied, LinkServerRefused
 from cutheal.harness.links.proof.matrix import FaultNotInForce
 from cutheal.harness.links.proof.targets import TargetNotAnswering
 from cutheal.harness.processes import LauncherDied, Mark
-from cutheal.harness.processes.slots import Room, Slots
+from cutheal.harness.processes.slots import Slots
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs.nodecore import Nodecore
 from cutheal.harness.programs.protocol import Capability, View, calls_all_it_sees
@@ -147,7 +147,6 @@ class Kit(Struct, frozen=True, kw_only=True):
     """What a cluster is made of, beyond the object that a test holds."""
 
     parties: Parties
-    room: Room
     reset: ClusterReset | UsedCluster
     release: ExitStack
     """Ends and frees all of it when it is closed."""

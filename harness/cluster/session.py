@@ -172,14 +172,14 @@ class Session:
             begin = monotonic()
             room = Room(self._slots, nodes=spec.nodes_max, per_node=spec.slots_per_node, who=owner)
             undo.callback(room.close)
-            parties = self._parties(name, spec, owner)
+            parties = self._parties(name, spec, owner, room)
             parties.tell = on_progress
             if not self.options.keep:
                 undo.callback(shutil.rmtree, parties.folder, ignore_errors=True)
             undo.callback(self._close_parties, name)
             _start_nodes(parties)
             release = undo.pop_all()
-            cluster = Cluster(parties, room, release.close)
+            cluster = Cluster(parties, release.close)
         if on_made is not None:
             on_made(cluster)
         try:
@@ -191,7 +191,7 @@ class Session:
                 cluster.close()
             raise
         reset = self.reuse.reset_of(parties, views, monotonic() - begin)
-        self.reuse.note(cluster, Kit(parties=parties, room=room, reset=reset, release=release))
+        self.reuse.note(cluster, Kit(parties=parties, reset=reset, release=release))
         on_took("boot", monotonic() - begin)
         return cluster
 
@@ -266,7 +266,7 @@ class Session:
         if kit is None:
             return None
         kit.parties.seed = self._seed(owner)
-        cluster = Cluster(kit.parties, kit.room, kit.release.close)
+        cluster = Cluster(kit.parties, kit.release.close)
         self.reuse.note(cluster, kit)
         on_took("reuse", monotonic() - begin)
         return cluster
@@ -304,7 +304,7 @@ class Session:
         self.server_links.restore(self._links.api)
         return f"{sentence}; a new one was started"
 
-    def _parties(self, name: str, spec: ClusterSpec, owner: str) -> Parties:
+    def _parties(self, name: str, spec: ClusterSpec, owner: str, room: Room) -> Parties:
         seed = self._seed(owner)
         parties = Parties(
             spec,
@@ -315,6 +315,7 @@ class Session:
             launcher=self._launcher,
             ports=self._ports,
             links=self._join(name, spec, seed),
+            room=room,
         )
         if spec.speed is None and self.options.speed is None:
             parties.hurry = parties.speed
