@@ -113,10 +113,15 @@ class Parties:
         """All that a cut can name."""
         return [*self.parties, *self.instances, *self.hosts]
 
-    @property
-    def has_changed(self) -> bool:
-        """Whether its nodes are others than those that it began with."""
-        return self._numbered != self.spec.nodes or bool(self.removed)
+    def why_not_again(self, further: dict[str, bool]) -> str:
+        """Return why no other test may have the cluster, "" for no reason; `further`: reason -> it holds."""
+        reasons = {
+            "it is closed": self.is_closed,
+            "nodes came or went": self._numbered != self.spec.nodes or bool(self.removed),
+            "a link is still cut": bool(self.links.cut_now()),
+            self.used_up: bool(self.used_up),
+        }
+        return ", ".join(reason for reason, holds in (reasons | further).items() if holds)
 
     def __getitem__(self, name: str) -> Node | Agent:
         for party in self.parties:

@@ -56,17 +56,13 @@ class ClusterReset:
         """Return why another test must not have this cluster, as far as is known without asking it."""
         parties = self._parties
         reasons = {
-            "it is closed": parties.is_closed,
             f"{self._program.name} cannot be reset": Capability.RESET not in self._program.capabilities,
             "its Raft log remembers": parties.spec.cp,
             "a node was killed, paused or restarted, or ended": any(map(_is_disturbed, parties.nodes)),
-            "nodes came or went": parties.has_changed,
-            "a link is still cut": bool(parties.links.cut_now()),
-            parties.used_up: bool(parties.used_up),
             "what a cut delayed may still arrive": parties.links.may_still_arrive,
             "a test wrote into a node's files": not parties.spec.cp and any(map(_has_files, parties.nodes)),
         }
-        return ", ".join(reason for reason, holds in reasons.items() if holds)
+        return parties.why_not_again(reasons)
 
     def bring_back(self, _again: Again) -> str:
         """Undo all that a test did; return "", or why that was not possible: then the cluster has to go.

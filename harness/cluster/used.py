@@ -80,7 +80,7 @@ class UsedCluster:
         Waits(self._parties).check_alive_now()
         self._uses += 1
         try:
-            why_not = self._why_not()
+            why_not = self._parties.why_not_again({"hosts were added": bool(self._parties.hosts)})
             if why_not or self._uses >= USES_MAX:
                 return why_not or f"{USES_MAX} schedules had it"
             if again is not Again.AS_IT_IS or self._parties.names_keys or not self._is_healthy():
@@ -101,17 +101,6 @@ class UsedCluster:
         except _NOT_CERTAIN as error:
             return str(error) or type(error).__name__
         return ""
-
-    def _why_not(self) -> str:
-        parties = self._parties
-        reasons = {
-            "it is closed": parties.is_closed,
-            "nodes came or went": parties.has_changed,
-            "a link is still cut": bool(parties.links.cut_now()),
-            "hosts were added": bool(parties.hosts),
-            parties.used_up: bool(parties.used_up),
-        }
-        return ", ".join(reason for reason, holds in reasons.items() if holds)
 
     def _is_healthy(self) -> bool:
         """Whether all nodes run and are ready."""
