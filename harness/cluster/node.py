@@ -7,11 +7,11 @@ look like an open port.
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -56,8 +56,6 @@ LOCALHOST = "127.0.0.1"
 UP = (Condition.RUNNING, Condition.PAUSED)
 """In which there is a process."""
 
-T = TypeVar("T")
-
 
 class Node:
     """A node: it keeps its name, its ports and its links for life, through any number of processes.
@@ -96,7 +94,7 @@ class Node:
         """Of each time that it lost its power."""
         self._clock = NodeClock(plan.name, note, self._at_full_speed, links.time)
         self.tell: Callable[[str], None] = lambda _: None
-        """Told what a slow restart waits for."""
+        """Told what a slow start waits for."""
         self.watchers: list[Callable[[Node], None]] = []
         """Told whenever its condition changes."""
         self._process: Process | None = None
@@ -266,16 +264,12 @@ class Node:
     def disk(self) -> NodeDisk:
         """What holds `data_dir`, in a cluster with `disk=True`. Raises CannotDo in another one."""
         self._expect_present()
-        if (
-            self._disk is None
-            and protocol.names_of_container(self._program)
-            and not can_attach_for(find_engine())
-        ):
-            raise CannotDo(
-                f"{self.name}.disk: only root, and users of Podman without root, can mount a disk where a "
-                "container finds it; run the test so, or the program by Command([...])"
-            )
         if self._disk is None:
+            if protocol.names_of_container(self._program) and not can_attach_for(find_engine()):
+                raise CannotDo(
+                    f"{self.name}.disk: only root, and users of Podman without root, can mount a disk where "
+                    "a container finds it; run the test so, or the program by Command([...])"
+                )
             raise CannotDo(f"{self.name}.disk: ask for a cluster with disk=True")
         self.check_disk()
         self.disturbed = True  # whatever is done to it
@@ -565,21 +559,13 @@ class Node:
     def _wait_ready(self) -> None:
         patience, program = self.log.patience, program_of(self._program, self.name)
 
-        def is_ready(view: View | str) -> bool:
-            return isinstance(view, View) and view.ready
-
         def how(view: View | str) -> str:
             return f"{self.misplaced() or in_words(view)}{said_last(self)}"
 
         wait_for(
             f"{self.name} {program.ready_when}",
-            telling_if_slow(
-                self.name,
-                lambda: protocol.view_or_reason(self._program, self, with_data=False),
-                lambda view: "" if is_ready(view) else how(view),
-                self.tell,
-            ),
-            is_ready,
+            lambda: protocol.view_or_reason(self._program, self, with_data=False),
+            telling_if_slow(self, lambda view: isinstance(view, View) and view.ready, how),
             patience.real_s(boot_s(self._program, patience.time_scale)),
             describe=lambda view: f"{how(view)}{more_time(program)}",
             interrupt=self.process.raise_if_dead,
@@ -597,20 +583,19 @@ class Node:
 
     def _end_now(self) -> None:
         """Kill the process; only then may a sync go on for which it waits, so that nobody is told of it."""
-        with ExitStack() as disk:
+        self._end(self.process.kill, while_waiting=self._at_full_speed)
 
-            def kill() -> None:
-                self.process.kill()
-                disk.enter_context(self._at_full_speed())
-
-            self._end(kill)
-
-    def _end(self, send: Callable[[], None]) -> Exit:
+    def _end(
+        self,
+        send: Callable[[], None],
+        while_waiting: Callable[[], AbstractContextManager[None]] = nullcontext,
+    ) -> Exit:
         """End the process; to a thread that waits meanwhile it has not ended by itself."""
         with self._silent():
             self._told_to_end = self.process
             send()
-            return self.process.wait(EXIT_REAL_S)
+            with while_waiting():
+                return self.process.wait(EXIT_REAL_S)
 
     @contextmanager
     def _silent(self) -> Iterator[None]:
@@ -638,20 +623,21 @@ def boot_s(program: Program, time_scale: float) -> float:
 
 
 def telling_if_slow(
-    name: str, look: Callable[[], T], describe: Callable[[T], str], tell: Callable[[str], None]
-) -> Callable[[], T]:
-    """Return a look at a node that starts, which says what a slow start waits for, by `describe`."""
+    node: Node, is_ready: Callable[[View | str], bool], describe: Callable[[View | str], str]
+) -> Callable[[View | str], bool]:
+    """Return `is_ready` for a node that starts, which also tells what a slow start waits for."""
     began, due_real_s = monotonic(), SLOW_REAL_S
 
-    def look_and_tell() -> T:
+    def judge_and_tell(view: View | str) -> bool:
         nonlocal due_real_s
-        seen = look()
-        if monotonic() - began > due_real_s and (said := describe(seen)):
-            tell(excerpt(f"{name}, after {due_real_s:g} s: {said}", LINE_CHARS_MAX))
+        if is_ready(view):
+            return True
+        if monotonic() - began > due_real_s:
+            node.tell(excerpt(f"{node.name}, after {due_real_s:g} s: {describe(view)}", LINE_CHARS_MAX))
             due_real_s *= 2
-        return seen
+        return False
 
-    return look_and_tell
+    return judge_and_tell
 
 
 def more_time(program: Program) -> str:

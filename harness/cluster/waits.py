@@ -253,13 +253,8 @@ class Waits:
         return self.wait(
             f"{node.name} {program.ready_when}"
             + (everybody if Capability.MEMBERS in program.capabilities else ""),
-            telling_if_slow(
-                node.name,
-                node.view_or_reason,
-                lambda view: "" if is_ready(view) else self._in_a_line(node, view),
-                self._parties.tell,
-            ),
-            is_ready,
+            node.view_or_reason,
+            telling_if_slow(node, is_ready, partial(self._in_a_line, node)),
             within_s,
             describe=lambda view: (
                 f"{node.misplaced() or in_words(view)}\n{_log_of(self._culprit(node))}{more_time(program)}"
