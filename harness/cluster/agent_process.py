@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPException
 from typing import Any
@@ -112,13 +112,11 @@ class Subscriber:
         address, push = self._servers[name]
         parameters = {"serviceName": service, "clientIP": HOST, "udpPort": push.rpartition(":")[2]}
         connection = KeptConnections(address, timeout_real_s)
-        try:
+        with closing(connection), suppress(OSError, HTTPException, ValueError):
             answer = connection.send("GET", f"{LIST_PATH}?{urlencode(parameters)}", _CLIENT_HEADERS)
-            return dict(json.loads(answer.body)) if answer.is_ok else None
-        except (OSError, HTTPException, ValueError):
-            return None
-        finally:
-            connection.close()
+            if answer.is_ok:
+                return dict(json.loads(answer.body))
+        return None
 
     def _take(self, listed: Mapping[str, Any], how: str, server: str) -> None:
         service, hosts = str(listed["name"]), listed["hosts"]
@@ -140,6 +138,7 @@ def _udp_socket() -> socket.socket:
 # refuses a redirect, and on no answer in time; when all were tried, it rests until the next beat.
 
 HEADERS = {"User-Agent": "cutheal-agent"}
+IN_EVERY_BEAT = {"cluster": "DEFAULT", "weight": 1.0, "ephemeral": True, "scheduled": True}
 
 
 class AgentPlan(Struct, frozen=True, kw_only=True):
@@ -234,14 +233,18 @@ class Registration:
 
     def run(self) -> None:
         """Register at once, then beat at a fixed rate from a random phase on."""
-        registered = self._ask_any("POST", "/nacos/v1/ns/instance", self._identity() | {"ephemeral": "true"})
+        metadata = dict(self.plan.metadata)
+        address = {"serviceName": self.service, "ip": self.plan.ip, "port": self.port}
+        identity = address | {"metadata": json.dumps(metadata)}
+        beat = identity | {"beat": json.dumps(address | IN_EVERY_BEAT | {"metadata": metadata})}
+        registered = self._ask_any("POST", "/nacos/v1/ns/instance", identity | {"ephemeral": "true"})
         due = time.monotonic() + self._random.uniform(0, self.plan.beat_real_s) * registered
         while not self.stop.wait(max(0.0, due - time.monotonic())):
-            self._ask_any("PUT", "/nacos/v1/ns/instance/beat", self._identity() | {"beat": self._beat()})
+            self._ask_any("PUT", "/nacos/v1/ns/instance/beat", beat)
             missed = max(0.0, time.monotonic() - due) // self.plan.beat_real_s
             due += (1 + missed) * self.plan.beat_real_s
 
-    def _ask_any(self, method: str, path: str, parameters: dict[str, str]) -> bool:
+    def _ask_any(self, method: str, path: str, parameters: Mapping[str, object]) -> bool:
         servers = self._random.sample(self.plan.servers, len(self.plan.servers))
         refusals = []
         for name, address in servers:
@@ -268,28 +271,6 @@ class Registration:
         if not answer.body:
             return "an empty answer: cut inside the headers"
         return None
-
-    def _identity(self) -> dict[str, str]:
-        return {
-            "serviceName": self.service,
-            "ip": self.plan.ip,
-            "port": str(self.port),
-            "metadata": json.dumps(dict(self.plan.metadata)),
-        }
-
-    def _beat(self) -> str:
-        return json.dumps(
-            {
-                "serviceName": self.service,
-                "ip": self.plan.ip,
-                "port": self.port,
-                "cluster": "DEFAULT",
-                "weight": 1.0,
-                "metadata": dict(self.plan.metadata),
-                "ephemeral": True,
-                "scheduled": True,
-            }
-        )
 
     def _tell_change(self, reached: str, detail: str) -> None:
         if reached != self._reached or not reached:
