@@ -19,7 +19,7 @@ import msgspec
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser, parse_url
 from msgspec import Meta, Struct
 
-from cutheal.harness.carriers.loop import READ, WRITE, Listener, Loop
+from cutheal.harness.carriers.loop import READ, WRITE, Loop
 from cutheal.harness.links.embedded import API_VERSION, BACKEND, ApiRefused
 from cutheal.harness.links.embedded.proxy import BadAddress, Endpoint, Proxy, dial_addresses, listen_address
 from cutheal.harness.links.embedded.toxics import KINDS, ToldToxic, check
@@ -433,31 +433,11 @@ REQUEST_S, ANSWER_S, IDLE_S, LEAVE_S = 15.0, 30.0, 60.0, 0.5
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
-class ApiServer:
-    """Accepts connections to the API on a socket that listens."""
+class ApiConnection:
+    """Serves one client of the API, until one of both ends it."""
 
-    def __init__(self, loop: Loop, listener: socket.socket, routes: Routes) -> None:
-        self._loop = loop
-        self._listener = Listener(loop, listener, self._accept)
-        self._routes = routes
-        self._clients: set[Endpoint] = set()
-
-    def close(self) -> None:
-        """Close listener and connections."""
-        self._listener.close()
-        for client in tuple(self._clients):
-            client.close()
-
-    def _accept(self, accepted: socket.socket, _: object) -> None:
-        client = Endpoint(self._loop, accepted)
-        self._clients.add(client)
-        client.on_closed = lambda: self._clients.discard(client)
-        _ApiConnection(self._loop, client, self._routes)
-
-
-class _ApiConnection:
-    def __init__(self, loop: Loop, client: Endpoint, routes: Routes) -> None:
-        self.endpoint = client
+    def __init__(self, loop: Loop, accepted: socket.socket, routes: Routes) -> None:
+        self.endpoint = Endpoint(loop, accepted)
         self._loop = loop
         self._routes = routes
         self._requests = ApiRequests()

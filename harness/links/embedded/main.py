@@ -13,8 +13,8 @@ import socket
 import sys
 from collections.abc import Callable, Sequence
 
-from cutheal.harness.carriers.loop import READ, Loop
-from cutheal.harness.links.embedded.api import ApiServer, Routes
+from cutheal.harness.carriers.loop import READ, Listener, Loop
+from cutheal.harness.links.embedded.api import ApiConnection, Routes
 from cutheal.harness.links.embedded.proxy import BadAddress, NotLoopback, listen_address, listening_socket
 from cutheal.harness.processes.kernel import allow_all_files
 from cutheal.harness.processes.waiting import wake_on
@@ -45,14 +45,14 @@ def serve(listener: socket.socket, seed: int | None, ready: Callable[[], None] =
     gc.freeze()
     loop = Loop()
     routes = Routes(loop, secrets.randbits(63) if seed is None else seed)
-    server = ApiServer(loop, listener, routes)
+    api = Listener(loop, listener, lambda accepted, _: ApiConnection(loop, accepted, routes))
     signalled = os.fdopen(wake_on(signal.SIGTERM, signal.SIGINT), "rb")
     loop.watch(signalled, READ, lambda _mask: loop.stop())
     ready()
     try:
         loop.run()
     finally:
-        server.close()
+        api.close()
         routes.close()
         os.close(signal.set_wakeup_fd(-1))
         loop.close()
