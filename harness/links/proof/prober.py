@@ -21,13 +21,7 @@ from cutheal.harness.faults.ledger import Wanted
 from cutheal.harness.faults.link import Link
 from cutheal.harness.links.api import is_idle
 from cutheal.harness.links.proof import matrix, targets
-from cutheal.harness.links.proof.exchange import (
-    PATIENCE_REAL_S,
-    ProbeExchange,
-    ProbeProtocol,
-    run_round,
-    watch,
-)
+from cutheal.harness.links.proof.exchange import PATIENCE_REAL_S, ProbeExchange, run_round, watch
 from cutheal.harness.links.proof.matrix import Reading, StepOutcome, Trip, Witness, delay_real_s
 from cutheal.harness.links.proof.targets import ASK_PATIENCE_REAL_S, TargetNotAnswering, Targets
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
@@ -271,7 +265,7 @@ class Prober:
         new = [Intent(link, before[link.name]) for link in links if link.name in self._never_probed]
         self.read(new, PATIENCE_REAL_S)
         for link in links:
-            kept, dialect = self._kept.get(link.name), self._dialect(link)
+            kept, dialect = self._kept.get(link.name), self._targets.dialect_of(link)
             if matrix.lives_on(wanted[link.name]) and not dialect.is_spoken:
                 continue
             if kept is None or not is_idle(kept) or not dialect.is_lasting:
@@ -351,7 +345,7 @@ class Prober:
     def _probes(self, intent: Intent) -> list[Probe]:
         """Return what to send over a link: nothing where a silent probe is watched already."""
         link = intent.link
-        new, existing = matrix.expected_trips(intent.effects, self._dialect(link).witness)
+        new, existing = matrix.expected_trips(intent.effects, self._targets.dialect_of(link).witness)
         kept = self._kept.pop(link.name, None)
         if kept is None and not intent.full and self._standing.get(link.name):
             return []
@@ -366,15 +360,12 @@ class Prober:
         return probes
 
     def _probe(self, intent: Intent, expected: Trip, sock: socket | None) -> Probe:
-        link, dialect = intent.link, self._dialect(intent.link)
+        link, dialect = intent.link, self._targets.dialect_of(intent.link)
         probe_id = dialect.id_of(f"{self._prefix}-{next(self._numbers)}")
         # A connection that should be closed ends by itself, at once or in a moment.
         request = b"" if expected.connect is StepOutcome.CLOSED else dialect.request(probe_id)
         exchange = ProbeExchange(address=link.listen, request=request, dialect=dialect, sock=sock)
         return Probe(link, intent.effects, probe_id, expected, exchange, existing=sock is not None)
-
-    def _dialect(self, link: Link) -> ProbeProtocol:
-        return self._targets.dialect(link.target, link.channel)
 
     # ---- sending and finding out ----
 
@@ -498,7 +489,9 @@ class Prober:
             if probe.effects == effects[probe.link.name] or probe.trip != probe.expected:
                 by_link[probe.link.name].append(probe)
         return {
-            intent.link.name: reading_of_probes(by_link[intent.link.name], self._dialect(intent.link).witness)
+            intent.link.name: reading_of_probes(
+                by_link[intent.link.name], self._targets.dialect_of(intent.link).witness
+            )
             for intent in intents
         }
 

@@ -64,8 +64,11 @@ class Targets:
         self._greetings: dict[int, int] = {}
         """Identity of each function that a user gave as a probe -> bytes that its servers say unasked."""
 
-    def dialect(self, party: str, channel: Channel) -> ProbeProtocol:
-        """Return how a party is probed over the links of a channel."""
+    def dialect_of(self, link: Link) -> ProbeProtocol:
+        """Return how the target of a link is probed over it."""
+        return self._dialect(link.target, link.channel)
+
+    def _dialect(self, party: str, channel: Channel) -> ProbeProtocol:
         if party not in self._dialects:
             self._dialects[party] = exchange.dialects(self._path_of(party), self._secret)
         return self._dialects[party][channel]
@@ -81,7 +84,7 @@ class Targets:
 
         It is remembered then. A server that greets is noticed when it starts, unless the machine stood still.
         """
-        if not isinstance(self.dialect(link.target, link.channel), FirstWords):
+        if not isinstance(self.dialect_of(link), FirstWords):
             return False
         if not exchange.greets(link.upstream, heard_bytes):
             return False
@@ -97,7 +100,7 @@ class Targets:
         """Add or replace a target; the next round waits until it answers."""
         self._targets[target.upstream] = target
         self.starting.add(target.upstream)
-        self.dialect(target.party, target.channel)  # made while it starts: a cut has no time for it
+        self._dialect(target.party, target.channel)  # made while it starts: a cut has no time for it
 
     def started(self, party: str) -> None:
         """Remember that a party was started anew: the next round waits until it answers."""
@@ -141,7 +144,7 @@ class Targets:
 
     def check_accepting(self, links: Iterable[Link]) -> None:
         """Connect to all targets of these links that take no other probes, but for those that still start."""
-        unspoken = {link.upstream for link in links if not self.dialect(link.target, link.channel).is_spoken}
+        unspoken = {link.upstream for link in links if not self.dialect_of(link).is_spoken}
         self.ask(unspoken - self.starting)
 
     def seen(self, probes: Mapping[str, Sequence[str]]) -> dict[str, float]:
@@ -163,7 +166,7 @@ class Targets:
     def _learn(self, target: Target) -> None:
         """Learn the first words of the user's own probe, if it has one and they are not known yet."""
         probing = self._probing(target.party)
-        is_spoken = self.dialect(target.party, target.channel).is_spoken
+        is_spoken = self._dialect(target.party, target.channel).is_spoken
         if is_spoken or not callable(probing) or target.channel not in (Channel.PEER, Channel.CLIENT):
             return
         listen = partial(exchange.first_words, probing, target.upstream, self._greetings.get(id(probing)))
@@ -179,7 +182,7 @@ class Targets:
             raise TargetNotAnswering(str(timeout)) from None
 
     def _control(self, target: Target) -> ProbeExchange:
-        dialect = self.dialect(target.party, target.channel)
+        dialect = self._dialect(target.party, target.channel)
         if not dialect.is_spoken:
             return ProbeExchange(
                 address=target.upstream, request=b"", dialect=dialect, is_over_when_connected=True
