@@ -7,7 +7,7 @@ import socket
 import sys
 import traceback
 from collections import deque
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from email.utils import formatdate
 from http import HTTPStatus
@@ -239,7 +239,7 @@ class Routes:
         if request.agent.startswith("Mozilla/"):  # a page could act on the proxies of whoever looks at it
             return ApiAnswer(403, b"User agent not allowed\n", PLAIN)
         try:
-            return call(request.body, *names)
+            return call(request.body, *self._find(*names))
         except ApiRefused as refused:
             error = _json(refused.status, {"error": str(refused), "status": refused.status})
             return error._replace(body=error.body + b"\n", content_type=PLAIN)
@@ -277,11 +277,10 @@ class Routes:
             status, error = refused.status, {"error": str(refused), "status": refused.status}
         return _json(status, error | {"proxies": [proxy.as_json() for proxy in made] or None})
 
-    def _show(self, _body: bytes, name: str) -> ApiAnswer:
-        return _json(200, self._find(name).as_json())
+    def _show(self, _body: bytes, proxy: Proxy) -> ApiAnswer:
+        return _json(200, proxy.as_json())
 
-    def _update(self, body: bytes, name: str) -> ApiAnswer:
-        proxy = self._find(name)
+    def _update(self, body: bytes, proxy: Proxy) -> ApiAnswer:
         wanted = _read(body, ProxyBody)
         listen = proxy.listen if wanted.listen is None else wanted.listen
         upstream = proxy.upstream if wanted.upstream is None else wanted.upstream
@@ -289,45 +288,36 @@ class Routes:
         proxy.update(listen, upstream, enabled=proxy.enabled if wanted.enabled is None else wanted.enabled)
         return _json(200, proxy.as_json())
 
-    def _delete(self, _body: bytes, name: str) -> ApiAnswer:
-        self._find(name).stop()
-        del self._proxies[name]
+    def _delete(self, _body: bytes, proxy: Proxy) -> ApiAnswer:
+        self._proxies.pop(proxy.name).stop()
         return ApiAnswer(204)
 
-    def _toxics(self, _body: bytes, name: str) -> ApiAnswer:
-        return _json(200, self._find(name).toxics)
+    def _toxics(self, _body: bytes, proxy: Proxy) -> ApiAnswer:
+        return _json(200, proxy.toxics)
 
-    def _add_toxic(self, body: bytes, name: str) -> ApiAnswer:
-        proxy = self._find(name)
+    def _add_toxic(self, body: bytes, proxy: Proxy) -> ApiAnswer:
         told = _new_toxic(_read(body, ToxicBody), {told.name for told in proxy.toxics})
         proxy.add_toxic(told)
         return _json(200, told)
 
-    def _toxic(self, _body: bytes, name: str, toxic: str) -> ApiAnswer:
-        return _json(200, self._find_toxic(name, toxic)[1])
+    def _toxic(self, _body: bytes, _proxy: Proxy, told: ToldToxic) -> ApiAnswer:
+        return _json(200, told)
 
-    def _update_toxic(self, body: bytes, name: str, toxic: str) -> ApiAnswer:
-        proxy, told = self._find_toxic(name, toxic)
+    def _update_toxic(self, body: bytes, proxy: Proxy, told: ToldToxic) -> ApiAnswer:
         _change(told, _read(body, ToxicChange))
         proxy.update_toxic(told)
         return _json(200, told)
 
-    def _remove_toxic(self, _body: bytes, name: str, toxic: str) -> ApiAnswer:
-        proxy, told = self._find_toxic(name, toxic)
+    def _remove_toxic(self, _body: bytes, proxy: Proxy, told: ToldToxic) -> ApiAnswer:
         proxy.remove_toxic(told)
         return ApiAnswer(204)
 
-    def _find(self, name: str) -> Proxy:
-        if name not in self._proxies:
-            raise NotThere("proxy not found")
-        return self._proxies[name]
-
-    def _find_toxic(self, name: str, toxic: str) -> tuple[Proxy, ToldToxic]:
-        proxy = self._find(name)
-        for told in proxy.toxics:
-            if told.name == toxic:
-                return proxy, told
-        raise NotThere("toxic not found")
+    def _find(self, name: str = "", toxic: str = "") -> Iterator[Proxy | ToldToxic]:
+        """Yield what a path names: nothing, a proxy, or a proxy and one of its toxics."""
+        if name:
+            yield _named(self._proxies, name, "proxy")
+        if toxic:
+            yield _named({told.name: told for told in self._proxies[name].toxics}, toxic, "toxic")
 
     def _proxy(self, wanted: ProxyBody, where: str = "") -> Proxy:
         """Return a new proxy, not started."""
@@ -348,6 +338,12 @@ class Routes:
             proxy.start()
         self._proxies[proxy.name] = proxy
         return proxy
+
+
+def _named(there: Mapping[str, T], name: str, what: str) -> T:
+    if name not in there:
+        raise NotThere(f"{what} not found")
+    return there[name]
 
 
 def _check_loopback(listen: str, upstream: str) -> None:
