@@ -44,7 +44,7 @@ class ServerPlace(Struct, frozen=True, kw_only=True):
     origin: str
 
 
-class ServerSearch(Struct, frozen=True, kw_only=True):
+class ServerSearch(Struct, frozen=True):
     """The first server that can be used, and a sentence for each one before it that cannot."""
 
     place: ServerPlace | None
@@ -53,12 +53,12 @@ class ServerSearch(Struct, frozen=True, kw_only=True):
 
 def cached_server() -> Path:
     """Return where `cutheal toxiproxy install` puts the pinned server."""
-    return _cache_folder() / VERSION / SERVER_NAME
+    return cache_folder(TOXIPROXY) / VERSION / SERVER_NAME
 
 
 def custom_server() -> Path:
     """Return where `cutheal toxiproxy install --from` puts a server; it goes before the pinned one."""
-    return _cache_folder() / "custom" / SERVER_NAME
+    return cache_folder(TOXIPROXY) / "custom" / SERVER_NAME
 
 
 def search() -> ServerSearch:
@@ -72,9 +72,7 @@ def search() -> ServerSearch:
         version = VERSION if path == cached_server() else version_said(path)
         problem = problem_with(version)
         if version is not None and not problem:
-            return ServerSearch(
-                place=ServerPlace(path=path, version=version, origin=origin), passed_over=tuple(passed_over)
-            )
+            return ServerSearch(ServerPlace(path=path, version=version, origin=origin), tuple(passed_over))
         sentence = f"{path} ({origin}) {problem}"
         if origin == f"${SERVER_VARIABLE}":
             raise NoLinkServer(sentence)
@@ -92,7 +90,7 @@ def find_server() -> Path:
     found = search()
     if found.place is not None:
         return found.place.path
-    where = f"{SERVER_NAME} is not in ${SERVER_VARIABLE}, on PATH or in {_cache_folder()}"
+    where = f"{SERVER_NAME} is not in ${SERVER_VARIABLE}, on PATH or in {cache_folder(TOXIPROXY)}"
     raise NoLinkServer(
         f"no link server: {'; '.join(found.passed_over) or where}; `{INSTALL_COMMAND}` installs it"
     )
@@ -143,10 +141,6 @@ def _candidates() -> Iterator[tuple[Path, str]]:
 def _is_program(path: Path) -> bool:
     """Tell whether this user can run it; a home folder may be another user's, who lets nobody in."""
     return os.access(path, os.X_OK) and path.is_file()
-
-
-def _cache_folder() -> Path:
-    return cache_folder("toxiproxy")
 
 
 def cache_folder(name: str) -> Path:
@@ -239,7 +233,9 @@ def wait_ready(api_address: str, *, pid: int, interrupt: Callable[[], object] = 
 
 
 def _check_owner(pid: int, api_address: str, interrupt: Callable[[], object]) -> None:
-    if _listens(pid, api_address):
+    """Refuse an API at which neither this process listens, nor one that it has started."""
+    host, port = socket_address(api_address)
+    if any(kernel.listens(one, host, port) for one in kernel.trees([pid])):
         return
     interrupt()
     if not kernel.is_running(pid):
@@ -248,9 +244,3 @@ def _check_owner(pid: int, api_address: str, interrupt: Callable[[], object]) ->
         f"the API at {api_address} is not of the link server that was started (pid {pid}): "
         "another process has taken its port"
     )
-
-
-def _listens(pid: int, address: str) -> bool:
-    """Tell whether a process, or one that it started, listens on an address."""
-    host, port = socket_address(address)
-    return any(kernel.listens(one, host, port) for one in kernel.trees([pid]))
