@@ -12,7 +12,7 @@ from typing import TypeVar, overload
 from urllib.parse import urlsplit
 
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.waits import Expected, NoAnswer, NotReached, Observation, Observe
+from cutheal.harness.cluster.waits import Expected, NotReached, Observation, Observe
 from cutheal.harness.coroutines import beside_loop
 from cutheal.harness.excerpt import excerpt
 from cutheal.harness.faults.cut import Cut, CutKind
@@ -138,21 +138,14 @@ class ServerLink:
             NotReached: not in time; says what was last seen, and which links are cut.
             TypeError: a coroutine function, in an asynchronous test: `until` is for these.
         """
-        look = Observation(
-            observe,
-            expected,
-            no_answer=(Exception,),
-            within_real_s=within_real_s,
-            instead="await server.until(observe, expected, within_real_s=)",
-        )
+        instead = "await server.until(observe, expected, within_real_s=)"
+        look = Observation(observe, expected, (Exception,), within_real_s, instead)
         try:
-            seen = wait_for(look.name, look.observe, look.accept, within_real_s)
+            return look.awaited(wait_for, within_real_s)
         except WaitTimeout as timeout:
             in_force = [fault for fault in self._cuts if fault.ended is None]
             cuts = [f"{one.description}, for {monotonic() - one.in_force_since:.2f} s" for one in in_force]
             raise NotReached(f"{excerpt(str(timeout))}\nlinks cut: {'; '.join(cuts) or 'none'}") from None
-        assert not isinstance(seen, NoAnswer), "accept refuses these"
-        return seen
 
     @overload
     async def until(

@@ -98,6 +98,12 @@ class Observation(Generic[T]):
         """Of the wait, for messages."""
         self.no_answer = (NotEnded, *self.no_answer)
 
+    def awaited(self, wait: Callable[..., T | NoAnswer], deadline: float) -> T:
+        """Return what was expected, once `wait`, which takes what `wait_for` takes first, has seen it."""
+        seen = wait(self.name, self.observe, self.accept, deadline)
+        assert not isinstance(seen, NoAnswer), "accept refuses these"
+        return seen
+
     def observe(self) -> T | NoAnswer:
         """Ask once."""
         try:
@@ -151,16 +157,10 @@ class Waits:
             NodeDied: a node ended by itself meanwhile.
             TypeError: a coroutine function, in an asynchronous test: `until` is for these.
         """
-        look = Observation(
-            observe,
-            expected,
-            no_answer=self.program.no_answer,
-            within_real_s=self._parties.patience.real_s(within_s),
-            instead="await cluster.until(observe, expected, within_s=)",
-        )
-        seen = self.wait(look.name, look.observe, look.accept, within_s)
-        assert not isinstance(seen, NoAnswer), "accept refuses these"
-        return seen
+        instead = "await cluster.until(observe, expected, within_s=)"
+        within_real_s = self._parties.patience.real_s(within_s)
+        look = Observation(observe, expected, self.program.no_answer, within_real_s, instead)
+        return look.awaited(self.wait, within_s)
 
     @overload
     async def until(
