@@ -30,11 +30,9 @@ class Chooser(Protocol):
 
     def sample(self, population: Sequence[str], k: int) -> list[str]:
         """Return k members of the population in random order."""
-        ...
 
     def randint(self, a: int, b: int) -> int:
         """Return a random integer from a to b, both included."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)

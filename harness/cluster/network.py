@@ -30,18 +30,14 @@ class Network(Protocol):
 
     on_restored: Callable[[], object]
     """Called when all connections have ended, for what carries them was replaced."""
+    may_still_arrive: bool
+    """Whether something that was sent during a cut may arrive after its heal."""
+    has_hosts: bool
+    """Whether each node has a host of its own: addresses, ports, processes."""
 
     @property
     def title(self) -> str:
         """What joins the nodes, as a report names it."""
-
-    @property
-    def may_still_arrive(self) -> bool:
-        """Whether something that was sent during a cut may arrive after its heal."""
-
-    @property
-    def has_hosts(self) -> bool:
-        """Whether each node has a host of its own: addresses, ports, processes."""
 
     @property
     def time(self) -> OwnTime | None:
