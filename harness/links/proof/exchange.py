@@ -28,7 +28,6 @@ from cutheal.harness.faults.link import Channel, socket_address
 from cutheal.harness.links.api import HEAD_END, head_of, http_request
 from cutheal.harness.links.proof.matrix import StepOutcome, Witness
 from cutheal.harness.processes.ports import HOST
-from cutheal.harness.processes.waiting import pause
 
 if TYPE_CHECKING:
     from cryptography.fernet import Fernet
@@ -293,8 +292,6 @@ class _Relay:
 
 SILENCE_MIN_REAL_S = 0.010
 SILENCE_FACTOR = 5.0
-SELECTOR_REAL_S = 0.001
-"""A selector rounds every wait up to the next of these: a tenth of the shortest silence."""
 PACE = 2
 """Answers outstanding at once while silence is judged: more only wait for each other, on few cores."""
 
@@ -480,12 +477,8 @@ def _pump_until(selector: BaseSelector, deadline: float, is_over: Callable[[], b
 
 def _watch_silence(selector: BaseSelector, silent: Collection[ProbeExchange], real_s: float) -> None:
     until = max((exchange.sent_at for exchange in silent), default=0.0) + real_s
-    open_ones = {exchange for exchange in silent if exchange.answer is None}
-    while open_ones and (left := until - monotonic()) > SELECTOR_REAL_S:
-        _pump(selector, left - SELECTOR_REAL_S, open_ones)
-    if open_ones and (left := until - monotonic()) > 0:
-        pause(left)
-    _pump(selector, 0.0, open_ones)
+    _pump_until(selector, until, lambda: all(exchange.answer is not None for exchange in silent))
+    _pump(selector, 0.0, set())
 
 
 def _register(selector: BaseSelector, exchange: ProbeExchange, events: int) -> None:
