@@ -44,7 +44,7 @@ class Session:
         if WORLD.waits:
             on_wait(WORLD.waits)
         note(f"cluster of {owner}: nodes={spec.nodes} profile={spec.profile} config={dict(spec.config)}")
-        cluster = Cluster(self.options.folder, spec, owner)
+        cluster = Cluster(self.options.folder, spec, owner, spec.time_scale or self.options.time_scale)
         on_made(cluster)
         return cluster
 
@@ -77,11 +77,11 @@ class Cluster:
         SimpleNamespace(told="isolate s1 (blackhole)", asked=2.4, in_force_since=2.5, ended=3.25, edges=()),
     )
     nemesis = SimpleNamespace(done=lambda: Schedule(nodes=(), faults=(), for_s=0))
-    time_scale = 0.05
     pace = REAL_PACE
     own_time = None
 
-    def __init__(self, folder, spec, owner):
+    def __init__(self, folder, spec, owner, time_scale):
+        self.time_scale = time_scale
         self.nodes = [Node(f"s{number}") for number in range(1, spec.nodes + 1)]
         self.folder = folder
         self.owner = owner

@@ -1,6 +1,7 @@
 """What is shown when a test that has a cluster fails, and where its logs stay."""
 
 import shutil
+from itertools import pairwise
 from pathlib import Path
 from pdb import Pdb
 
@@ -61,6 +62,31 @@ def test_the_command_for_one_test_finds_it_again(imagined: InnerRun) -> None:
     assert f"run it again: {again}" in [" ".join(line.split()) for line in result.stdout.lines]
     rerun = imagined(*["test_inner.py::test_fails[a b-trial2]", "--trials=2"])
     rerun.assert_outcomes(failed=1)
+
+
+@pytest.mark.parametrize(
+    ("words", "ini", "alone", "in_company"),
+    [
+        ([], "", None, "0.05"),
+        (["--time-scale=0.05"], "", None, "0.05"),
+        ([], "cutheal_time_scale = 0.1", None, "0.1"),
+        (["--time-scale=0.1"], "", "0.1", "0.1"),
+        (["--time-scale=0.05"], "cutheal_time_scale = 0.1", "0.05", "0.05"),
+    ],
+)
+def test_the_command_has_no_time_scale_that_a_mark_overrides(
+    imagined: InnerRun, words: list[str], ini: str, alone: str | None, in_company: str
+) -> None:
+    """Unless another cluster of the test has it, or the run would be another one without it."""
+    test = """
+        pytestmark = pytest.mark.cluster(time_scale=1)
+        def test_alone(cluster): assert False
+        def test_in_company(cluster, cluster_factory): assert not cluster_factory()
+        """
+    result = imagined(*words, test=test, ini=ini)
+    commands = [line.split() for line in result.stdout.lines if line.startswith("run it again:")]
+    said = [dict(pairwise(command)).get("--cutheal-time-scale") for command in commands]
+    assert said == [alone, in_company]
 
 
 def test_a_cluster_that_cannot_be_asked_hides_nothing(imagined: InnerRun) -> None:
