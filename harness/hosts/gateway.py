@@ -79,8 +79,8 @@ class ServersOfTest:
 
     def __init__(self, test_pid: int, launcher_pid: int) -> None:
         self._asking, answering = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        self.cost_s = 0.0
-        """Processor time of all looks."""
+        self.last_look_s = 0.0
+        """Processor time that the last look took in the process that answers."""
         with answering:
             if os.fork() == 0:
                 self._asking.close()
@@ -89,8 +89,7 @@ class ServersOfTest:
     def look(self) -> dict[int, str]:
         """Return port -> IP address."""
         self._asking.send(b"?")
-        cost_s, *found = json.loads(self._asking.recv(_ANSWER_BYTES))
-        self.cost_s += cost_s
+        self.last_look_s, *found = json.loads(self._asking.recv(_ANSWER_BYTES))
         return dict(found)
 
 
@@ -264,13 +263,15 @@ class Gateway:
     # ---- doors follow who listens ----
 
     def _look_again(self) -> None:
-        begin = process_time() + self._servers_of_test.cost_s
+        """Look, and come back the later, the more processor time that took: here and for the test's host."""
+        began = process_time()
+        self._servers_of_test.last_look_s = 0.0  # they may not be looked at this time
         try:
             self._look()
         finally:
             calm_real_s = self._loop.now() - self._changed_at
             pause_real_s = min(max(PAUSE_MIN_REAL_S, calm_real_s / CALM_PER_PAUSE), PAUSE_MAX_REAL_S)
-            self._loop.call_again(self._look_again, begin - self._servers_of_test.cost_s, pause_real_s)
+            self._loop.call_again(self._look_again, began - self._servers_of_test.last_look_s, pause_real_s)
 
     def _look_for(self, switch: socket.socket) -> None:
         """Look now; the end of the connection says that it is done."""
