@@ -12,6 +12,7 @@ real machine both are the same address.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from cutheal.harness.hosts import packets
 from cutheal.harness.hosts.addresses import delivered, readdressed
@@ -23,30 +24,34 @@ ASKED_MAX = 200
 DETOURS_MAX = 20_000
 
 
+@dataclass(slots=True)
+class FirstPacket:
+    """Of a connection that is not answered yet, and what was done about it."""
+
+    packet: bytes
+    is_tried_once_more: bool = False
+    was_refused: bool = False
+    """Whether `refused_first` has named it."""
+
+
 class Detours:
     """Knows which connections are on one, and where they lead."""
 
     def __init__(self) -> None:
-        self.asked: dict[bytes, bytes] = {}
+        self.asked: dict[bytes, FirstPacket] = {}
         """Connection, as who opened it knows it -> its first packet."""
         self._there: dict[bytes, tuple[PacketRoute, bytes]] = {}
         """The same -> the addresses that the server's end has."""
         self._back: dict[bytes, bytes] = {}
         """Connection, as the server knows it -> the addresses that were dialled, from there."""
-        self._again: set[bytes] = set()
-        """Those of `asked` that are tried once more."""
-        self._refused: set[bytes] = set()
-        """Those that `refused_first` has named."""
 
     def ask(self, packet: bytes) -> None:
         """Keep the first packet of a connection."""
         own = connection(packet)
         self._there.pop(own, None)
-        self.asked[own] = packet
+        self.asked[own] = FirstPacket(packet)
         if len(self.asked) > ASKED_MAX:
             del self.asked[next(iter(self.asked))]
-        self._again = {one for one in self._again if one != own and one in self.asked}
-        self._refused = {one for one in self._refused if one != own and one in self.asked}
 
     def on_wire(self, packet: bytes) -> bytes:
         """Return a packet as its target expects it."""
@@ -63,10 +68,10 @@ class Detours:
     def refused_first(self, answer: bytes) -> bytes | None:
         """Return the first packet of a TCP connection that this answer refuses, if none has before."""
         own = refused(answer)
-        if answer[PROTOCOL] != TCP or own not in self.asked or own in self._refused:
+        if answer[PROTOCOL] != TCP or own not in self.asked or self.asked[own].was_refused:
             return None
-        self._refused.add(own)
-        return self.asked[own]
+        self.asked[own].was_refused = True
+        return self.asked[own].packet
 
     def next_try(
         self, route: PacketRoute, answer: bytes, here: Sequence[bytes], there: Sequence[bytes]
@@ -98,16 +103,16 @@ class Detours:
         addresses = there[here.index(left[0])] + left[0]
         self._remember(route.back, own, addresses)
         self.asked[own] = first
-        return first
+        return first.packet
 
-    def _once_more(self, own: bytes, first: bytes) -> bytes | None:
+    def _once_more(self, own: bytes, first: FirstPacket) -> bytes | None:
         """Return the first packet, for the address that was dialled, if another one has just taken it."""
-        if first[PROTOCOL] != TCP or own not in self._there or own in self._again:
+        if first.packet[PROTOCOL] != TCP or own not in self._there or first.is_tried_once_more:
             return None
         self._forget(own)
-        self._again.add(own)
+        first.is_tried_once_more = True
         self.asked[own] = first
-        return first
+        return first.packet
 
     def _forget(self, own: bytes) -> None:
         _, at = self._there.pop(own)
