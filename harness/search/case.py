@@ -13,15 +13,8 @@ from typing import TYPE_CHECKING, Self
 
 import msgspec
 
-from cutheal.harness.faults.schedule import (
-    DEFAULT_FAULTS,
-    DWELL_S,
-    Draw,
-    Fault,
-    Schedule,
-    from_json,
-    kinds_of,
-)
+from cutheal.harness.faults import schedule
+from cutheal.harness.faults.schedule import Fault, Schedule
 from cutheal.text_files import UnreadableFile, read_text
 
 if TYPE_CHECKING:
@@ -82,7 +75,7 @@ class Case(msgspec.Struct, frozen=True, kw_only=True):
         if not path.exists():
             raise BadCase(f"{path}: expected the folder that a failed test leaves, got none")
         try:
-            return from_json(read_text(path), cls)
+            return schedule.from_json(read_text(path), cls)
         except UnreadableFile as problem:
             raise BadCase(str(problem)) from None
         except ValueError as mistake:
@@ -117,8 +110,8 @@ def schedules(
     nodes: Sequence[str],
     *,
     for_s: float = 60.0,
-    faults: Collection[str] = DEFAULT_FAULTS,
-    dwell_s: float = DWELL_S,
+    faults: Collection[str] = schedule.DEFAULT_FAULTS,
+    dwell_s: float = schedule.DWELL_S,
     quorum: bool | None = None,
 ) -> "SearchStrategy[Schedule]":
     """Return a strategy; a schedule of it is for `cluster.nemesis(schedule=schedule)`.
@@ -141,7 +134,7 @@ def schedules(
         for kind, calm_s, longer_s, seed in steps:
             at_s += calm_s
             if at_s + dwell_s + longer_s <= for_s:
-                draw = Draw(Random(seed), list(nodes), dwell_s, quorum)
+                draw = schedule.Draw(Random(seed), list(nodes), dwell_s, quorum)
                 drawn += draw.one(kind, at_s, dwell_s + longer_s)
             at_s += dwell_s + longer_s
         return Schedule(nodes=tuple(nodes), faults=tuple(drawn), for_s=for_s)
@@ -150,5 +143,5 @@ def schedules(
     # whom a fault befalls does not depend on those before it.
     seconds = strategies.integers(0, round(2 * dwell_s))
     seeds = strategies.integers(0, SEED_MAX)
-    steps = strategies.tuples(strategies.sampled_from(kinds_of(faults)), seconds, seconds, seeds)
+    steps = strategies.tuples(strategies.sampled_from(schedule.kinds_of(faults)), seconds, seconds, seeds)
     return strategies.lists(steps, max_size=round(for_s / dwell_s)).map(made)
