@@ -41,7 +41,7 @@ def become(birth: Birth, log_fd: int) -> NoReturn:
         _close_inherited(keep={birth.armed_fd, birth.orders_fd})
         random.seed()
 
-    os._exit(_live(birth, let_go_of_the_launcher))
+    os._exit(_status_of(partial(_live, birth, let_go_of_the_launcher)))
 
 
 def main() -> NoReturn:
@@ -59,7 +59,7 @@ def main() -> NoReturn:
         if measured.is_measured():
             measured.end_in_order_on_sigterm()
 
-    status = _live(birth, be_like_a_fork)
+    status = _status_of(partial(_live, birth, be_like_a_fork))
     atexit._run_exitfuncs()  # noqa: SLF001 - an exit of Python's own waits for threads too, which may never end
     os._exit(status)
 
@@ -89,30 +89,26 @@ def _live(birth: Birth, prepare: Callable[[], None]) -> int:
     Tells of its arming when all but its own code is done: who stops it from then on does not stop something
     that still holds its launcher's end of the channel.
     """
-
-    def life() -> int:
-        _bind_to_launcher(birth)
-        prepare()
-        os.environ.update(birth.launch.env)
-        if birth.launch.home is not None:
-            tree = namespaces.move_in(birth.launch.home, partial(_tell_armed, birth))
-            os.close(birth.armed_fd)
-            _do_first(birth)
-            _settle(birth)
-            tree.end_like(_keep(birth, tree.tell_node))
-        if birth.launch.first:
-            namespaces.become_able()
-            namespaces.own_mounts()
-            _do_first(birth)
+    _bind_to_launcher(birth)
+    prepare()
+    os.environ.update(birth.launch.env)
+    if birth.launch.home is not None:
+        tree = namespaces.move_in(birth.launch.home, partial(_tell_armed, birth))
+        os.close(birth.armed_fd)
+        _do_first(birth)
         _settle(birth)
-        if birth.orders_fd is not None:
-            end_like(_keep(birth, lambda pid: _tell_armed(birth, pid, os.getpid())))
-        if birth.launch.first:
-            namespaces.become_ordinary()
-        _tell_armed(birth, os.getpid(), os.getpid())
-        return _run_entry(birth)
-
-    return _status_of(life)
+        tree.end_like(_keep(birth, tree.tell_node))
+    if birth.launch.first:
+        namespaces.become_able()
+        namespaces.own_mounts()
+        _do_first(birth)
+    _settle(birth)
+    if birth.orders_fd is not None:
+        end_like(_keep(birth, lambda pid: _tell_armed(birth, pid, os.getpid())))
+    if birth.launch.first:
+        namespaces.become_ordinary()
+    _tell_armed(birth, os.getpid(), os.getpid())
+    return _run_entry(birth)
 
 
 def _status_of(life: Callable[[], int]) -> int:

@@ -325,7 +325,7 @@ class _Server:
 
     def _spawn(self, number: int, launch: Launch) -> None:
         try:
-            _preload([module for module in _shared_modules(launch) if module not in sys.modules])
+            _preload(launch)
             self._family.spawn(number, launch)
             self._unanswered.add(number)
         except (ImportError, OSError) as error:
@@ -365,19 +365,19 @@ def _enter(start: LauncherStart) -> None:
         kernel.become_subreaper()
 
 
-def _shared_modules(launch: Launch) -> tuple[str, ...]:
-    """Return what is imported here, once for all such processes; a user's own module is not, but by each."""
-    module = (launch.entry or "").partition(":")[0]
-    return (*launch.preload, module) if module.startswith("cutheal.") else launch.preload
+def _preload(launch: Launch) -> None:
+    """Import what all such processes need, once and for all; a user's own entry is imported by each.
 
-
-def _preload(modules: Sequence[str]) -> None:
-    """Import the modules, once and for all. Raises ImportError, which names the module."""
-    if not modules:
+    Raises ImportError, which names the module.
+    """
+    entry = (launch.entry or "").partition(":")[0]
+    shared = (*launch.preload, entry) if entry.startswith("cutheal.") else launch.preload
+    missing = [module for module in shared if module not in sys.modules]
+    if not missing:
         return
     gc.disable()  # it would look through all that stays, again and again: a tenth of the time
     try:
-        for module in modules:
+        for module in missing:
             try:
                 importlib.import_module(module)
             except ImportError as error:
