@@ -52,15 +52,13 @@ class Blocks:
         self.begun: list[Nemesis] = []
         self.made = 0
         """How many there are, begun or not."""
-        self.faults = order.faults
-        """Kinds of faults that others are drawn from, in place of those that the test names."""
-        self.has_restarts = order.has_restarts
+        self.order = order
+        """Its `faults` are the kinds that others are drawn from, in place of those that the test names."""
         self.added: tuple[str, ...] = ()
         """Kinds of faults that others are drawn from beside those of the test."""
         self.left_out: dict[str, str] = {}
         """Kinds that cannot come, each with the reason, where all were asked for."""
         self._given = iter(order.schedules or ())
-        self._is_calm = order.is_calm
         self._random = None if order.seed is None else Random(order.seed)
 
     def add(self, block: "Nemesis") -> None:
@@ -70,7 +68,7 @@ class Blocks:
             block.schedule = given
         elif self._random is not None:
             block.schedule = block.plan.drawn(self._random.getrandbits(32))
-        if self._is_calm:
+        if self.order.is_calm:
             block.schedule = replace(block.schedule, faults=())
         self.begun.append(block)
 
@@ -221,8 +219,13 @@ class Nemesis(AlsoAsync):
                 return partial(self._cluster.remove_node, begun)
             case schedules.Partition() | schedules.OneWay() | schedules.Disk() | schedules.Clock():
                 return cast("Callable[[], None]", begun.heal)
-            case _:
-                return _end_on(self._node(fault.node), fault)
+            case schedules.Rot():  # the node was killed: its files rot before it is started again
+                self._node(fault.node).disk.rot(fault.files, fault.seed)
+                return partial(_restart_rotten, self._node(fault.node))
+            case schedules.Pause():
+                return self._node(fault.node).resume
+            case schedules.Kill() | schedules.Power():
+                return self._node(fault.node).restart
 
     def _restart(self, names: Iterable[str]) -> None:
         for name in names:
@@ -241,13 +244,12 @@ class Nemesis(AlsoAsync):
 
     def _await_nodes(self) -> None:
         """Wait until those that were started again are up: what a test asks next is not about their boot."""
-        everybody = [node.name for node in self._cluster.nodes]
-        killed = {
-            name
-            for fault in self.schedule.faults
-            for name in (everybody if isinstance(fault, schedules.AllPower) else fault.nodes)
-            if isinstance(fault, schedules.AllPower | schedules.Kill | schedules.Power | schedules.Rot)
-        }
+        killed: set[str] = set()
+        for fault in self.schedule.faults:
+            if isinstance(fault, schedules.AllPower):
+                killed.update(node.name for node in self._cluster.nodes)
+            elif isinstance(fault, schedules.Kill | schedules.Power | schedules.Rot):
+                killed.add(fault.node)
         boot_s = (self._cluster.program.boot_real_s or 0.0) / self._cluster.time_scale
         for name in sorted(killed):
             self._cluster.wait_until(
@@ -304,16 +306,15 @@ class Nemeses:
 
         """
         program = self._cluster.program
-        if BLOCKS.faults:
-            faults = self._possible(quorum=quorum) if BLOCKS.faults == ALL else BLOCKS.faults
+        if ordered := BLOCKS.order.faults:
+            faults = self._possible(quorum=quorum) if ordered == ALL else ordered
         needs = NEEDS_OF_NODES | {"partition": (Capability.DIAL_MAP,)}
         able = tuple(
             kind for kind in schedules.DEFAULT_FAULTS if program.capabilities.issuperset(needs[kind])
         )
-        if BLOCKS.has_restarts and faults is None and "kill" in able:
-            BLOCKS.added = tuple(
-                kind for kind in schedules.MIXES["restarts"] if not (quorum and kind == "all-kill")
-            )
+        if BLOCKS.order.has_restarts and faults is None and "kill" in able:
+            restarts = schedules.MIXES["restarts"]
+            BLOCKS.added = tuple(kind for kind in restarts if not (quorum and kind == "all-kill"))
             able += BLOCKS.added
         schedule = convert(schedule, Schedule | None)  # refuses what is none
         alive = [node.name for node in self._cluster.nodes if node.condition is not Condition.DONE]
@@ -377,16 +378,6 @@ class Nemeses:
 
 def _kind(fault: Fault) -> str:
     return "partition" if isinstance(fault, schedules.Partition | schedules.OneWay) else fault.kind
-
-
-def _end_on(
-    node: "Node", fault: schedules.Kill | schedules.Pause | schedules.Power | schedules.Rot
-) -> Callable[[], Any]:
-    """Return what has the node's process go on; the files of one that was killed may rot before."""
-    if isinstance(fault, schedules.Rot):
-        node.disk.rot(fault.files, fault.seed)
-        return partial(_restart_rotten, node)
-    return node.resume if isinstance(fault, schedules.Pause) else node.restart
 
 
 def _restart_rotten(node: "Node") -> None:
