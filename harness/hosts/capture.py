@@ -147,8 +147,7 @@ def _names(hosts: Mapping[str, Iterable[bytes]]) -> Iterator[bytes]:
     for host, addresses in hosts.items():
         for address in addresses:
             real = address_of(address)
-            value = real + host.encode() + b"\0"
-            yield struct.pack("<HH", _NAME_OF[len(real)], len(value)) + _padded(value)
+            yield _option(_NAME_OF[len(real)], real + host.encode() + b"\0")
 
 
 def _option(code: int, value: bytes) -> bytes:

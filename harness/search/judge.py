@@ -116,8 +116,6 @@ class FailureJudge:
         """What a new pytest takes until it runs anything."""
         self._known: dict[RunOrder, RunReport] = {}
         """The last run of each order that said something."""
-        self._said: dict[RunOrder, str] = {}
-        """The message with which each order failed last."""
         self.runs: list[RunReport] = []
         self.reason = reason
         self.rate = Rate(0, 0)
@@ -173,7 +171,8 @@ class FailureJudge:
 
     def message(self, order: RunOrder) -> str:
         """Return the message with which this form failed last; "": it was not seen to fail."""
-        return self._said.get(order, "")
+        failed = (run for run in reversed(self.runs) if run.outcome is RunOutcome.FAILED)
+        return next((run.message for run in failed if run.order == order), "")
 
     def why_silent(self) -> str:
         """Return why no run said anything, in the words of the last; "": one did."""
@@ -193,7 +192,6 @@ class FailureJudge:
                 self._known[run.order] = run
             if run.outcome is RunOutcome.FAILED:
                 self._took_real_s = max(run.took_real_s, self._took_real_s / 2)
-                self._said[run.order] = run.message
             self.runs.append(run)
             self._tell(f"runs so far: {len(self.runs)}")
         return runs

@@ -242,17 +242,18 @@ class PlainTest:
 
     def _statements(self, script: Script) -> list[ast.stmt]:
         """Return what stands in the block's place."""
-        before, after = self._around_loop()
         written = nested([*self._steps(script)])
         if any(isinstance(script.faults[mark], _STARTED_AGAIN) for mark in script.marks):
             written += statements_in(f"{self._cluster}.wait_ready(within_s={READY_WITHIN_S})")
         if script.times > 1:
             times = expression_in(f"range({script.times})")
             written = [ast.For(target=ast.Name("_", ast.Store()), iter=times, body=written, orelse=[])]
-        inner = [*before, *written, *after]
+        if self._loop is not None:  # what stands before and after it stays
+            place = self._body.index(self._loop)
+            written = [*copy.deepcopy(self._body[:place]), *written, *copy.deepcopy(self._body[place + 1 :])]
         if not self._others:
-            return inner
-        return [ast.With(items=copy.deepcopy(self._others), body=inner or [ast.Pass()])]
+            return written
+        return [ast.With(items=copy.deepcopy(self._others), body=written or [ast.Pass()])]
 
     def _steps(self, script: Script) -> Iterator[TestStep]:
         """Yield what is done, from one mark to the next."""
@@ -293,12 +294,6 @@ class PlainTest:
         """Return a copy with the number of a round in it."""
         name = ast.unparse(self._loop.target) if self._loop else ""
         return WithConstant(name, number).visit(copy.deepcopy(tree))
-
-    def _around_loop(self) -> tuple[list[ast.stmt], list[ast.stmt]]:
-        if self._loop is None:
-            return [], []
-        place = self._body.index(self._loop)
-        return copy.deepcopy(self._body[:place]), copy.deepcopy(self._body[place + 1 :])
 
 
 class _Nemesis(NamedTuple):
