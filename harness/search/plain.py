@@ -91,12 +91,10 @@ def _needed(function: ast.FunctionDef, module: ast.Module) -> set[str]:
     functions = {one.name: one for one in module.body if isinstance(one, _FUNCTION)}
     names = {node.id for node in ast.walk(function) if isinstance(node, ast.Name)} | {"pytestmark"}
     waiting: list[ast.FunctionDef | ast.AsyncFunctionDef] = [function]
-    seen = {function.name}
+    functions.pop(function.name, None)
     while waiting:
         for argument in waiting.pop().args.args:
-            fixture = functions.get(argument.arg)
-            if fixture is not None and fixture.name not in seen:
-                seen.add(fixture.name)
+            if fixture := functions.pop(argument.arg, None):
                 names.add(fixture.name)
                 waiting.append(fixture)
     return names

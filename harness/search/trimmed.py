@@ -5,9 +5,7 @@ wait after the last heal stays: the test fails without it too, but a mended prog
 """
 
 import ast
-import copy
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any
 
@@ -21,8 +19,8 @@ HURT = frozenset(
 )
 """Methods that make a fault, or end it."""
 
-Edit = Callable[[Any], object]
-"""Changes a node of a tree."""
+Edit = tuple[ast.AST, str, object]
+"""A node of a tree, one of its fields, and something smaller to stand there."""
 
 
 def calm(source: str, failed: str) -> str:
@@ -45,12 +43,14 @@ def with_less(source: str, failed: str) -> Iterator[str]:
     own = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name) and _is_stored(node)}
     kept = {pair for pair in pairwise(_lines(source)) if pair[1] == failed}
     found: dict[str, None] = {}
-    for place, node in enumerate(ast.walk(tree)):
-        for edit in _edits(node):
-            whole = copy.deepcopy(tree)
-            edit([*ast.walk(whole)][place])
-            if _time_to_recover(tree) in ("", _time_to_recover(whole)):
-                found[text_of(whole)] = None
+    to_recover = _time_to_recover(tree)
+    edits = [edit for node in ast.walk(tree) for edit in _edits(node)]
+    for node, field, less in edits:
+        whole = getattr(node, field)
+        setattr(node, field, less)
+        if to_recover in ("", _time_to_recover(tree)):
+            found[text_of(tree)] = None
+        setattr(node, field, whole)
     for one in sorted(found, key=len):
         if (not kept or kept & {*pairwise(_lines(one))}) and _has_values(one, own):
             yield one
@@ -72,14 +72,18 @@ def _edits(node: ast.AST) -> Iterator[Edit]:
     """Yield what can be left out of a node."""
     match node:
         case ast.FunctionDef(body=body) | ast.With(body=body) | ast.For(body=body):
-            yield from (partial(_leave_out, begin, end) for begin, end in _parts(len(body)))
-            yield from (partial(_unwrap, at) for at, inner in enumerate(body) if isinstance(inner, ast.With))
+            for begin, end in _parts(len(body)):
+                yield node, "body", body[:begin] + body[end:] or [ast.Pass()]
+            for at, inner in enumerate(body):
+                if isinstance(inner, ast.With):
+                    yield node, "body", body[:at] + inner.body + body[at + 1 :]
         case ast.Call(func=ast.Attribute(attr="run_for"), args=[ast.Constant(value=int(for_s))]) if for_s > 1:
-            yield _halve
+            yield node, "args", [ast.Constant(for_s // 2)]
         case ast.Call(func=ast.Attribute(attr="partition"), args=sides):
-            for side, names in enumerate(sides):
-                if isinstance(names, ast.List) and len(names.elts) > 1:
-                    yield from (partial(_leave_alone, side, at) for at in range(len(names.elts)))
+            for side in sides:
+                if isinstance(side, ast.List) and len(side.elts) > 1:
+                    for left_out in side.elts:
+                        yield side, "elts", [name for name in side.elts if name is not left_out]
         case _:
             pass
 
@@ -91,23 +95,6 @@ def _parts(length: int) -> Iterator[tuple[int, int]]:
         step = size if size > 2 else 1
         yield from ((begin, begin + size) for begin in range(0, length - size + 1, step))
         size //= 2
-
-
-def _leave_out(begin: int, end: int, block: Any) -> None:
-    block.body[begin:end] = []
-    block.body = block.body or [ast.Pass()]
-
-
-def _unwrap(at: int, block: Any) -> None:
-    block.body[at : at + 1] = block.body[at].body
-
-
-def _halve(call: Any) -> None:
-    call.args[0].value //= 2
-
-
-def _leave_alone(side: int, at: int, partition: Any) -> None:
-    del partition.args[side].elts[at]
 
 
 def _is_stored(name: ast.Name) -> bool:
