@@ -36,7 +36,7 @@ class Agent:
 
 SERF = ForeignProgram(
     Command(
-        ["serf", "agent", "-rpc-addr=0.0.0.0:7373", "-retry-join=s1"],
+        ["serf", "agent", "-rpc-addr=0.0.0.0:7373", "-retry-join=s1", "-retry-interval=1s"],
         own_host=True,
         same_ports={"": 7373},
     ),
