@@ -21,10 +21,11 @@ SIZE = {"width": 1280, "height": 760}
 
 
 @contextmanager
-def live_page(browser: "Browser", url: str) -> Iterator["Page"]:
+def live_page(browser: "Browser", url: str, *, moves: bool = False) -> Iterator["Page"]:
     """Open the page in a browser; whatever its scripts complain about is an error at the end."""
     complaints: list[str] = []
-    page = browser.new_page(viewport=SIZE, color_scheme="light")
+    motion = "no-preference" if moves else "reduce"  # to draw twenty frames a second takes a processor
+    page = browser.new_page(viewport=SIZE, color_scheme="light", reduced_motion=motion)
     page.on("pageerror", lambda error: complaints.append(str(error)))
     page.goto(f"{url}/")
     page.wait_for_selector("[data-party='s3']")
@@ -44,7 +45,7 @@ def cut_off_the_leader(page: "Page") -> None:
 
 def main() -> None:
     """Write the picture."""
-    with running(WORDS) as client, chromium() as browser, live_page(browser, client.url) as page:
+    with running(WORDS) as client, chromium() as browser, live_page(browser, client.url, moves=True) as page:
         cut_off_the_leader(page)
         page.wait_for_selector(".line.warning")
         page.screenshot(path=PICTURE)

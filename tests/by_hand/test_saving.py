@@ -17,6 +17,7 @@ from cutheal.harness.by_hand.saving import LEARNT, Trial, pauses_to_recover
 from cutheal.harness.faults.orders import CutApart, Heal, Isolate, KillNode, Order, Restart
 from cutheal.harness.search.orders import RunOutcome
 from tests.by_hand.conftest import Client, running
+from tests.plugin.warm_pytest import WITHOUT
 
 BUG = "raise  # the bug"
 STORE = f'''
@@ -62,6 +63,7 @@ def shop(tmp_path: Path) -> Iterator[tuple[Client, Path]]:
 def outcome(folder: Path) -> str:
     """How pytest ends there."""
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tb=line", "test_found.py"]
+    command += WITHOUT.split()
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout
 
 

@@ -9,7 +9,8 @@ import pytest
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 
-BROWSERS = ("chromium", "chromium-browser", "google-chrome")
+BROWSERS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
+"""The first is the same browser without a window, and takes a third less processor time."""
 FOUND = next(filter(None, map(shutil.which, BROWSERS)), None)
 
 

@@ -299,7 +299,7 @@ def test_all_nodes_go_down_together_though_the_test_does_not_name_it(
             assert not together
         """
     )
-    assert cli.main(["explore", "test_inner.py", "-n2"]) == ExitCode.NOT_SO
+    assert cli.main(["explore", "test_inner.py", "-n1", "--seed=7"]) == ExitCode.NOT_SO  # by its third run
     [said] = [line for line in capsys.readouterr().out.splitlines() if "all-kill" in line]
     assert "--faults partition,kill,pause" in said
 

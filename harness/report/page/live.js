@@ -1,6 +1,7 @@
 // Has the page grow with what `cutheal up` tells, and gives it orders.
 
-const BASE = location.pathname.replace(/\/?$/, "/"), FRAME_MS = 50, LIST_MS = 250;
+const BASE = location.pathname.replace(/\/?$/, "/"), LIST_MS = 250;
+const FRAME_MS = matchMedia("(prefers-reduced-motion)").matches ? 500 : 50; // what changes is drawn at once
 const OUTSIDE = "test"; // who starts the cluster is a host too, and not cut by hand
 let clockMs = 0, isChanged = true, isListed = true, wasDrawnMs = 0, pauseMs = FRAME_MS, wasListedMs = 0;
 let speed = 1; // how many seconds of the nodes pass in a real one
