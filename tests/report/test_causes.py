@@ -108,6 +108,12 @@ def test_a_node_leads_by_its_own_word_alone(said: str, expected: list[str]) -> N
     assert [claim.term for claim in claims("s1", lines, ())] == expected
 
 
+def test_nodecore_leads_while_its_log_says_so() -> None:
+    states = enumerate(("follower", "leader", "follower"))
+    lines = [LoggedLine(at, "info", "", {"event": "raft_leader", "state": state}) for at, state in states]
+    assert [(claim.since_ns, claim.until_ns) for claim in claims("s1", lines, ())] == [(1, 2)]
+
+
 def test_who_is_dead_leads_no_more() -> None:
     """Who is paused does: it finds out later that others have gone on."""
     lines = [LoggedLine(1, "info", "s1 became leader", {})]
