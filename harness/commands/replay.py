@@ -9,7 +9,7 @@ from cutheal.harness.commands.output import ExitCode, add_json, add_number, say,
 from cutheal.harness.exact.kernel import NoKernel
 from cutheal.harness.processes.slots import usable_cores
 from cutheal.harness.search.case import BadCase, Case
-from cutheal.harness.search.exact_runs import ExactRuns
+from cutheal.harness.search.exact_runs import ExactRuns, as_it_was_asked
 from cutheal.harness.search.judge import Rate
 from cutheal.harness.search.orders import RunOrder, RunOutcome
 from cutheal.harness.search.runs import CannotRun, TestRuns
@@ -69,15 +69,15 @@ def add_exact(parser: argparse.ArgumentParser) -> None:
 def _run(arguments: argparse.Namespace) -> int:
     case = Case.read(arguments.bundle)
     lanes, bundles = min(arguments.lanes, arguments.runs), folder_of(arguments.bundle) / "replay"
-    place = case.place
+    order = RunOrder(schedules=case.blocks, client_seed=case.client_seed)
     tests: ExactRuns | TestRuns
     if arguments.exact:
         seed = 1 if case.exact is None else case.exact
-        tests = ExactRuns(case.arguments, place, lanes=min(lanes, usable_cores()), seed=seed, bundles=bundles)
+        words, order = as_it_was_asked(folder_of(arguments.bundle), case) or (case.arguments, order)
+        tests = ExactRuns(words, case.place, lanes=min(lanes, usable_cores()), seed=seed, bundles=bundles)
     else:
-        tests = TestRuns(case.arguments, place, lanes=lanes, bundles=bundles)
+        tests = TestRuns(case.arguments, case.place, lanes=lanes, bundles=bundles)
     with tests:
-        order = RunOrder(schedules=case.blocks, client_seed=case.client_seed)
         runs = list(tests.each(repeat(order, arguments.runs)))
     said = [run for run in runs if run.is_proved]
     failed = [run for run in said if run.outcome is RunOutcome.FAILED]

@@ -13,15 +13,23 @@ from pathlib import Path
 from typing import Self
 from zlib import crc32
 
-from msgspec import Struct, json
+from msgspec import DecodeError, Struct, json
 
 from cutheal.clock import monotonic
 from cutheal.harness.exact.kernel import INSIDE, Job, find_kernel, needed_folders, run, steady_environment
+from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.processes.run_folders import passing_folder
+from cutheal.harness.search.case import Case
 from cutheal.harness.search.orders import RunOrder, RunReport
 from cutheal.harness.search.runs import CannotRun, TestRuns
 
 TASK, RUN, MISTAKE, OUTPUT = "task.json", "run.json", "mistake", "output"
+
+BUNDLES = "bundles"
+"""A link to where they go. Inside, its name is always the same: even a longer text can change a run."""
+
+ASKED = "exact.json"
+"""In the bundle of a failed run: how that was asked for."""
 
 LAST_LINES = 5
 
@@ -30,9 +38,21 @@ class Task(Struct, frozen=True, kw_only=True):
     """What the inside is to do: a run of the test."""
 
     arguments: tuple[str, ...]
-    folder: str
-    bundles: str
+    seed: int
     order: RunOrder
+
+
+def as_it_was_asked(bundle: Path, case: Case) -> tuple[tuple[str, ...], RunOrder] | None:
+    """Return the arguments and the order of a failed run; None: it was none of these, or its case is changed.
+
+    Other words for the same faults lie elsewhere in memory, and under heavy load that made another run.
+    """
+    try:
+        task, played = json.decode((bundle / ASKED).read_bytes(), type=tuple[Task, tuple[Schedule, ...]])
+    except (OSError, DecodeError):
+        return None
+    is_same = (played, task.order.client_seed) == (case.blocks, case.client_seed)
+    return (task.arguments, task.order) if is_same else None
 
 
 class ExactRuns:
@@ -96,16 +116,12 @@ class ExactRuns:
     def _run(self, order: RunOrder) -> RunReport:
         seed = crc32(json.encode(order)) if self._seed is None else self._seed
         with passing_folder("exact") as folder:
-            task = Task(
-                arguments=(*self._arguments, f"--cutheal-exact={seed}"),
-                folder=str(self._folder.absolute()),
-                bundles=str(self._bundles.absolute() / f"exact-{seed}-{next(self._numbers)}"),
-                order=order,
-            )
+            task = Task(arguments=self._arguments, seed=seed, order=order)
             (folder / TASK).write_bytes(json.encode(task))
+            (folder / BUNDLES).symlink_to(self._bundles.absolute() / f"exact-{seed}-{next(self._numbers)}")
             job = Job(
                 argv=(sys.executable, "-P", "-m", __name__),
-                folder=task.folder,
+                folder=str(self._folder.absolute()),
                 environment=steady_environment(),
                 shared=(str(self._bundles.absolute()),),
                 needed=needed_folders(self._folder),
@@ -113,7 +129,10 @@ class ExactRuns:
             with (folder / OUTPUT).open("wb") as output:
                 run(job, seed, folder, output, is_wanted=lambda: not self._is_over)
             if (folder / RUN).exists():
-                return json.decode((folder / RUN).read_bytes(), type=RunReport)
+                done = json.decode((folder / RUN).read_bytes(), type=RunReport)
+                if done.bundle:
+                    Path(done.bundle, ASKED).write_bytes(json.encode((task, done.played)))
+                return done
             said = folder / MISTAKE if (folder / MISTAKE).exists() else folder / OUTPUT
             lines = said.read_text(errors="replace").splitlines()[-LAST_LINES:]
             raise CannotRun("\n".join(lines) or "the kernel of an exact run ended before the test")
@@ -122,8 +141,9 @@ class ExactRuns:
 def _run_inside(folder: Path) -> None:
     """Do the task that lies in a folder."""
     task = json.decode((folder / TASK).read_bytes(), type=Task)
+    arguments = (*task.arguments, f"--cutheal-exact={task.seed}")
     try:
-        with TestRuns(task.arguments, Path(task.folder), lanes=1, bundles=Path(task.bundles)) as tests:
+        with TestRuns(arguments, Path.cwd(), lanes=1, bundles=folder / BUNDLES) as tests:
             [done] = tests.each([task.order])
         (folder / RUN).write_bytes(json.encode(done))
     except CannotRun as mistake:
