@@ -35,7 +35,8 @@ def run(tmp_path, redis_image, warm_pytest):
     """A run of pytest with one worker, in which a container stands."""
     (tmp_path / "test_hangs.py").write_text(HANGS.format(image=redis_image))
     told = tmp_path / "told.txt"
-    with warm_pytest.start(["-n1"], folder=tmp_path, stdout=told, stderr=told) as pytest_run:
+    own = os.environ | {"TMPDIR": str(tmp_path)}  # where launcher and pytest are killed, their folder stays
+    with warm_pytest.start(["-n1"], folder=tmp_path, environment=own, stdout=told, stderr=told) as pytest_run:
 
         def is_still_there():
             assert pytest_run.poll() is None, told.read_text()
