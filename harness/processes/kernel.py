@@ -98,8 +98,8 @@ def is_ending(pid: int) -> bool:
 
 
 _EXITING = 4
-_KILLED = re.compile(r"^SigPnd:\s*[0-9a-f]*[13579bdf][0-9a-f]{2}$", re.MULTILINE)
-"""Signal 9 is pending: the ninth bit."""
+_KILLED = re.compile(r"^(?:Sig|Shd)Pnd:\s*[0-9a-f]*[13579bdf][0-9a-f]{2}$", re.MULTILINE)
+"""Signal 9 is pending: the ninth bit. A thread loses its own before it is exiting; the shared one stays."""
 
 
 def _is_ending_thread(thread: Path) -> bool:
