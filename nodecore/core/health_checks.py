@@ -7,11 +7,11 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from cutheal.nodecore.config import Timings
-from cutheal.nodecore.core.due import DueKeys
+from cutheal.nodecore.core.agenda import DueKeys, Outward
 from cutheal.nodecore.core.members import Members, distro_hash
 from cutheal.nodecore.core.model import answers, messages, operations, records
 from cutheal.nodecore.core.model.commands import INSTANCES_GROUP, CommandKind, LogCommand
-from cutheal.nodecore.core.model.events import CallOutcome, CheckInstance, Lane, Outward, Probed
+from cutheal.nodecore.core.model.events import CallOutcome, CheckInstance, Lane, Probed
 from cutheal.nodecore.core.model.records import CheckerKind, HealthVerdict, Instance, InstanceId, service_of
 from cutheal.nodecore.core.naming.services import Services, Switches
 from cutheal.nodecore.core.persistent.state_machines import Projection

@@ -7,7 +7,7 @@ same event.
 from collections.abc import Iterable
 from functools import partial
 
-from cutheal.nodecore.core.due import Every
+from cutheal.nodecore.core.agenda import Every
 from cutheal.nodecore.core.model import events, messages
 from cutheal.nodecore.core.parts import NodeParts
 

@@ -10,7 +10,7 @@ from functools import partial
 
 from cutheal.nodecore.config import NodeConfig
 from cutheal.nodecore.core import member_changes, observer, store
-from cutheal.nodecore.core.due import earliest
+from cutheal.nodecore.core.agenda import earliest
 from cutheal.nodecore.core.model import answers, events, messages, operations, records
 from cutheal.nodecore.core.model.records import ServerStatus
 from cutheal.nodecore.core.naming.services import NO_CP
@@ -57,8 +57,9 @@ class Node:
             self._advance(now)
             due = self._earliest_due()
         effects = parts.out.take()
-        if parts.pushes.note(effects, now):
-            due = earliest(due, parts.pushes.next_due())
+        if parts.pushes.count:
+            parts.pushes.note(effects, now)
+            due = earliest(due, parts.pushes.due)
         self._deadline = due
         return effects
 
@@ -284,7 +285,7 @@ class Node:
             parts.expiry.timer.due,
             parts.load.next_due() if parts.load.owed or not loaded else None,
             parts.sync.next_due() if loaded else None,
-            parts.pushes.next_due(),
+            parts.pushes.due,
             parts.probing.due.earliest() if loaded and parts.has_cp else None,
             parts.health.due,
         )

@@ -6,13 +6,12 @@ Invariant: each part is made once, and everything that two parts must agree on i
 from collections.abc import Iterable
 
 from cutheal.nodecore.config import NodeConfig, Profile
+from cutheal.nodecore.core.agenda import Every, Heartbeats, Outward
 from cutheal.nodecore.core.distro import initial_load, verify
 from cutheal.nodecore.core.distro.merging import ListMerging, NacosMembers
 from cutheal.nodecore.core.distro.sync import Sync
-from cutheal.nodecore.core.due import Every, Heartbeats
 from cutheal.nodecore.core.health_checks import Health, InstanceChecks
 from cutheal.nodecore.core.members import Members
-from cutheal.nodecore.core.model.events import Outward
 from cutheal.nodecore.core.naming import instances, push
 from cutheal.nodecore.core.naming.services import Services, Switches
 from cutheal.nodecore.core.persistent.state_machines import Projection

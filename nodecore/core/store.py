@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from cutheal.nodecore.config import Timings
-from cutheal.nodecore.core.due import Heartbeats
+from cutheal.nodecore.core.agenda import Heartbeats, Outward
 from cutheal.nodecore.core.members import distro_hash, utf_16_units
 from cutheal.nodecore.core.model import events, messages, records
 from cutheal.nodecore.core.model.records import NEVER, Entry, Instance, InstanceId, Instances, VersionedList
@@ -284,7 +284,7 @@ class Replica(Struct):
     Each change or delete of a key is told once, in their order, to listeners (R7) and to the judge of beats.
     """
 
-    _out: events.Outward
+    _out: Outward
     store: DatumStore
     beats: Heartbeats
     clock: HybridClock

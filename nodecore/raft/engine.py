@@ -46,7 +46,7 @@ class MemberThread(Struct):
 
     _config: NodeConfig
     _log: logs.LogWriter
-    _counts: logs.EventCounts
+    _counts: loop.EventCounts
     _machine: machine.StateMachine
     _changed: Callable[[RaftStatus], None]
     status: RaftStatus

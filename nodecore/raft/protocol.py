@@ -18,8 +18,8 @@ from cutheal.nodecore.core.raft.status import RaftRole, RaftStatus
 from cutheal.nodecore.errors import BadRequest, NodeError, NoLeader
 from cutheal.nodecore.raft.engine import MemberThread
 from cutheal.nodecore.raft.machine import StateMachine, encode
-from cutheal.nodecore.runtime.logs import EventCounts, LogWriter
-from cutheal.nodecore.runtime.loop import ProbeArrivals
+from cutheal.nodecore.runtime.logs import LogWriter
+from cutheal.nodecore.runtime.loop import EventCounts, ProbeArrivals
 
 _PATIENCE_REAL_S = 5.0
 """Raft's thread does one turn in far less; more than this is a defect."""

@@ -1,4 +1,4 @@
-"""What a node tells of its work: one logfmt line per event on stderr, and counts."""
+"""What a node tells of its work: one logfmt line per event on stderr."""
 
 import io
 import json
@@ -7,7 +7,6 @@ import re
 import sys
 import threading
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import TextIO
 
@@ -78,31 +77,3 @@ def _unbuffered_stderr() -> TextIO:
 
 def _value(text: str) -> str:
     return text if _PLAIN.fullmatch(text) else json.dumps(text)
-
-
-Labels = tuple[str, ...]
-
-
-class EventCounts:
-    """What a node has done so far, by name and labels, for `/metrics` to show; used from any thread."""
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._sums: dict[str, dict[Labels, float]] = {}
-
-    def add(self, name: str, *labels: str, amount: float = 1.0) -> None:
-        """Add to a counter, which begins at 0."""
-        with self._lock:
-            sums = self._sums.setdefault(name, {})
-            sums[labels] = sums.get(labels, 0.0) + amount
-
-    def of(self, name: str) -> Mapping[Labels, float]:
-        """Return a copy of a counter: labels -> sum; empty when nothing was ever added."""
-        with self._lock:
-            return dict(self._sums.get(name, {}))
-
-    def highest(self, name: str, value: float) -> None:
-        """Keep the highest value ever told under a name that has no labels."""
-        with self._lock:
-            sums = self._sums.setdefault(name, {})
-            sums[()] = max(sums.get((), value), value)

@@ -111,6 +111,34 @@ class ProbeArrivals:
             return {probe_id: self._seen.get(probe_id) for probe_id in probe_ids}
 
 
+Labels = tuple[str, ...]
+
+
+class EventCounts:
+    """What a node has done so far, by name and labels, for `/metrics` to show; used from any thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._sums: dict[str, dict[Labels, float]] = {}
+
+    def add(self, name: str, *labels: str, amount: float = 1.0) -> None:
+        """Add to a counter, which begins at 0."""
+        with self._lock:
+            sums = self._sums.setdefault(name, {})
+            sums[labels] = sums.get(labels, 0.0) + amount
+
+    def of(self, name: str) -> Mapping[Labels, float]:
+        """Return a copy of a counter: labels -> sum; empty when nothing was ever added."""
+        with self._lock:
+            return dict(self._sums.get(name, {}))
+
+    def highest(self, name: str, value: float) -> None:
+        """Keep the highest value ever told under a name that has no labels."""
+        with self._lock:
+            sums = self._sums.setdefault(name, {})
+            sums[()] = max(sums.get((), value), value)
+
+
 _AT_ONCE_S = 0.005
 """Who may not wait waits no longer for the core; nearly every event takes a tenth of a millisecond."""
 _PAUSE_AFTER_FAULT_S = 0.1
@@ -153,7 +181,7 @@ class Runtime:
     ) -> None:
         self.config = config
         self.log = log
-        self.counts = logs.EventCounts()
+        self.counts = EventCounts()
         self.listeners = Listeners(log)
         self.arrivals = ProbeArrivals(config.limits.probe_ids_max)
         self._core = core
@@ -161,7 +189,7 @@ class Runtime:
         self._deadline_moved = threading.Condition(self._lock)
         self._ids = itertools.count(1)
         self._waiting: dict[int, Future[Any]] = {}
-        self._peers = peers.Peers(config, log, self.deliver, self.counts)
+        self._peers = peers.Peers(config, log, self.deliver, self.counts.add)
         self.push = push.PushSocket(config.host, log, self.deliver)
         self.probes = probes.Probes(self.deliver, dict(config.probe_dial))
         self._deadline_s: float | None = None

@@ -268,7 +268,8 @@ class Caller(Struct):
 
     _config: NodeConfig
     _log: logs.LogWriter
-    _counts: logs.EventCounts
+    _count: Callable[..., None]
+    """Adds to a counter, as `loop.EventCounts.add` does."""
 
     def steps(self, exchange: PeerConnection, call: CallPeer) -> Iterator[CallEnded | None]:
         """Make a call: yield None whenever it has to wait for its connection, and at last its outcome."""
@@ -276,10 +277,10 @@ class Caller(Struct):
         try:
             self._log_call("call_sent", call)
             request = members.encode_call(call.message, self._config.address)
-            self._counts.add("call_body_bytes", kind, "sent", amount=len(request.body or b""))
+            self._count("call_body_bytes", kind, "sent", amount=len(request.body or b""))
             steps = exchange.steps(request, self._id_of(call), call.timeout_s)
             while (ending := next(steps)) is None:
-                self._counts.add("call_cpu_seconds", kind, amount=time.thread_time() - began_s)
+                self._count("call_cpu_seconds", kind, amount=time.thread_time() - began_s)
                 yield None
                 began_s = time.thread_time()
             outcome = self._read(call, ending)
@@ -287,13 +288,13 @@ class Caller(Struct):
             self._log.write("error", "call_fault", call_id=self._id_of(call), error=repr(error))
             outcome = CallFailed(call.call_id, CallFailure.GARBLED)
         self._note(call, outcome)
-        self._counts.add("call_cpu_seconds", kind, amount=time.thread_time() - began_s)
+        self._count("call_cpu_seconds", kind, amount=time.thread_time() - began_s)
         yield outcome
 
     def _read(self, call: CallPeer, ending: Ending) -> CallEnded:
         if isinstance(ending, CallFailure):
             return CallFailed(call.call_id, ending)
-        self._counts.add("call_body_bytes", type(call.message).__name__, "received", amount=len(ending.body))
+        self._count("call_body_bytes", type(call.message).__name__, "received", amount=len(ending.body))
         try:
             return CallReturned(call.call_id, members.decode_answer(call.message, ending))
         except Malformed as error:
@@ -308,7 +309,7 @@ class Caller(Struct):
         else:
             said = type(outcome.answer).__name__
             self._log_call("call_returned", call, answer=said)
-        self._counts.add("calls", type(call.message).__name__, said)
+        self._count("calls", type(call.message).__name__, said)
 
     def _id_of(self, call: CallPeer) -> str:
         return f"{self._config.name}-{call.call_id}"
@@ -358,9 +359,9 @@ class Peers:
         config: NodeConfig,
         log: logs.LogWriter,
         deliver: Callable[[CallEnded], None],
-        counts: logs.EventCounts,
+        count: Callable[..., None],
     ) -> None:
-        self._caller = Caller(config, log, counts)
+        self._caller = Caller(config, log, count)
         self._headers = _headers(config)
         self._dial: Mapping[str, str] = dict(config.dial)
         self._deliver = deliver

@@ -14,7 +14,7 @@ from prometheus_client.exposition import CONTENT_TYPE_LATEST
 from cutheal.nodecore.core.model.answers import MemberState
 from cutheal.nodecore.core.model.operations import MetricsAnswer
 from cutheal.nodecore.core.raft.status import RaftStatus
-from cutheal.nodecore.runtime.logs import EventCounts, Labels
+from cutheal.nodecore.runtime.loop import EventCounts, Labels
 from cutheal.nodecore.runtime.wire.members import HttpAnswer
 
 _COUNTERS = (

@@ -73,7 +73,7 @@ class Agent:
     def _operation(self, service: str, *, register: bool) -> ClientOperation:
         entry = instance(service, self.ip)
         if register:
-            return RegisterInstance(namespace=NAMESPACE, instance=entry)
+            return RegisterInstance(namespace=NAMESPACE, service=entry.service, instance=entry)
         full = self.world.random.random() < 0.5
         return Beat(
             namespace=NAMESPACE,

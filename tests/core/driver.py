@@ -224,7 +224,7 @@ def quietly(driver: Driver, seconds: float) -> None:
 
 
 def register(instance: Instance) -> RegisterInstance:
-    return RegisterInstance(namespace="public", instance=instance)
+    return RegisterInstance(namespace="public", service=instance.service, instance=instance)
 
 
 def deregister(service: str, ip: str = "10.0.0.1", **fields: bool) -> DeregisterInstance:

@@ -27,7 +27,7 @@ IPS = {"C1": "10.1.0.1", "C2": "10.1.0.2", "C3": "10.1.0.3"}
 def register(world: World, node: str, service: str, ip: str = "10.1.0.1") -> Answer:
     """Register an instance that stays for hours."""
     entry = instance(service, ip, metadata=FOR_HOURS)
-    return world.ask(node, RegisterInstance(namespace=NAMESPACE, instance=entry))
+    return world.ask(node, RegisterInstance(namespace=NAMESPACE, service=entry.service, instance=entry))
 
 
 def owner(world: World, asked: str, service: str) -> str:

@@ -23,10 +23,9 @@ from cutheal.nodecore.core.model.operations import (
     ListInstances,
     PutRecord,
     ReadMembers,
-    RegisterInstance,
 )
 from cutheal.nodecore.core.model.records import Instances
-from tests.core.driver import A0, B1, S1, S2, S3, Driver, datum, entry, key, quietly, steady
+from tests.core.driver import A0, B1, S1, S2, S3, Driver, datum, entry, key, quietly, register, steady
 from tests.core.world import World
 
 pytestmark = pytest.mark.requirement("R14")
@@ -71,7 +70,7 @@ def test_standalone_is_loaded_at_once() -> None:
     driver = Driver(members=())
     driver.feed_tick()
     assert driver.state().loaded
-    assert driver.ask(RegisterInstance(namespace="public", instance=entry(A0))) == Done()
+    assert driver.ask(register(entry(A0))) == Done()
 
 
 @pytest.mark.parametrize("answers", [("none", "none"), ("none", "refused"), ("refused", "refused")])
@@ -170,7 +169,7 @@ def test_rounds_follow_after_20_ms_doubling_up_to_30_s() -> None:
 def test_before_it_has_loaded_clients_get_503_and_peers_not_loaded() -> None:
     driver = started()
     for operation in (
-        RegisterInstance(namespace="public", instance=entry(A0)),
+        register(entry(A0)),
         ListInstances(namespace="public", service=A0),
         DeleteService(namespace="public", service=A0),
         ReadMembers(),
@@ -217,7 +216,7 @@ def test_who_loaded_empty_sends_no_checksums_and_no_data_before_it_has_merged() 
 def test_a_merge_does_not_bring_back_what_was_deleted_here() -> None:
     """Its delete still waits for that very member."""
     driver = loaded_empty()
-    driver.ask(RegisterInstance(namespace="public", instance=entry(A0)))
+    driver.ask(register(entry(A0)))
     driver.ask(DeleteService(namespace="public", service=A0))
     driver.become_up(S2)
     driver.answer(ask(driver, S2), SnapshotAnswer(data=(datum(A0, "10.0.0.1"),)))

@@ -13,8 +13,8 @@ from cutheal.nodecore.core.model.messages import (
     ReportAnswer,
     SyncData,
 )
-from cutheal.nodecore.core.model.operations import PutRecord, RegisterInstance
-from tests.core.driver import A0, S1, S2, S3, Driver, datum, entry, key, steady
+from cutheal.nodecore.core.model.operations import PutRecord
+from tests.core.driver import A0, S1, S2, S3, Driver, datum, entry, key, register, steady
 
 pytestmark = pytest.mark.requirement("R17")
 UP, SUSPICIOUS, DOWN = MemberState.UP, MemberState.SUSPICIOUS, MemberState.DOWN
@@ -187,7 +187,7 @@ def test_a_stranger_is_answered_that_it_is_none() -> None:
 def test_changed_members_reach_ring_outboxes_and_reports() -> None:
     """Who leaves is dropped with all that waited for it; who comes starts DOWN and is reported to at once."""
     driver = steady()
-    driver.ask(RegisterInstance(namespace="public", instance=entry(A0)))
+    driver.ask(register(entry(A0)))
     assert driver.state().pending == 2
     new = "127.0.0.1:9999"
     driver.members(S2, new)

@@ -27,7 +27,8 @@ pytestmark = pytest.mark.requirement("R11")
 
 
 def register(driver: Driver, service: str = A0, ip: str = "10.0.0.1") -> None:
-    assert driver.ask(RegisterInstance(namespace="public", instance=entry(service, ip))) == Done()
+    operation = RegisterInstance(namespace="public", service=service, instance=entry(service, ip))
+    assert driver.ask(operation) == Done()
 
 
 def put(driver: Driver, service: str, *ips: str) -> None:

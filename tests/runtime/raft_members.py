@@ -22,8 +22,8 @@ from cutheal.nodecore.core.model.records import Datum, Instance, Instances, pers
 from cutheal.nodecore.core.persistent.state_machines import PersistentLists
 from cutheal.nodecore.errors import NoLeader, OutcomeUnknown
 from cutheal.nodecore.raft.protocol import RaftProtocol
-from cutheal.nodecore.runtime.logs import EventCounts, LogWriter
-from cutheal.nodecore.runtime.loop import ProbeArrivals
+from cutheal.nodecore.runtime.logs import LogWriter
+from cutheal.nodecore.runtime.loop import EventCounts, ProbeArrivals
 from cutheal.nodecore.web.server import bind
 
 PATIENCE_S = 30.0

@@ -257,9 +257,11 @@ AT = WHERE | {"ip": "10.0.0.1", "port": 80, "cluster": "c1"}
 ODD = (("", "ü"), ("a b", "c=d&e,f+%20"), ("k", '{"n": null}'))
 INSTANCE_1 = Instance(ip="10.0.0.1", port=80, cluster="c1", service="g1@@a")
 WRITES: list[InstanceWrite] = [
-    RegisterInstance(namespace="n1", instance=INSTANCE_1),
+    RegisterInstance(namespace="n1", service="g1@@a", instance=INSTANCE_1),
     RegisterInstance(
-        namespace="n1", instance=replace(INSTANCE_1, weight=0.1, healthy=False, enabled=False, metadata=ODD)
+        namespace="n1",
+        service="g1@@a",
+        instance=replace(INSTANCE_1, weight=0.1, healthy=False, enabled=False, metadata=ODD),
     ),
     DeregisterInstance(**AT),
     Beat(**AT, instance=None),

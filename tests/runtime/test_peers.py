@@ -25,7 +25,8 @@ from cutheal.nodecore.core.model.messages import (
     SyncDelete,
 )
 from cutheal.nodecore.core.model.operations import DeregisterInstance
-from cutheal.nodecore.runtime.logs import EventCounts, LogWriter
+from cutheal.nodecore.runtime.logs import LogWriter
+from cutheal.nodecore.runtime.loop import EventCounts
 from cutheal.nodecore.runtime.peers import AnswerReader, PeerConnection, Peers
 from cutheal.nodecore.runtime.wire.members import HttpAnswer, HttpCall
 from tests.doubles.peer import Behaviour, answering, peer, read_request, whole
@@ -47,7 +48,9 @@ class Caller:
         self.outcomes: queue.Queue[CallReturned | CallFailed] = queue.Queue()
         self.log = io.StringIO()
         settings = config(dial=((OTHER, link),), **changes)
-        self._peers = Peers(settings, LogWriter("s1", "debug", self.log), self.outcomes.put, EventCounts())
+        self._peers = Peers(
+            settings, LogWriter("s1", "debug", self.log), self.outcomes.put, EventCounts().add
+        )
         self._ids = iter(range(1, 100))
 
     def __enter__(self) -> Self:

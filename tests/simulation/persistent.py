@@ -65,7 +65,9 @@ class PersistentHalf(RaftMembers):
         address = self.world.random.choice(self.addresses)
         entry = instance(SERVICE, f"10.3.0.{self._registered}", ephemeral=False)
         self._nodes.submit(
-            address, RegisterInstance(namespace=NAMESPACE, instance=entry), partial(self._asked, address)
+            address,
+            RegisterInstance(namespace=NAMESPACE, service=entry.service, instance=entry),
+            partial(self._asked, address),
         )
         self.world.later(self.world.random.uniform(0.0, EVERY_S), self._register)
 

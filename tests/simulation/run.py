@@ -250,7 +250,8 @@ def _operation(write: Write, number: int) -> ClientOperation:
     match write.kind:
         case Kind.REGISTER:
             metadata = (*FOR_HOURS, (NUMBER, str(number)))
-            return RegisterInstance(namespace=NAMESPACE, instance=instance(service, ip, metadata=metadata))
+            entry = instance(service, ip, metadata=metadata)
+            return RegisterInstance(namespace=NAMESPACE, service=service, instance=entry)
         case Kind.DEREGISTER:
             return DeregisterInstance(namespace=NAMESPACE, service=service, ip=ip, port=80, cluster="DEFAULT")
         case Kind.DELETE:

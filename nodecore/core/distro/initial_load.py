@@ -13,10 +13,10 @@ from msgspec import Struct, field
 
 from cutheal.nodecore.config import Timings
 from cutheal.nodecore.core import members, store
+from cutheal.nodecore.core.agenda import Outward, earliest
 from cutheal.nodecore.core.distro import merging, sync
-from cutheal.nodecore.core.due import earliest
 from cutheal.nodecore.core.model import answers, messages, records
-from cutheal.nodecore.core.model.events import CallOutcome, Ended, KeyChange, Lane, Outward
+from cutheal.nodecore.core.model.events import CallOutcome, Ended, KeyChange, Lane
 from cutheal.nodecore.core.model.messages import CallFailure
 
 

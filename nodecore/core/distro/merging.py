@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from cutheal.nodecore.config import Timings
-from cutheal.nodecore.core import members, store
+from cutheal.nodecore.core import agenda, members, store
 from cutheal.nodecore.core.model import events, messages, records
 from cutheal.nodecore.core.naming.instances import unhealthy_after_s
 
@@ -86,7 +86,7 @@ class NacosMembers(Struct):
     service status makes it ask. It sends its own every 5 s, and is told in return, at most once at a time.
     """
 
-    _out: events.Outward
+    _out: agenda.Outward
     _replica: store.Replica
     _members: members.Members
     _timeout_s: float

@@ -10,7 +10,7 @@ from functools import partial
 from msgspec import Struct, field
 
 from cutheal.nodecore.config import Limits, Timings
-from cutheal.nodecore.core import members, store
+from cutheal.nodecore.core import agenda, members, store
 from cutheal.nodecore.core.model import answers, events, messages, records
 
 
@@ -127,7 +127,7 @@ STATUSES_OF_A_FOREIGN_PEER = (404, 405, 501)
 class Sync(Struct):
     """One outbox per other member; `may_send` says which members may be sent data at all (R14)."""
 
-    _out: events.Outward
+    _out: agenda.Outward
     _replica: store.Replica
     _members: members.Members
     _timings: Timings

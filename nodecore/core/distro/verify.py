@@ -22,7 +22,7 @@ from functools import partial
 from msgspec import Struct, field
 
 from cutheal.nodecore.config import Timings
-from cutheal.nodecore.core import due, members
+from cutheal.nodecore.core import agenda, members
 from cutheal.nodecore.core.distro import initial_load, merging, sync
 from cutheal.nodecore.core.model import events, messages
 from cutheal.nodecore.core.model.answers import RefusedAnswer
@@ -36,7 +36,7 @@ PullKind = type[Pull] | type[PullLists]
 class Verification(Struct):
     """Both sides of verify: telling what we hold, and comparing what another holds."""
 
-    _out: events.Outward
+    _out: agenda.Outward
     _replica: Replica
     _members: members.Members
     _sync: sync.Sync
@@ -45,7 +45,7 @@ class Verification(Struct):
     _load: initial_load.InitialLoad
     _keys_max: int
     """So many lists are asked for at once."""
-    timer: due.Every
+    timer: agenda.Every
     _wanted: dict[str, list[str]] = field(default_factory=dict)
     """What is still to be asked of a member that is being asked; it is asked for nothing else meanwhile."""
     _verifying: dict[str, None] = field(default_factory=dict)

@@ -121,13 +121,10 @@ class RegisterInstance(Struct, frozen=True, kw_only=True):
 
     namespace: str
     instance: records.Instance
+    service: str
+    """That of the instance. It is read after it, so that a missing address is named first."""
     says_kind: bool = True
     """False: the request does not say `ephemeral`, and with CP a switch decides."""
-
-    @property
-    def service(self) -> str:
-        """The grouped name of its service."""
-        return self.instance.service
 
 
 class DeregisterInstance(OfInstance, frozen=True, kw_only=True):

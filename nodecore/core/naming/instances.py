@@ -4,7 +4,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from cutheal.nodecore.config import Timings
-from cutheal.nodecore.core import due, members, store
+from cutheal.nodecore.core import agenda, members, store
 from cutheal.nodecore.core.distro.sync import Sync
 from cutheal.nodecore.core.model import answers, events, operations, records
 from cutheal.nodecore.core.model.answers import Answer, Done, InstancesAnswer, RefusedAnswer
@@ -219,13 +219,13 @@ class Expiry(Struct):
     (R23b).
     """
 
-    _out: events.Outward
+    _out: agenda.Outward
     _replica: store.Replica
     _members: members.Members
     _sync: Sync
     _timings: Timings
     _switches: Switches
-    timer: due.Every
+    timer: agenda.Every
     _needs_agreement: bool
     """Whether silence counts only while all members reach us and go by one ring."""
     _stalled_until: float | None = None

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from msgspec import Struct, field
 
 from cutheal.nodecore.config import Timings
-from cutheal.nodecore.core.due import earliest
+from cutheal.nodecore.core.agenda import Outward, earliest
 from cutheal.nodecore.core.model import answers, events, records
 from cutheal.nodecore.core.model.records import Subscriber, comma_list, is_ephemeral, is_persistent
 from cutheal.nodecore.core.naming.services import Switches
@@ -40,13 +40,15 @@ class Unacknowledged(Struct, frozen=True):
 class Pushes(Struct):
     """Subscriptions of this node's own clients. All times are real seconds."""
 
-    _out: events.Outward
+    _out: Outward
     _timings: Timings
     _subscribers_max: int
     _switches: Switches
     _listed: dict[ServiceName, dict[Subscriber, float]] = field(default_factory=dict)
     count: int = 0
     """Of all subscribers in `_listed`."""
+    due: float | None = None
+    """When there is something to push, to resend, or to forget: set anew by all that changes it."""
     # Both in the order in which they are due, for what is added waits as long as all others do.
     _changed: dict[ServiceName, float] = field(default_factory=dict)
     _sent: dict[int, Unacknowledged] = field(default_factory=dict)
@@ -66,28 +68,24 @@ class Pushes(Struct):
         subscribers[subscriber] = now
         if self._sweep_due is None:
             self._sweep_due = now + 2 * self._switches.push_cache_s
+            self._set_due()
         return True
 
     def forget_all(self) -> None:
         """Push to nobody and wait for no acknowledgement; references stay unique."""
         for waiting in (self._listed, self._changed, self._sent, self._latest):
             waiting.clear()
-        self._sweep_due = None
+        self._sweep_due = self.due = None
         self.count = 0
 
-    def note(self, effects: Iterable[events.NodeEffect], now: float) -> bool:
-        """Take note of the changes that an event made: who subscribed learns of them when they are due.
-
-        Return whether there is anybody who may have to learn of anything.
-        """
-        if not self._listed:
-            return False
+    def note(self, effects: Iterable[events.NodeEffect], now: float) -> None:
+        """Take note of the changes that an event made: who subscribed learns of them when they are due."""
         for effect in effects:
             if isinstance(effect, events.Notify) and (is_ephemeral(effect.key) or is_persistent(effect.key)):
                 name = (records.namespace_of(effect.key), records.service_of(effect.key))
                 if self._listed.get(name):
                     self._changed.setdefault(name, now + self._timings.push_delay_s)
-        return True
+                    self._set_due()
 
     def acked(self, ack: events.PushAcked) -> None:
         """A client has a push; an acknowledgement of nothing that waits for one is nobody's business.
@@ -98,13 +96,11 @@ class Pushes(Struct):
         sent = self._sent.get(ack.ref)
         if sent is not None and ack.port == sent.push.subscriber.port:
             self._forget(sent)
+            self._set_due()
 
-    def next_due(self) -> float | None:
-        """Return when there is something to push, to resend, or to forget."""
-        if not (self._sent or self._changed):
-            return self._sweep_due
+    def _set_due(self) -> None:
         oldest = next((sent.due for sent in self._sent.values()), None)
-        return earliest(self._sweep_due, next(iter(self._changed.values()), None), oldest)
+        self.due = earliest(self._sweep_due, next(iter(self._changed.values()), None), oldest)
 
     def advance(self, now: float, read_list: ReadList) -> None:
         """Push what has changed, resend what was not acknowledged, forget who asks no more."""
@@ -116,6 +112,7 @@ class Pushes(Struct):
             self._resend(sent, now)
         if self._sweep_due is not None and now >= self._sweep_due:
             self._sweep(now)
+        self._set_due()
 
     def _push(self, name: ServiceName, subscriber: Subscriber, read_list: ReadList, now: float) -> None:
         listed = read_list(*name, comma_list(subscriber.clusters))

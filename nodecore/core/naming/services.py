@@ -10,7 +10,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from cutheal.nodecore import config, errors
-from cutheal.nodecore.core import members, store
+from cutheal.nodecore.core import agenda, members, store
 from cutheal.nodecore.core.distro.sync import Sync
 from cutheal.nodecore.core.model import answers, commands, events, operations, records
 from cutheal.nodecore.core.model.records import Instances, Service, ephemeral_key, namespace_of
@@ -27,7 +27,7 @@ class Services(Struct):
     Ephemeral ones come from the replica of Distro, persistent ones from what CP has applied here.
     """
 
-    _out: events.Outward
+    _out: agenda.Outward
     _replica: store.Replica
     _projection: Projection
     _members: members.Members

@@ -6,6 +6,7 @@ from typing import Any, Generic, TypeVar
 from msgspec import Struct, convert, field, to_builtins
 from msgspec.structs import replace
 
+from cutheal.nodecore.core import agenda
 from cutheal.nodecore.core.model import commands, events, records
 from cutheal.nodecore.core.model.commands import Applied, CommandKind, CommandOutcome, LogCommand, Rejected
 from cutheal.nodecore.core.model.records import SWITCH_KEY, InstanceId, Instances, Record, Service, service_of
@@ -253,7 +254,7 @@ class Projection(Struct):
     nobody checks it follows from the log alone, so it is the same on all nodes and after every restart.
     """
 
-    _out: events.Outward
+    _out: agenda.Outward
     _lists: dict[str, Instances] = field(default_factory=dict)
     logged: dict[str, Instances] = field(default_factory=dict)
     """The same as CP has them."""

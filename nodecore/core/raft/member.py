@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from cutheal.nodecore.config import Limits, Timings
-from cutheal.nodecore.core.due import earliest
+from cutheal.nodecore.core.agenda import earliest
 from cutheal.nodecore.core.model.events import Tick
 from cutheal.nodecore.core.raft import messages
 from cutheal.nodecore.core.raft.log import RaftLog

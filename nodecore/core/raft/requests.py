@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct, field
 
-from cutheal.nodecore.core.due import earliest
+from cutheal.nodecore.core.agenda import earliest
 from cutheal.nodecore.core.raft.messages import ClientsAsked, Fail, NotTaken, TellIndex
 from cutheal.nodecore.errors import DiskFull, NodeError, NoLeader, OutcomeUnknown
 

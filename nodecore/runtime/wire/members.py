@@ -195,7 +195,7 @@ def _forward(operation: operations.InstanceWrite) -> HttpCall:
     said = written(operation)
     match operation:
         case operations.RegisterInstance(instance=instance):
-            said |= {"serviceName": instance.service} | written(instance)
+            said |= written(instance)
             said["metadata"] = said.pop("metadata")  # it comes last
             return HttpCall("POST", f"{NS}/instance", _form(said).encode(), _FORM)
         case operations.DeregisterInstance():

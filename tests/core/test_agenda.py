@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cutheal.nodecore.core.due import DueKeys
+from cutheal.nodecore.core.agenda import DueKeys
 
 steps = st.lists(
     st.tuples(st.sampled_from(["set", "set", "forget", "take"]), st.sampled_from("abcd"), st.integers(0, 20)),
