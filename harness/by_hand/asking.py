@@ -101,7 +101,7 @@ def question(ask: AskNode, *, own_host: bool) -> ast.expr:
     if not ask.command:
         more = {"json": _constant(ask.json)} if ask.json is not None else {}
         more |= {"data": _constant(ask.body)} if ask.body else {}
-        url = ast.JoinedStr([ast.Constant("http://"), _of_node(ask.node, "address"), ast.Constant(ask.path)])
+        url = _joined([ast.Constant("http://"), _of_node(ask.node, "address"), ast.Constant(ask.path)])
         return _call(f"requests.{ask.method.lower()}", url, **more, timeout=within_real_s)
     words = ast.List([_filled(word, ask.node) for word in ask.command], ast.Load())
     if own_host:
@@ -114,7 +114,16 @@ def _filled(word: str, node: str) -> ast.expr:
     """Return a word of a command with the node's address in the place of `{port}` and the like."""
     texts = _PLACEHOLDER.split(word)  # every second one is a placeholder's name
     parts = [_of_node(node, one) if place % 2 else ast.Constant(one) for place, one in enumerate(texts)]
-    return ast.JoinedStr(parts) if len(parts) > 1 else ast.Constant(word)
+    return _joined(parts) if len(parts) > 1 else ast.Constant(word)
+
+
+def _joined(parts: list[ast.expr]) -> ast.expr:
+    """Return an f-string; but Python 3.11 has no quotes left for one with both kinds of triple quotes."""
+    text = "".join(str(one.value) for one in parts if isinstance(one, ast.Constant))
+    if "'''" not in text or '"""' not in text:
+        return ast.JoinedStr(parts)
+    pieces = [one if isinstance(one, ast.Constant) else ast.JoinedStr([one]) for one in parts]
+    return _call("''.join", ast.List([*pieces], ast.Load()))
 
 
 def _of_node(node: str, attribute: str) -> ast.expr:

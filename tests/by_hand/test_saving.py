@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
 from textwrap import dedent
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -162,6 +163,19 @@ def test_what_differs_from_run_to_run_is_left_out() -> None:
     (answer,) = common_answers([[one] for one in seen])
     assert repr(answer.json) == "{'id': ANY, 'items': ['tea', ANY]}"
     assert essence(NodeAnswer(status=500, text="at 12:00")) == NodeAnswer(status=500)
+
+
+def test_a_question_may_have_all_kinds_of_quotes() -> None:
+    """Beside the node's address, which stands in quotes too."""
+    quotes = "'''" + '"""'
+    asks = [AskNode(node="s1", command=("echo", f"{quotes}{{port}}")), AskNode(node="s1", path=f"/{quotes}")]
+    test = HandMade("test_found", ORIGIN, [OrderDone(ask, 0, 0) for ask in asks], "")
+    names: dict[str, Any] = {}
+    exec(test.text([0, 0], [NodeAnswer(status=0, text=f"{quotes}80\n"), NodeAnswer(status=200)]), names)
+    get = Mock(return_value=Mock(status_code=200))
+    names["requests"] = Mock(get=get)
+    names["test_found"]({"s1": Mock(port=80, address="s1:80")})
+    assert get.call_args.args == (f"http://s1:80/{quotes}",)
 
 
 ASK = AskNode(node="s1", path="/")
