@@ -63,7 +63,7 @@ class Capture(Struct, frozen=True):
 
     @classmethod
     def read(cls, path: Path) -> "Capture":
-        """Read what `PacketKeeper.dump` has written."""
+        """Read what `dump` has written."""
         return msgpack.decode(path.read_bytes(), type=cls)
 
     def write(self, path: Path) -> None:
@@ -112,21 +112,15 @@ class Capture(Struct, frozen=True):
         return tuple(found)
 
 
-class PacketKeeper:
-    """Where the switch puts packets aside: `keep((time_ns, route, head, size_bytes, comment))`."""
+KeptPacket = tuple[int, packets.PacketRoute, bytes, int, str]
+"""A `Packet` as the switch puts it aside, with its route for source and target."""
 
-    def __init__(self) -> None:
-        self._kept: deque[tuple[int, packets.PacketRoute, bytes, int, str]] = deque(maxlen=PACKETS_MAX)
-        self.keep = self._kept.append
 
-    def dump(self, path: Path, hosts: Mapping[str, Iterable[bytes]], since_ns: int = 0) -> None:
-        """Write them to a file, for `Capture.read`; those that came later than `since_ns`."""
-        fresh = takewhile(lambda one: one[0] > since_ns, reversed(self._kept))
-        kept = [
-            (time_ns, route.source, route.target, head, size, comment)
-            for time_ns, route, head, size, comment in fresh
-        ][::-1]
-        path.write_bytes(msgpack.encode({"hosts": hosts, "packets": kept}))
+def dump(kept: deque[KeptPacket], path: Path, hosts: Mapping[str, Iterable[bytes]], since_ns: int) -> None:
+    """Write those that came later than `since_ns` to a file, for `Capture.read`."""
+    fresh = takewhile(lambda one: one[0] > since_ns, reversed(kept))
+    told = [(at, way.source, way.target, head, size, comment) for at, way, head, size, comment in fresh]
+    path.write_bytes(msgpack.encode({"hosts": hosts, "packets": told[::-1]}))
 
 
 def _is_news(

@@ -14,7 +14,6 @@ real machine both are the same address.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cutheal.harness.hosts import packets
 from cutheal.harness.hosts.addresses import delivered, readdressed
 from cutheal.harness.hosts.packets import ICMP, PROTOCOL, TCP, PacketRoute, connection, refused, reversed_
 
@@ -125,10 +124,6 @@ class Detours:
             way.has_detours = True
             way.be_free()
         if len(self._there) > DETOURS_MAX:
-            ended = [
-                one
-                for one, (way, _) in self._there.items()
-                if way.opened.get(one, packets.CLOSED) == packets.CLOSED
-            ]
+            ended = [one for one, (way, _) in self._there.items() if way.has_ended(one)]
             for one in ended[: len(ended) // 2]:
                 self._forget(one)

@@ -221,6 +221,10 @@ class PacketRoute:
         own = connection(packet)
         return own in self.opened or reversed_(own) not in self.back.opened
 
+    def has_ended(self, own: bytes) -> bool:
+        """Whether a connection that `source` has opened is closed, or even forgotten."""
+        return self.opened.get(own, CLOSED) == CLOSED
+
     def follow(self, wanted: PacketRules) -> None:
         """Have something else done to packets from now on."""
         self.wanted = wanted
@@ -230,7 +234,7 @@ class PacketRoute:
 
     def be_free(self) -> None:
         """Let packets go straight on if nothing is to be done to them."""
-        self.is_free = not (self.wanted.rules or self.broken or self.has_detours)
+        self.is_free = not (self.wanted.requests or self.wanted.answers or self.broken or self.has_detours)
 
     def _remember(self, own: bytes, state: int) -> None:
         self.opened[own] = state

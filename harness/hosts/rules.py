@@ -76,12 +76,10 @@ class PacketRules:
     Args:
         requests: on connections that the sender has opened.
         answers: on those that the other one has.
-        rules: all of them.
     """
 
     requests: Rules = field(default_factory=dict)
     answers: Rules = field(default_factory=dict)
-    rules: set[Rule] = field(default_factory=set)
 
     @property
     def need_each_packet(self) -> bool:
@@ -115,12 +113,10 @@ def by_pair(in_force: Iterable[InForce]) -> dict[Edge, PacketRules]:
         rule = one.rule
         pair = rule.source, rule.target
         if rule.kind in ON_PACKETS | _ON_REQUESTS:
-            found[pair].rules.add(rule)
             found[pair].requests.setdefault(rule.kind, []).append(one)
         if rule.kind in ON_PACKETS:
             found[pair].answers.setdefault(rule.kind, []).append(one)
         if rule.kind in _ON_ANSWERS:
-            found[pair[::-1]].rules.add(rule)
             found[pair[::-1]].answers.setdefault(rule.kind, []).append(one)
     return found
 

@@ -11,6 +11,7 @@ import socket
 import sys
 import time
 import traceback
+from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -27,7 +28,7 @@ from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.link import socket_address
 from cutheal.harness.hosts import packets
 from cutheal.harness.hosts.addresses import IPV4, delivered, known_as, taken
-from cutheal.harness.hosts.capture import HEAD_BYTES, LOST, PacketKeeper
+from cutheal.harness.hosts.capture import HEAD_BYTES, LOST, PACKETS_MAX, KeptPacket, dump
 from cutheal.harness.hosts.detours import Detours
 from cutheal.harness.hosts.packets import END, PROTOCOL, TARGET, TCP, TCP_FLAGS, Flag, PacketRoute
 from cutheal.harness.hosts.rules import LOSE_DATA, NOTHING, InForce, PacketRules, Rule, Rules, by_pair
@@ -43,6 +44,10 @@ TEST = "test"
 LOOKS = "looks"
 """Where the gateway is asked to look for new servers, beside where wires are brought."""
 
+PLUGGED = b"+"
+"""The answer to who brings a wire."""
+
+NOTE_BYTES_MAX = 4096
 PACKET_BYTES_MAX = 65_600
 AT_ONCE = 32
 """Packets of one host, before it is the next one's turn."""
@@ -72,8 +77,6 @@ ASK_TIMES = 20
 class Wire:
     """The other end of a host's `eth0`."""
 
-    __slots__ = ("addresses", "descriptor", "has_segments", "host", "ways")
-
     def __init__(self, host: str, addresses: Sequence[str], descriptor: int) -> None:
         self.host = host
         families = [socket.AF_INET6 if ":" in address else socket.AF_INET for address in addresses]
@@ -92,19 +95,26 @@ class Wire:
 class Broken:
     """A connection that has to end: whoever speaks on it is reset.
 
-    `own` is what the source of `route` knows it by; `silent` has that of each end that has not spoken yet.
-    `wanted_by` are the rules that end it, as long as nobody has shown that it still existed.
+    `own` is what the source of `route` knows it by; `silent` has that of each end that has not spoken yet,
+    and the route on which it would. `wanted_by` are the rules that end it, as long as nobody has shown that
+    it still existed.
     """
 
     route: PacketRoute
     own: bytes
-    silent: set[bytes]
+    silent: dict[bytes, PacketRoute]
     wanted_by: Sequence[InForce]
     asked: int = 0
 
 
-class Carrier:
-    """All wires, and all routes between them."""
+class Switch:
+    """All wires, and all routes between them.
+
+    A wire comes in as a message with its descriptor and `{"host": "s1", "addresses": ["127.77.0.1"]}`. An
+    order is a JSON object; `do` says what: `follow` these `rules` from now on, and no others; `unplug` a
+    `host`; `dump` the last packets that came after `since_ns` into the file `path`; `tell`. Each is answered
+    by what has passed and what was lost.
+    """
 
     def __init__(self, loop: Loop, seed: str, speed: float, looks: Path) -> None:
         self._loop = loop
@@ -116,7 +126,7 @@ class Carrier:
         self.wires: dict[str, Wire] = {}
         self.routes: dict[tuple[str, str], PacketRoute] = {}
         self.in_force: dict[Rule, InForce] = {}
-        self.packets = PacketKeeper()
+        self._kept: deque[KeptPacket] = deque(maxlen=PACKETS_MAX)
         self._wanted: Mapping[tuple[str, str], PacketRules] = {}
         self._homes: dict[bytes, str] = {}
         """Whose each address is, or was."""
@@ -130,6 +140,49 @@ class Carrier:
         """Connections that have lost data for good, by what their sender knows them by."""
         self._lost_last: dict[bytes, tuple[PacketRoute, bytes]] = {}
         """What each connection has lost last, by the same, where TCP would be too slow to say it again."""
+
+    def obey(self, order: Mapping[str, Any]) -> dict[str, object]:
+        """Do what an order says."""
+        self.carry_all()
+        match order["do"]:
+            case "follow":
+                self.follow(convert(order["rules"], list[Rule]))
+            case "unplug":
+                with suppress(KeyError):  # its host has gone, and the wire with it
+                    self.unplug(order["host"])
+            case "tell":
+                pass
+            case "dump":
+                hosts = {name: wire.addresses for name, wire in self.wires.items()}
+                dump(self._kept, Path(order["path"]), hosts, order["since_ns"])
+            case other:
+                raise ValueError(f"expected follow, unplug, tell or dump, got {other!r}")
+        return {
+            "counts": [[*pair, route.passed, route.lost] for pair, route in self.routes.items()],
+            "rules": [[*astuple(rule), one.touched] for rule, one in self.in_force.items()],
+            "hosts": list(self.wires),
+        }
+
+    def accept(self, connection: socket.socket) -> None:
+        """Take the wires that are brought over it."""
+        self._loop.watch(connection, READ, lambda _: self._take_wire(connection))
+
+    def _take_wire(self, connection: socket.socket) -> None:
+        """Who brings no good one is turned away."""
+        descriptors: list[int] = []
+        try:
+            note, descriptors, _, _ = socket.recv_fds(connection, NOTE_BYTES_MAX, 1)
+            if note:
+                told = json.loads(note)
+                self.plug(Wire(told["host"], told["addresses"], descriptors[0]))
+                descriptors = []  # the wire has it now
+                connection.sendall(PLUGGED)
+                return
+        except (ValueError, KeyError, TypeError, IndexError, OSError):
+            traceback.print_exc(file=sys.stderr)
+        for descriptor in descriptors:
+            os.close(descriptor)
+        self._loop.drop(connection)
 
     def plug(self, wire: Wire) -> None:
         """Have a wire end here; another one of the same host is let go."""
@@ -175,7 +228,7 @@ class Carrier:
 
     def _carry(self, wire: Wire, at_most: int = AT_ONCE) -> None:
         """Take packets off a wire and put each on that of its target: the hot path, written for speed."""
-        descriptor, ways, keep, now = wire.descriptor, wire.ways, self.packets.keep, time.monotonic_ns
+        descriptor, ways, keep, now = wire.descriptor, wire.ways, self._kept.append, time.monotonic_ns
         read, write = os.read, os.write
         for _ in range(at_most):
             # 1. The next packet. A host whose last process has ended may be gone with its network.
@@ -237,7 +290,7 @@ class Carrier:
         changed: dict[PacketRoute, frozenset[CutKind]] = {}
         for pair, route in self.routes.items():
             before, wanted = route.wanted, self._wanted.get(pair, NOTHING)
-            if wanted.rules != before.rules:
+            if wanted != before:
                 changed[route] = wanted.ending - before.ending
                 route.follow(wanted)
         for wire in self.wires.values():
@@ -254,11 +307,11 @@ class Carrier:
             self.carry_all()  # most have answered already, and hear that it has ended
         # 4. What was held or late is judged anew, in its order.
         waiting, self._waiting, self._waiting_bytes = sorted(self._waiting), [], 0
-        for due, number, route, packet in waiting:
+        for due, _, route, packet in waiting:
             if route in changed:
                 self._judge(route, packet)
             else:
-                self._wait_until(due, number, route, packet)
+                self._wait_until(due, route, packet)
 
     def _leave_segments(self, wire: Wire) -> None:
         """Have a host cut what it sends into packets where one packet can meet another fate than the next."""
@@ -274,7 +327,7 @@ class Carrier:
         if route.has_detours:
             packet = self._detours.as_dialled(packet)
         done = self._judge(route, packet)
-        self.packets.keep((time_ns, route, packet[:HEAD_BYTES], len(packet), done))
+        self._kept.append((time_ns, route, packet[:HEAD_BYTES], len(packet), done))
 
     def _judge(self, route: PacketRoute, packet: bytes) -> str:
         """Pass a packet on, now or later, or not at all; return what was done to it."""
@@ -303,7 +356,7 @@ class Carrier:
             if due <= now:
                 self._deliver(route, packet)
             else:
-                self._wait_until(due, next(self._numbers), route, packet)
+                self._wait_until(due, route, packet)
         return _touch([*doubling, *rules.get(CutKind.SLOW, ()), *rules.get(CutKind.RATE, ())])
 
     def _note(self, route: PacketRoute, packet: bytes) -> bool:
@@ -357,7 +410,7 @@ class Carrier:
                 self._remember_lost(route, packet)
             return _lose(route, [*rules.get(CutKind.BLACKHOLE, ()), *losing])
         if holding := rules.get(CutKind.HOLD):
-            self._wait_until(math.inf, next(self._numbers), route, packet)
+            self._wait_until(math.inf, route, packet)
             return _touch(holding)
         if has_data and (resetting := rules.get(CutKind.RESET)):
             self._answer(route, packets.refusal(packet))
@@ -399,12 +452,12 @@ class Carrier:
             route.free_at[own] = due
         return due
 
-    def _wait_until(self, due: float, number: int, route: PacketRoute, packet: bytes) -> None:
+    def _wait_until(self, due: float, route: PacketRoute, packet: bytes) -> None:
         if self._waiting_bytes + len(packet) > WAITING_BYTES_MAX:
             route.lost += 1
             return
         self._waiting_bytes += len(packet)
-        heapq.heappush(self._waiting, (due, number, route, packet))
+        heapq.heappush(self._waiting, (due, next(self._numbers), route, packet))
         if due < math.inf:
             self._loop.call_at(due, self._deliver_due)
 
@@ -462,18 +515,16 @@ class Carrier:
             return
         if not self._broken:
             self._loop.call_at(self._loop.now() + ASK_AGAIN_REAL_S, self._ask_again)
-        broken = Broken(route, own, {own, packets.reversed_(own)}, wanted_by)
-        for end in broken.silent:
+        broken = Broken(route, own, {own: route, packets.reversed_(own): route.back}, wanted_by)
+        for end, way in broken.silent.items():
             self._broken[end] = broken
-        for way in (route, route.back):
             way.broken += 1
             way.be_free()
         self._ask(broken)
 
     def _ask(self, broken: Broken) -> None:
-        for end, way in ((broken.own, broken.route), (packets.reversed_(broken.own), broken.route.back)):
-            if end in broken.silent:
-                self._answer(way, packets.question(packets.reversed_(end), again=broken.asked))
+        for end, way in broken.silent.items():
+            self._answer(way, packets.question(packets.reversed_(end), again=broken.asked))
         broken.asked += 1
 
     def _ask_again(self) -> None:
@@ -501,7 +552,7 @@ class Carrier:
         if said & (Flag.SYN | Flag.ACK) == Flag.SYN:  # another connection, from the same port
             self._forget(broken)
             return False
-        broken.silent.discard(own)
+        broken.silent.pop(own, None)
         if not said & Flag.RST:
             _touch(broken.wanted_by)
             broken.wanted_by = ()
@@ -522,79 +573,15 @@ def _touch(rules: Sequence[InForce]) -> str:
     return ", ".join(str(one.rule) for one in rules)
 
 
-PLUGGED = b"+"
-"""The answer to who brings a wire."""
-
-NOTE_BYTES_MAX = 4096
-
-
 def main(argv: Sequence[str]) -> int:
     """Serve until the process is killed."""
     control, wires, seed, speed = argv
     loop = Loop()
-    switch = Switch(loop, Carrier(loop, seed, float(speed), Path(wires).with_name(LOOKS)))
+    switch = Switch(loop, seed, float(speed), Path(wires).with_name(LOOKS))
     serve(loop, wires, switch.accept)
     Orders(loop, socket_address(control), switch.obey)
     loop.run()
     return 0
-
-
-class Switch:
-    """Where wires and orders come in.
-
-    A wire is a message with its descriptor and `{"host": "s1", "addresses": ["127.77.0.1"]}`. An order is a
-    JSON object; `do` says what: `follow` these `rules` from now on, and no others; `unplug` a `host`; `dump`
-    the last packets that came after `since_ns` into the file `path`; `tell`. Each is answered by what has
-    passed and what was lost.
-    """
-
-    def __init__(self, loop: Loop, carrier: Carrier) -> None:
-        self._loop = loop
-        self._carrier = carrier
-
-    def accept(self, connection: socket.socket) -> None:
-        """Take the wires that are brought over it."""
-        self._loop.watch(connection, READ, lambda _: self._plug(connection))
-
-    def _plug(self, connection: socket.socket) -> None:
-        """Take a wire; who brings no good one is turned away."""
-        descriptors: list[int] = []
-        try:
-            note, descriptors, _, _ = socket.recv_fds(connection, NOTE_BYTES_MAX, 1)
-            if note:
-                told = json.loads(note)
-                self._carrier.plug(Wire(told["host"], told["addresses"], descriptors[0]))
-                descriptors = []  # they are the carrier's now
-                connection.sendall(PLUGGED)
-                return
-        except (ValueError, KeyError, TypeError, IndexError, OSError):
-            traceback.print_exc(file=sys.stderr)
-        for descriptor in descriptors:
-            os.close(descriptor)
-        self._loop.drop(connection)
-
-    def obey(self, order: Mapping[str, Any]) -> dict[str, object]:
-        """Do what an order says."""
-        carrier = self._carrier
-        carrier.carry_all()
-        match order["do"]:
-            case "follow":
-                carrier.follow(convert(order["rules"], list[Rule]))
-            case "unplug":
-                with suppress(KeyError):  # its host has gone, and the wire with it
-                    carrier.unplug(order["host"])
-            case "tell":
-                pass
-            case "dump":
-                hosts = {name: wire.addresses for name, wire in carrier.wires.items()}
-                carrier.packets.dump(Path(order["path"]), hosts, order["since_ns"])
-            case other:
-                raise ValueError(f"expected follow, unplug, tell or dump, got {other!r}")
-        return {
-            "counts": [[*pair, route.passed, route.lost] for pair, route in carrier.routes.items()],
-            "rules": [[*astuple(rule), one.touched] for rule, one in carrier.in_force.items()],
-            "hosts": list(carrier.wires),
-        }
 
 
 if __name__ == "__main__":
