@@ -19,6 +19,7 @@ import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 from time import process_time
 from typing import Any, NoReturn, TypeVar
@@ -110,13 +111,11 @@ class NetworkWorker:
 
     def __init__(self) -> None:
         self._worker = ThreadPoolExecutor(1, "networks")
-        self._is_able = False
+        self._become_able = cache(namespaces.become_able)
 
     def make(self, addresses: Sequence[str]) -> tuple[int, int]:
         """Make a network; return it, and the wire that is its only way out, as descriptors."""
-        if not self._is_able:
-            namespaces.become_able()  # while there is one thread
-            self._is_able = True
+        self._become_able()  # once, while there is one thread
 
         def made() -> tuple[int, int]:
             wire = make_network(addresses)
@@ -124,12 +123,12 @@ class NetworkWorker:
 
         return self._worker.submit(made).result()
 
-    def within(self, network: int, make: Callable[[], T]) -> T:
+    def within(self, network: int, make: Callable[..., T], *arguments: int) -> T:
         """Call a function in a network: `inside.within(network, socket.socket)`."""
 
         def there() -> T:
             namespaces.enter(network, "a host's network")
-            return make()
+            return make(*arguments)
 
         return self._worker.submit(there).result()
 
@@ -213,10 +212,7 @@ class Gateway:
 
     def _make(self, name: str, addresses: Sequence[str]) -> int:
         network, wire = self._inside.make(addresses)
-
-        def make(*kind: int) -> socket.socket:
-            return self._inside.within(network, lambda: socket.socket(*kind))
-
+        make = partial(self._inside.within, network, socket.socket)
         self._take_in(name, addresses, wire, self._inside.within(network, SocketTable), make)
         return network
 

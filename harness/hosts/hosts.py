@@ -388,11 +388,9 @@ def _why_not_held(engine: Engine, told: str) -> NoHosts | NoContainers:
 
 def _claim_block(random: Random) -> tuple[socket.socket, str]:
     """Return a block such as "127.77.3" that no other cluster has, and what keeps it ours."""
-    for _ in range(BLOCKS_TRIED):
-        block = f"127.{random.randint(1, 254)}.{random.randint(0, 255)}"
-        if claim := _claim(f"{block}.254"):
-            return claim, block
-    raise OSError(f"expected a free block of addresses in 127.0.0.0/8, found {BLOCKS_TRIED} taken")
+    blocks = (f"127.{random.randint(1, 254)}.{random.randint(0, 255)}.254" for _ in range(BLOCKS_TRIED))
+    claim = _claim(blocks, f"expected a free block of addresses in 127.0.0.0/8, found {BLOCKS_TRIED} taken")
+    return claim, claim.getsockname()[0].removesuffix(".254")
 
 
 def _claim_pids() -> tuple[socket.socket, Iterator[int]]:
@@ -402,19 +400,19 @@ def _claim_pids() -> tuple[socket.socket, Iterator[int]]:
     another one did, and clusters that run side by side are as far from each other as their number allows.
     """
     most = int(Path("/proc/sys/kernel/pid_max").read_text()) - PIDS_RESERVED
-    for place in range(256):
-        if claim := _claim(f"{PLACES}.{place}"):
-            begin = int(f"{place:08b}"[::-1], 2) * most // 256
-            return claim, (PIDS_RESERVED + number % most for number in count(begin, PIDS_APART))
-    raise OSError("expected less than 256 clusters of hosts on this machine")
+    places = [f"{PLACES}.{place}" for place in range(256)]
+    claim = _claim(places, "expected less than 256 clusters of hosts on this machine")
+    place = places.index(claim.getsockname()[0])
+    begin = int(f"{place:08b}"[::-1], 2) * most // 256
+    return claim, (PIDS_RESERVED + number % most for number in count(begin, PIDS_APART))
 
 
-def _claim(address: str) -> socket.socket | None:
-    """Return what keeps an address ours as long as it is open; None: somebody has it."""
+def _claim(addresses: Iterable[str], all_taken: str) -> socket.socket:
+    """Return what keeps the first free one ours as long as it is open. Raises OSError: there is none."""
     claim = socket.socket()
-    try:
-        claim.bind((address, CLAIM_PORT))
-    except OSError:
-        claim.close()
-        return None
-    return claim
+    for address in addresses:
+        with suppress(OSError):  # somebody has it
+            claim.bind((address, CLAIM_PORT))
+            return claim
+    claim.close()
+    raise OSError(all_taken)
