@@ -14,9 +14,12 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 LINUX = sys.platform == "linux"
 
@@ -29,6 +32,8 @@ _NAME_BYTES_MAX = 15
 _IN_MODIFY = 2
 _TIMER_ABSTIME = 1
 _LISTENS = "0A"
+_LETTERS = {"stopped": "T", "zombie": "Z", "dead": "X"}
+"""What psutil calls a state -> the kernel's letter."""
 
 UNSEEN = "a process that cannot be seen from here"
 
@@ -60,14 +65,12 @@ def arm_parent_death(signal_number: int = signal.SIGKILL) -> bool:
 
 def become_subreaper() -> None:
     """Inherit orphaned grandchildren, so that what a node leaves behind can be ended too."""
-    if LINUX:
-        _prctl(_PR_SET_CHILD_SUBREAPER, 1)
+    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
 def set_process_name(name: str) -> None:
     """Set the name that `ps` and `top` show, cut to the kernel's 15 bytes."""
-    if LINUX:
-        _prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX])
+    _prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX])
 
 
 def thread_count() -> int:
@@ -123,7 +126,7 @@ def thread_states(pid: int) -> tuple[str, ...]:
     says no more of other users' processes than that they are there (`hidepid`).
     """
     if not LINUX:
-        return _state_by_psutil(pid)
+        return _by_psutil(pid, lambda process: (_LETTERS.get(process.status(), "S"),), ())
     try:
         threads = list(Path(f"/proc/{pid}/task").iterdir())
     except (FileNotFoundError, ProcessLookupError):
@@ -150,10 +153,18 @@ def listens(pid: int, host: str, port: int) -> bool:
     where connections were closed by the thousand.
     """
     if not LINUX:
-        return _listens_by_psutil(pid, host, port)
-    number = int.from_bytes(socket.inet_aton(host), sys.byteorder)
-    inodes = _listening_inodes(f"{number:08X}:{port:04X}")
-    return any(holder(int(inode), [pid]) is not None for inode in inodes)
+        sockets: list[Any] = _by_psutil(pid, lambda process: process.net_connections("tcp4"), [])
+        return any(one.status == "LISTEN" and one.laddr == (host, port) for one in sockets)
+    address = f"{int.from_bytes(socket.inet_aton(host), sys.byteorder):08X}:{port:04X}"
+    with Path("/proc/net/tcp").open(encoding="ascii") as table:
+        next(table)
+        for line in table:
+            _, local, _, state, *_, inode = line.split()[:10]
+            if state != _LISTENS:
+                break
+            if local == address and holder(int(inode), [pid]):
+                return True
+    return False
 
 
 def listener(port: int) -> str:
@@ -185,7 +196,7 @@ def pid_world() -> str:
 def children(pid: int) -> tuple[int, ...]:
     """Return the pids of the children of a process, adopted orphans and zombies included."""
     if not _TELLS_CHILDREN:
-        return _children_by_psutil(pid)
+        return _by_psutil(pid, lambda process: tuple(child.pid for child in process.children()), ())
     found: list[int] = []
     threads = f"/proc/{pid}/task"
     with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is hidden
@@ -250,53 +261,17 @@ def descriptors(pid: int) -> Iterator[tuple[int, str]]:
 
 def command_line(pid: int) -> str:
     """Return the command line of a process, or its name where it has none; "" when it is gone."""
-    import psutil  # noqa: PLC0415 - 39 ms, for messages alone
-
-    try:
-        process = psutil.Process(pid)
-        return " ".join(process.cmdline()) or process.name()
-    except psutil.Error:
-        return ""
+    return _by_psutil(pid, lambda process: " ".join(process.cmdline()) or process.name(), "")
 
 
-def _listening_inodes(address: str) -> Iterator[str]:
-    with Path("/proc/net/tcp").open(encoding="ascii") as table:
-        next(table)
-        for line in table:
-            _, local, _, state, *_, inode = line.split()[:10]
-            if state != _LISTENS:
-                return
-            if local == address:
-                yield inode
-
-
-def _state_by_psutil(pid: int) -> tuple[str, ...]:
+def _by_psutil(pid: int, ask: Callable[[Any], T], unseen: T) -> T:
+    """Return what psutil's `Process` answers, or `unseen` where it is gone or hidden."""
     import psutil  # noqa: PLC0415 - 39 ms that Linux need not pay in every launcher
 
-    letters = {psutil.STATUS_STOPPED: "T", psutil.STATUS_ZOMBIE: "Z", psutil.STATUS_DEAD: "X"}
     try:
-        return (letters.get(psutil.Process(pid).status(), "S"),)
-    except psutil.NoSuchProcess:
-        return ()
-
-
-def _children_by_psutil(pid: int) -> tuple[int, ...]:
-    import psutil  # noqa: PLC0415 - see above
-
-    try:
-        return tuple(child.pid for child in psutil.Process(pid).children())
+        return ask(psutil.Process(pid))
     except psutil.Error:
-        return ()
-
-
-def _listens_by_psutil(pid: int, host: str, port: int) -> bool:
-    import psutil  # noqa: PLC0415 - see above
-
-    try:
-        connections = psutil.Process(pid).net_connections(kind="tcp4")
-    except psutil.NoSuchProcess:
-        return False
-    return any(one.status == psutil.CONN_LISTEN and one.laddr == (host, port) for one in connections)
+        return unseen
 
 
 def writes_in(folders: Iterable[Path]) -> int | None:
@@ -323,7 +298,8 @@ def wake_at(monotonic_ns: int) -> None:
 
 
 def _prctl(option: int, argument: int | bytes) -> None:
-    call("prctl", f"prctl({option})", option, argument, 0, 0, 0)
+    if LINUX:
+        call("prctl", f"prctl({option})", option, argument, 0, 0, 0)
 
 
 @contextmanager

@@ -130,7 +130,7 @@ def attach(pids: Iterable[int], lines: str) -> None:
 
 
 def live(argv: Sequence[str]) -> int:
-    """Run a function in a time of its own, from `have_entry`."""
+    """Run a function in a time of its own, as `OwnTime.have` has it launched."""
     lines, entry, *more = argv
     attach([os.getpid()], lines)
     return run_entry(sys.argv[0], entry, more)
