@@ -40,8 +40,6 @@ class Content:
 
     """
 
-    __slots__ = ("_failed", "_journal", "_open", "descriptor", "file", "writes", "written_bytes")
-
     def __init__(self, open_: Callable[[], int], journal: Ext4Journal, size: int) -> None:
         self._open = open_
         self._journal = journal

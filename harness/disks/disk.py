@@ -8,7 +8,7 @@ from random import Random
 from threading import Event, Lock
 from typing import NoReturn
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from cutheal.harness.disks.content import Content, Loss
 from cutheal.harness.disks.ext4 import Ext4Journal, Uncommitted
@@ -16,14 +16,13 @@ from cutheal.harness.disks.names import NameChange, NameChanger, NamePlace
 from cutheal.harness.disks.nodes import Nodes
 
 
-class Trouble:
+class Trouble(Struct, eq=False):
     """One that is in force."""
 
-    def __init__(self, slow_ms: float = 0.0) -> None:
-        self.slow_ms = slow_ms
-        self.calls = 0
-        """That met it."""
-        self.healed = Event()
+    slow_ms: float
+    calls: int = 0
+    """That met it."""
+    healed: Event = field(default_factory=Event)
 
 
 def meet(troubles: Iterable[Trouble]) -> None:

@@ -192,11 +192,6 @@ class Ext4Journal:
 class File:
     """What the disk has of one file. Each method is called before the file itself is changed."""
 
-    __slots__ = (
-        *("_filled", "_held", "_is_data_joined", "_is_joined", "_journal", "_ordered", "_rooms"),
-        *("_wants_room", "_was_emptied", "dirty", "disk_size", "size", "stale", "unplaced"),
-    )
-
     def __init__(self, journal: Ext4Journal, held: ContentOf, size: int) -> None:
         self._journal = journal
         self._held = held

@@ -180,7 +180,7 @@ class MountAnswers:
         self._listings: dict[int, dict[str, tuple[int, bytes]]] = {}
         """Folder -> what was in it when it was last listed, each with its place, in their order."""
         self._places = count(1)
-        self._acts: dict[int, Callable[[KernelRequest], bytes]] = {
+        self._acts: dict[int, Callable[[KernelRequest], bytes | None]] = {
             asks.value: getattr(self, f"_{asks.name.lower()}") for asks in Asks if asks not in _UNANSWERED
         }
 
@@ -190,7 +190,7 @@ class MountAnswers:
             raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
         with self._disk.lock:
             self._disk.catch_up()
-            return self._acts[asks](asked)
+            return self._acts[asks](asked) or b""
 
     def reach_the_disk(self, asks: int, asked: KernelRequest) -> bool:
         """Whether a real disk would have to work for this: most writes only go to memory."""
@@ -214,22 +214,19 @@ class MountAnswers:
 
     def _init(self, asked: KernelRequest) -> bytes:
         _, _, ahead, offered = INIT_IN.unpack_from(asked.body)
-        return INIT_OUT.pack(
-            *(MAJOR, MINOR, ahead, offered & WANTED),
-            *(64, 48, WRITE_BYTES_MAX, 1, WRITE_BYTES_MAX // 4096, 0),
-        )
+        limits = 64, 48, WRITE_BYTES_MAX, 1, WRITE_BYTES_MAX // 4096, 0
+        return INIT_OUT.pack(MAJOR, MINOR, ahead, offered & WANTED, *limits)
 
-    def _destroy(self, _: KernelRequest) -> bytes:
-        return b""
+    def _destroy(self, _: KernelRequest) -> None:
+        """Do nothing: it is let go of when its descriptor says that it is gone."""
 
     # 1. What files hold
 
     def _open(self, _: KernelRequest) -> bytes:
         return OPEN_OUT.pack(0, KEEPS_CACHE, 0)
 
-    def _release(self, asked: KernelRequest) -> bytes:
+    def _release(self, asked: KernelRequest) -> None:
         self._nodes.content(asked.node).file.close()
-        return b""
 
     def _read(self, asked: KernelRequest) -> bytes:
         _, at, size, *_ = READ_IN.unpack_from(asked.body)
@@ -240,18 +237,16 @@ class MountAnswers:
         data = asked.body[READ_IN.size :][:size]
         return FLAGS.pack(self._disk.write(asked.node, data, at, flags), 0)
 
-    def _fsync(self, asked: KernelRequest) -> bytes:
+    def _fsync(self, asked: KernelRequest) -> None:
         _, only_data, _ = OPEN_OUT.unpack_from(asked.body)
         self._disk.sync(asked.node, only_data=bool(only_data))
-        return b""
 
     _fsyncdir = _fsync
 
-    def _fallocate(self, asked: KernelRequest) -> bytes:
+    def _fallocate(self, asked: KernelRequest) -> None:
         _, at, length, mode = FALLOCATE_IN.unpack_from(asked.body)
         self._disk.need_space()
         self._nodes.content(asked.node).allocate(at, length, mode)
-        return b""
 
     def _lseek(self, asked: KernelRequest) -> bytes:
         _, at, whence = LSEEK_IN.unpack_from(asked.body)
@@ -325,23 +320,21 @@ class MountAnswers:
         self._disk.names.made(asked.node, name, number)
         return self._entry(number)
 
-    def _unlink(self, asked: KernelRequest) -> bytes:
+    def _unlink(self, asked: KernelRequest) -> None:
         self._disk.names.remove(asked.node, names(asked.body)[0])
-        return b""
 
     _rmdir = _unlink
 
-    def _rename2(self, asked: KernelRequest) -> bytes:
+    def _rename2(self, asked: KernelRequest) -> None:
         flags, _ = FLAGS.unpack_from(asked.body, 8)
         if flags not in (0, NOREPLACE, EXCHANGE):
             raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
-        return self._rename(asked, 16, flags)
+        self._rename(asked, 16, flags)
 
-    def _rename(self, asked: KernelRequest, begin: int = 8, how: int = 0) -> bytes:
+    def _rename(self, asked: KernelRequest, begin: int = 8, how: int = 0) -> None:
         (folder,) = NUMBER.unpack_from(asked.body)
         source, target, _ = names(asked.body, begin)
         self._disk.names.rename((asked.node, source), (folder, target), how)
-        return b""
 
     def _readlink(self, asked: KernelRequest) -> bytes:
         return os.fsencode(os.readlink("", dir_fd=self._folder(asked)))
@@ -395,12 +388,8 @@ class MountAnswers:
             self._change_owner(asked.node, uid if which & Sets.UID else -1, gid if which & Sets.GID else -1)
         if which & (Sets.ATIME | Sets.MTIME):
             self._set_times(asked.node, which, moments)
-        self._note_change(asked.node)
+        self._nodes.note_change(asked.node)
         return self._getattr(asked)
-
-    def _note_change(self, number: int) -> None:
-        if file := self._nodes.file(number):
-            file.join()
 
     def _change_owner(self, number: int, uid: int, gid: int) -> None:
         """Give it to this user and group, -1: as it is. Root can; for all others we remember it."""
@@ -425,14 +414,13 @@ class MountAnswers:
             written = now if which & Sets.MTIME_NOW else written_s * 10**9 + written_ns
         os.utime(self._nodes[number].path, ns=(read, written))
 
-    def _setxattr(self, asked: KernelRequest) -> bytes:
+    def _setxattr(self, asked: KernelRequest) -> None:
         size, flags = FLAGS.unpack_from(asked.body)
         name, _, rest = bytes(asked.body[8:]).partition(b"\0")
         if name == _CAPABILITIES:
             raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP))
         os.setxattr(self._nodes[asked.node].path, name, rest[:size], flags)
-        self._note_change(asked.node)
-        return b""
+        self._nodes.note_change(asked.node)
 
     def _getxattr(self, asked: KernelRequest) -> bytes:
         name = asked.body[8:-1].tobytes()
@@ -453,18 +441,15 @@ class MountAnswers:
             raise OSError(errno.ERANGE, os.strerror(errno.ERANGE))
         return value
 
-    def _removexattr(self, asked: KernelRequest) -> bytes:
+    def _removexattr(self, asked: KernelRequest) -> None:
         os.removexattr(self._nodes[asked.node].path, names(asked.body)[0])
-        self._note_change(asked.node)
-        return b""
+        self._nodes.note_change(asked.node)
 
     def _statfs(self, asked: KernelRequest) -> bytes:
         seen = os.statvfs(self._nodes[asked.node].path)
         free = (0, 0) if self._disk.full else (seen.f_bfree, seen.f_bavail)
-        return STATFS_OUT.pack(
-            *(seen.f_blocks, *free, seen.f_files, seen.f_ffree),
-            *(seen.f_bsize, seen.f_namemax, seen.f_frsize, 0),
-        )
+        sizes = seen.f_bsize, seen.f_namemax, seen.f_frsize, 0
+        return STATFS_OUT.pack(seen.f_blocks, *free, seen.f_files, seen.f_ffree, *sizes)
 
 
 # Invariant: each request is answered, whatever happened; an error of our own is an EIO, and in the log.

@@ -71,7 +71,10 @@ class NameChanger:
     def rename(self, source: NamePlace, target: NamePlace, how: int = 0) -> None:
         """Rename, and replace what is there or exchange both. Raises OSError."""
         number = self._nodes.find(*source)
-        replaced = self._nodes.find(*target) if how == EXCHANGE or self._exists(target) else 0
+        try:
+            replaced = self._nodes.find(*target)
+        except FileNotFoundError:
+            replaced = 0
         if how == NOREPLACE and replaced:
             raise OSError(errno.EEXIST, os.strerror(errno.EEXIST))
         if number == replaced:  # two names of one file: both stay
@@ -112,8 +115,7 @@ class NameChanger:
         for number in change.holds():
             self._nodes.hold(number)
         for number in {change.number, change.replaced} - {0}:
-            if file := self._nodes.file(number):
-                file.join()
+            self._nodes.note_change(number)
         self._journal.note(change)
 
     def _undo(self, change: NameChange) -> None:
@@ -149,13 +151,6 @@ class NameChanger:
 
     def _path(self, place: NamePlace) -> str:
         return os.path.normpath(f"{self._nodes.path(place[0])}/{place[1]}")
-
-    def _exists(self, place: NamePlace) -> bool:
-        try:
-            os.stat(place[1], dir_fd=self._nodes[place[0]].descriptor, follow_symlinks=False)
-        except FileNotFoundError:
-            return False
-        return True
 
 
 def _exchange(source: str, target: str, *, src_dir_fd: int, dst_dir_fd: int) -> None:

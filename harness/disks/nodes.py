@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
+from msgspec import Struct
+
 from cutheal.harness.disks.content import CLOSED, Content
 from cutheal.harness.disks.ext4 import Ext4Journal, File
 
@@ -25,23 +27,20 @@ SPARE = 100
 _DELETED = " (deleted)"
 
 
-class Inode:
+class Inode(Struct, eq=False):
     """A file or a folder."""
 
-    __slots__ = ("content", "descriptor", "holders", "kind", "names_put_away", "place")
-
-    def __init__(self, kind: int) -> None:
-        self.kind = kind
-        """Its mode."""
-        self.descriptor = CLOSED
-        self.place: tuple[int, str] | None = None
-        """The number of a folder, and its name there, while it is closed."""
-        self.content: Content | None = None
-        """Of a file that was ever read or changed."""
-        self.holders = 0
-        """How often the kernel, or a name that can come back, refers to it."""
-        self.names_put_away = 0
-        """Names that it has behind the disk, and no longer on it."""
+    kind: int
+    """Its mode."""
+    descriptor: int = CLOSED
+    place: tuple[int, str] | None = None
+    """The number of a folder, and its name there, while it is closed."""
+    content: Content | None = None
+    """Of a file that was ever read or changed."""
+    holders: int = 0
+    """How often the kernel, or a name that can come back, refers to it."""
+    names_put_away: int = 0
+    """Names that it has behind the disk, and no longer on it."""
 
     @property
     def path(self) -> str:
@@ -120,6 +119,11 @@ class Nodes:
     def file(self, number: int) -> File | None:
         """Return what the disk has of a file; None for a folder and all else."""
         return self.content(number).file if self.is_file(number) else None
+
+    def note_change(self, number: int) -> None:
+        """Have a file in the open transaction, for its name or an attribute has changed."""
+        if file := self.file(number):
+            file.join()
 
     def hold(self, number: int) -> None:
         """Keep it known until `let_go` has been called as often."""
