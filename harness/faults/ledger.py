@@ -87,16 +87,12 @@ class Ledger:
 
     def wanted(self, links: Iterable[Link]) -> dict[str, Effects]:
         """Return what should be in force on each of these links now."""
-        asked: defaultdict[str, set[Effect]] = defaultdict(set)
+        asked = {link.name: {Effect.REFUSED} if link.target in self.dead else set() for link in links}
         for fault in self.faults:
             for name, effect in fault.effects:
-                asked[name].add(effect)
-        refused = {Effect.REFUSED}
-        return {
-            link.name: in_force(frozenset(asked[link.name]))
-            | (refused if link.target in self.dead else set())
-            for link in links
-        }
+                if name in asked:
+                    asked[name].add(effect)
+        return {name: in_force(frozenset(effects)) for name, effects in asked.items()}
 
     def begin(self, fault: CutInForce) -> None:
         """Want what a fault wants."""
