@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from operator import attrgetter
 from typing import Any, Literal, NamedTuple, get_args
 
-import msgspec
+from msgspec import Struct, structs
 
 from cutheal.harness.faults import schedule
 
@@ -33,12 +33,7 @@ class MethodCall(NamedTuple):
 
 
 class Order(
-    msgspec.Struct,
-    frozen=True,
-    kw_only=True,
-    forbid_unknown_fields=True,
-    omit_defaults=True,
-    tag_field="order",
+    Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, tag_field="order"
 ):
     """A call of the method that its tag names.
 
@@ -53,7 +48,7 @@ class Order(
     @property
     def call(self) -> MethodCall:
         """What a test would write."""
-        fields = [(field, getattr(self, field.name)) for field in msgspec.structs.fields(self)]
+        fields = [(field, getattr(self, field.name)) for field in structs.fields(self)]
         return MethodCall(
             self.name,
             tuple(value for field, value in fields if field.required),
@@ -168,22 +163,10 @@ class Heal(Order, frozen=True, kw_only=True, tag="heal"):
     fault: int = 0
 
 
-OfCluster = (
-    CutApart
-    | Isolate
-    | CutOff
-    | KillNode
-    | Terminate
-    | PauseNode
-    | Resume
-    | Restart
-    | LosePower
-    | SetClock
-    | TroubleDisk
-    | AddNode
-    | RemoveNode
-    | Heal
-)
+_OfLinks = CutApart | Isolate | CutOff
+_OfProcesses = KillNode | Terminate | PauseNode | Resume | Restart
+_OfMachines = LosePower | SetClock | TroubleDisk
+OfCluster = _OfLinks | _OfProcesses | _OfMachines | AddNode | RemoveNode | Heal
 """What a test can do to a cluster."""
 
 

@@ -230,10 +230,8 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
             raise ValueError(f"expected the nodes {', '.join(self.nodes)}, got {unknown[0]!r}")
         until_s: dict[str, float] = {}
         for fault in sorted(self.faults, key=lambda fault: fault.at_s):
-            down = (
-                self.nodes if isinstance(fault, AllPower) else fault.nodes if isinstance(fault, Alone) else ()
-            )
-            for node in down:
+            alone = fault.nodes if isinstance(fault, Alone) else ()
+            for node in self.nodes if isinstance(fault, AllPower) else alone:
                 if fault.at_s < until_s.get(node, 0.0):
                     raise ValueError(f"expected {node} to run at {fault.at_s} s, got another fault of it")
                 until_s[node] = fault.end_s
@@ -361,9 +359,7 @@ class Draw:
         """Draw one after another; in a third of all cases the next begins before the last has ended."""
         drawn: list[Fault] = []
         at_s = self.random.uniform(0, min(self.dwell_s, for_s) / 4)
-        is_first = True
-        while is_first or at_s + self.dwell_s <= for_s:
-            is_first = False
+        while True:
             lasts_s = min(self.random.uniform(self.dwell_s, 3 * self.dwell_s), for_s - at_s)
             kind = self.random.choice(kinds)
             if kind == "kill-often":  # until the schedule ends: what it finds takes many of them
@@ -373,7 +369,8 @@ class Draw:
             overlaps = self.quorum is None and self.random.random() < 1 / 3 and kind != "rot"
             at_s += lasts_s * self.random.uniform(0.2, 1) if overlaps else lasts_s
             at_s += 0 if overlaps else self.random.uniform(0, self.dwell_s)
-        return tuple(drawn)
+            if at_s + self.dwell_s > for_s:
+                return tuple(drawn)
 
     def one(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
         """Draw whom a fault of this kind befalls then; with `kill`, several nodes may go down together."""
@@ -384,16 +381,9 @@ class Draw:
         if kind == "one-way":
             source, target = self.random.sample(self.nodes, 2)
             return [OneWay(source=source, target=target, at_s=at_s, for_s=for_s)]
-        if kind == "bridge" and len(self.nodes) > 2:
-            middle, *rest = self._shuffled()
-            half = len(rest) // 2
-            return [
-                Partition(
-                    sides=(_side(middle, *rest[:half]), _side(middle, *rest[half:])), at_s=at_s, for_s=for_s
-                )
-            ]
+        sides = self._bridged() if kind == "bridge" and len(self.nodes) > 2 else self._sides()
         cut = {"slow": "slow(200,50)", "flaky": "reset"}.get(kind, "blackhole")
-        return [Partition(sides=self._sides(), cut=cut, at_s=at_s, for_s=for_s)]
+        return [Partition(sides=sides, cut=cut, at_s=at_s, for_s=for_s)]
 
     def _of_nodes(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
         if kind == "join":
@@ -406,9 +396,8 @@ class Draw:
         free = [node for node in self.nodes if self._busy_until[node] <= at_s]
         if kind.startswith("all-") and len(free) < len(self._hit):
             return []
-        wanted = {"all-power": len(free), "all-kill": len(free), "rot": 1, "clock": 1}.get(
-            kind, self._downs()
-        )
+        how_many = {"all-power": len(free), "all-kill": len(free), "rot": 1, "clock": 1}
+        wanted = how_many.get(kind, self._downs())
         chosen = self.random.sample(free, min(wanted, len(free)))
         self._busy_until.update(dict.fromkeys(chosen, at_s + for_s))
         if kind == "all-power":
@@ -450,6 +439,12 @@ class Draw:
             return tuple(_side(*nodes[start : start + most]) for start in range(0, len(nodes), most))
         size = self.random.randint(1, max(1, (len(nodes) - 1) // 2))
         return _side(*nodes[:size]), _side(*nodes[size:])
+
+    def _bridged(self) -> tuple[tuple[str, ...], ...]:
+        """Draw two sides, and one node that is on both."""
+        middle, *rest = self._shuffled()
+        half = len(rest) // 2
+        return _side(middle, *rest[:half]), _side(middle, *rest[half:])
 
     def _shuffled(self) -> list[str]:
         return self.random.sample(self.nodes, len(self.nodes))
