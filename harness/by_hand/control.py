@@ -141,32 +141,26 @@ class _Handler(BaseHTTPRequestHandler):
         if not known.isdecimal() or len(known) > len(str(2**63)):
             raise _Refused(HTTPStatus.BAD_REQUEST, f"after: expected the number of an event, got {known!r}")
         self.close_connection = True
-        self._begin(HTTPStatus.OK, EVENTS)
-        self._send_events(int(known))
-
-    def _send_events(self, known: int) -> None:
-        events = self.server.console.events
+        self._begin(HTTPStatus.OK, {"Content-Type": EVENTS})
+        events, last = self.server.console.events, int(known)
         with events.listening():
             while True:
-                fresh = events.after(known, QUIET_REAL_S)
+                fresh = events.after(last, QUIET_REAL_S)
                 self.wfile.write(b"".join(map(_as_sent, fresh)) or b":\n\n")
-                known = fresh[-1].number if fresh else known
+                last = fresh[-1].number if fresh else last
 
     def _show(self) -> None:
         self._say(HTTPStatus.OK, live_page(), HTML)
 
     def _say(self, status: HTTPStatus, body: Any, kind: str = JSON) -> None:
         content = body if isinstance(body, bytes) else msgspec.json.encode(body) + b"\n"
-        self._begin(status, kind, len(content))
+        self._begin(status, {"Content-Type": kind, "Content-Length": str(len(content))})
         self.wfile.write(content)
 
-    def _begin(self, status: HTTPStatus, kind: str, length: int | None = None) -> None:
+    def _begin(self, status: HTTPStatus, headers: dict[str, str]) -> None:
         self.send_response(status)
-        self.send_header("Content-Type", kind)
-        for name, value in _HEADERS.items():
+        for name, value in (headers | _HEADERS).items():
             self.send_header(name, value)
-        if length is not None:
-            self.send_header("Content-Length", str(length))
         if self.close_connection:
             self.send_header("Connection", "close")
         self.end_headers()
