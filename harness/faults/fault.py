@@ -122,6 +122,10 @@ class FaultInForce:
             if raised is None:
                 raise
             raised.add_note(f"and while healing {self.description}: {problem}")
+        except BaseException:
+            if self.ended is None:  # Ctrl-C or a time-out of the test came before healing began
+                self.heal()
+            raise
 
     def _explained(self, raised: Exception) -> str:
         try:

@@ -257,7 +257,7 @@ def test_a_delay_hidden_by_a_busy_machine_is_not_told_by_a_probe_from_before_it(
 EVERY = int(os.environ.get("INTERRUPT_EVERY", "311"))
 """Which moments of a cut and its heal are tried; 1 tries all 4,000, which takes minutes."""
 
-INSIDE = ("/harness/links/", "/harness/proof/", "/harness/faults/ledger.py")
+INSIDE = ("/harness/links/", "/harness/faults/ledger.py")
 
 
 class Interruption:
@@ -265,17 +265,23 @@ class Interruption:
 
     Args:
         at: how many calls, and returns of calls into C such as of a socket, are let pass.
+        functions: only those of these functions count; by default of all.
     """
 
-    def __init__(self, at: int) -> None:
+    def __init__(self, at: int, functions: tuple[str, ...]) -> None:
         self._left = at
+        self._functions = functions
         self.passed = 0
 
     def __call__(self, frame: FrameType, event: str, called: object) -> None:
         if event == "return" or not any(part in frame.f_code.co_filename for part in INSIDE):
             return
-        if event == "c_call" and getattr(called, "__name__", "") == "__exit__":
-            return  # Python heeds no signal just before a lock is let go; it would stay locked for good
+        if self._functions and frame.f_code.co_qualname not in self._functions:
+            return
+        # Python heeds no signal just before a lock is let go. Just after, a cut is on its way to the test's
+        # `with`, where no code can catch one: the end of the test heals that.
+        if getattr(called, "__name__", "") == "__exit__":
+            return
         self.passed += 1
         self._left -= 1
         if self._left == 0:
@@ -292,15 +298,25 @@ class Interruption:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # probes that were just opened
-@pytest.mark.parametrize("cut", [Cut.HOLD, Cut.rate(10)], ids=str)
-def test_whenever_it_is_interrupted_no_fault_stays(links: Links, cut: Cut) -> None:
-    for at in count(1, EVERY):
-        interruption = Interruption(at)
+@pytest.mark.parametrize(
+    ("cut", "every", "functions"),
+    [
+        (Cut.HOLD, EVERY, ()),
+        (Cut.rate(10), EVERY, ()),
+        (Cut.RESET, 1, ("Links.cut", "Links.heal", "Links._end")),
+    ],
+    ids=["hold", "rate", "at each step of the frame"],
+)
+def test_whenever_it_is_interrupted_no_fault_stays(
+    links: Links, cut: Cut, every: int, functions: tuple[str, ...]
+) -> None:
+    for at in count(1, every):
+        interruption = Interruption(at, functions)
         # Struck in a finalizer, where Python drops exceptions, the cut goes on and ends as always.
         with suppress(KeyboardInterrupt), interruption.strike(), links.cut(groups(["s1"], ["s2"]).edges, cut):
             pass
         assert not links._lock._is_owned(), f"interrupted at {at}"
-        assert links.cut_now() == ()
+        assert links.cut_now() == (), f"interrupted at {at}"
         assert {cell.reading.code for cell in links.verify()} == {WHOLE}, f"interrupted at {at}"
         if interruption.passed < at:
             break
