@@ -62,12 +62,13 @@ def make_files_own() -> None:
 
 def make_machine(job: Job, shared: Mapping[str, str]) -> None:
     """Mount and set up what each machine has, and folders of the one outside: place here -> place there."""
+    kept = open_among(FRESH, job.needed)  # before another /dev covers /dev/shm
     for kind, place in (("proc", "/proc"), ("sysfs", "/sys"), ("devtmpfs", "/dev")):
         mount(kind, place, kind)
     for place in ("/dev/shm", "/dev/pts", "/dev/net"):
         Path(place).mkdir(exist_ok=True)
     mount("devpts", "/dev/pts", "devpts", data="ptmxmode=0666")
-    empty(FRESH, job.needed)
+    empty(FRESH, kept)
     for name, target in (("fd", ""), ("stdin", "/0"), ("stdout", "/1"), ("stderr", "/2")):
         with suppress(FileExistsError):
             Path("/dev", name).symlink_to(f"/proc/self/fd{target}")
@@ -84,10 +85,14 @@ def make_machine(job: Job, shared: Mapping[str, str]) -> None:
         fcntl.ioctl(any_socket, SET_FLAGS, struct.pack("16sH22x", b"lo", UP_AND_RUNNING))
 
 
-def empty(places: Collection[str], needed: Collection[str]) -> None:
-    """Put new folders in the place of some, and into them what the job needs of the old ones."""
+def open_among(places: Collection[str], needed: Collection[str]) -> dict[str, int]:
+    """Return a descriptor for each of the needed folders that lies in one of these places."""
     inside = [folder for folder in needed if any(Path(folder).is_relative_to(place) for place in places)]
-    opened = {folder: os.open(folder, os.O_PATH) for folder in sorted(inside)}
+    return {folder: os.open(folder, os.O_PATH) for folder in sorted(inside)}
+
+
+def empty(places: Collection[str], opened: Mapping[str, int]) -> None:
+    """Put new folders in the place of some, and into them what the job needs of the old ones."""
     for place in sorted(places):
         mount("fresh", place, "tmpfs", data="mode=1777")
     for folder, descriptor in opened.items():

@@ -86,7 +86,7 @@ def needed_folders(*folders: Path) -> tuple[str, ...]:
 
     Without a folder of PATH, another version of a program would run unnoticed.
     """
-    on_path = [folder for folder in map(Path, os.get_exec_path()) if os.access(folder, os.X_OK)]
+    on_path = [folder for folder in map(Path, os.get_exec_path()) if os.access(f"{folder}/.", os.X_OK)]
     return tuple(str(folder.absolute()) for folder in (*folders, Path(sys.prefix), PACKAGE, *on_path))
 
 

@@ -6,6 +6,8 @@
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from msgspec import json, structs
@@ -110,11 +112,19 @@ def test_others_go_on_while_a_program_computes_and_looks_at_the_clock(run):
     assert run("race", RACE)[0] == "seen between two calls: True time went on: True"
 
 
-def test_a_program_in_a_temporary_folder_of_the_path_is_there_inside(run, tmp_path_factory, monkeypatch):
-    program = tmp_path_factory.mktemp("older") / "shop"
-    program.write_text("version 1")
-    monkeypatch.setenv("PATH", str(program.parent), prepend=os.pathsep)
-    assert run("look", f"print(open({str(program)!r}).read())")[0] == "version 1"
+def test_programs_in_temporary_folders_of_the_path_are_there_inside(run, tmp_path_factory, monkeypatch):
+    """Also where a file stands in it by mistake. No list of mounts tells where they lie outside."""
+    with TemporaryDirectory(dir="/dev/shm") as in_memory:
+        programs = [tmp_path_factory.mktemp("older") / "shop", Path(in_memory, "shop")]
+        for program in programs:
+            program.write_text("version 1")
+            program.chmod(0o755)
+            monkeypatch.setenv("PATH", f"{program.parent}{os.pathsep}{program}", prepend=os.pathsep)
+        files = [*map(str, programs), "/proc/mounts"]
+        one, other, *mounts = run("look", f"for file in {files}: print(open(file).read())")
+    assert (one, other) == ("version 1", "version 1")
+    assert any(" /proc " in line for line in mounts)
+    assert not any("/look" in line for line in mounts)
 
 
 def test_a_kernel_takes_one_processor_and_leaves_the_caller_as_it_was():
