@@ -28,7 +28,7 @@ from cutheal.harness.search.exact_runs import ExactRuns
 from cutheal.harness.search.exploration import Curiosity, Tally, added_in, exhaustive_orders, until
 from cutheal.harness.search.judge import Rate
 from cutheal.harness.search.orders import RunOrder, RunOutcome, RunReport
-from cutheal.harness.search.runs import CannotRun, TestRuns, lanes_and_pace
+from cutheal.harness.search.runs import LANES_PER_CORE, CannotRun, TestRuns, paced_runs
 
 BUDGET_REAL_S = 300.0
 
@@ -118,10 +118,9 @@ def _run_here(arguments: argparse.Namespace, others: Others | None = None) -> in
         return ExitCode.MISTAKE
     try:
         with (
-            lanes_and_pace(arguments.lanes) as (lanes, pace),
             ExactRuns([arguments.test], Path.cwd(), lanes=arguments.lanes or usable_cores())
             if arguments.exact
-            else TestRuns([arguments.test], Path.cwd(), lanes=lanes, pace=pace) as tests,
+            else paced_runs([arguments.test], Path.cwd(), arguments.lanes, LANES_PER_CORE) as tests,
             Progress() as progress,
         ):
             search = FailureSearch(tests, arguments, progress.tell, others)

@@ -16,7 +16,7 @@ from cutheal.harness.search.case import BadCase, Case
 from cutheal.harness.search.judge import OFTEN, FailureJudge, Rate
 from cutheal.harness.search.minimiser import Minimiser, NotAgain, SmallTest, left_of
 from cutheal.harness.search.orders import RunOrder, RunOutcome, RunReport
-from cutheal.harness.search.runs import CannotRun, TestRuns, lanes_and_pace
+from cutheal.harness.search.runs import CannotRun, paced_runs
 
 BUDGET_REAL_S = 600.0
 LANES_PER_CORE = 4
@@ -61,12 +61,10 @@ def _run(arguments: argparse.Namespace) -> int:
 def _minimise(arguments: argparse.Namespace, case: Case) -> int:
     began = monotonic()
     deadline = began + arguments.budget
-    folder, bundles = case.place, replay.folder_of(arguments.bundle) / "minimise"
-    with (
-        lanes_and_pace(arguments.lanes, LANES_PER_CORE) as (lanes, pace),
-        TestRuns(case.arguments, folder, lanes=lanes, bundles=bundles, pace=pace) as tests,
-        output.Progress() as progress,
-    ):
+    bundles = replay.folder_of(arguments.bundle) / "minimise"
+    runs_of = partial(paced_runs, folder=case.place, lanes=arguments.lanes, per_core=LANES_PER_CORE)
+    with runs_of(case.arguments, bundles=bundles) as tests, output.Progress() as progress:
+        lanes = tests.lanes
         judge = FailureJudge(
             tests, lanes, deadline=deadline, reason=case.reason, last_runs=arguments.runs, tell=progress.tell
         )
@@ -84,10 +82,7 @@ def _minimise(arguments: argparse.Namespace, case: Case) -> int:
     words = [f"{path.absolute()}::{where.function}", *case.arguments[1:]]
 
     def measure() -> Rate:
-        with (
-            lanes_and_pace(arguments.lanes, LANES_PER_CORE) as (lanes, pace),
-            TestRuns(words, folder, lanes=lanes, bundles=bundles / "last", pace=pace) as tests,
-        ):
+        with runs_of(words, bundles=bundles / "last") as tests:
             return _rate(tests.each(repeat(RunOrder(), arguments.runs), deadline), judge.reason)
 
     left = dict(small.forms)

@@ -7,6 +7,7 @@ A worker says that it is there by connecting; it is sent one `RunOrder` after an
 import linecache
 import re
 import traceback
+from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -126,8 +127,9 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def send(line: "Connection", message: RunOrder | RunReport) -> None:
-    """Send one message."""
-    line.send_bytes(msgspec.json.encode(message))
+    """Send one message; that the other end is gone is told by the next `receive`."""
+    with suppress(ConnectionError):
+        line.send_bytes(msgspec.json.encode(message))
 
 
 def receive(line: "Connection", kind: type[T]) -> T | None:

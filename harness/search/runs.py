@@ -9,14 +9,11 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from itertools import islice
+from contextlib import contextmanager, nullcontext, suppress
 from math import inf
-from multiprocessing.connection import Client, Connection, Listener
+from multiprocessing.connection import Client, Connection, Listener, wait
 from pathlib import Path
-from queue import Empty, SimpleQueue
 from typing import IO, Self
 
 import psutil
@@ -84,17 +81,6 @@ class Pace:
         return self._now
 
 
-@contextmanager
-def lanes_and_pace(lanes: int | None, per_core: int = LANES_PER_CORE) -> Iterator[tuple[int, Pace | None]]:
-    """Yield how many lanes there are, and what says how many of them work now; None: all do, as was asked."""
-    if lanes is not None:
-        yield lanes, None
-        return
-    most = per_core * usable_cores()
-    with Canary() as canary:
-        yield most, Pace(most, canary.stretch)
-
-
 END_REAL_S = 3.0
 """How long pytest may take to end everything that it has, before it is told to, and before it is killed."""
 
@@ -129,10 +115,6 @@ def start_pytest(
     )
 
 
-_Task = tuple[RunOrder, "SimpleQueue[RunReport | None]"]
-"""What to run, and who is told how it went."""
-
-
 class TestRuns:
     """One pytest session that runs a test as often as it is asked to; a context manager.
 
@@ -163,17 +145,17 @@ class TestRuns:
         bundles: Path | None = None,
         pace: Callable[[int], int] | None = None,
     ) -> None:
-        self._lanes = lanes
+        self.lanes = lanes
         self._folder = folder
         self._pace = pace
         self._bundles = "" if bundles is None else str(bundles.absolute())
         self._arguments = [*arguments, "-p", PLUGIN]
         self._arguments += ["--numprocesses=0", "--capture=sys"]  # lanes share one stdout
         self._arguments += [] if has_bundles else UNTOLD
-        self._tasks: deque[_Task | None] = deque()
-        self._idle: set[int] = set()
-        """Lanes with nothing to do. The first gets the next run: it may have a cluster already."""
-        self._changed = threading.Condition()
+        self._lines: list[Connection] = []
+        """One to each lane. The first that is idle gets the next run: it may have a cluster already."""
+        self._busy: set[Connection] = set()
+        """Those on which a report is to come, also one that nobody waits for any more."""
         self._ended = threading.Event()
 
     def __enter__(self) -> Self:
@@ -187,23 +169,20 @@ class TestRuns:
             short(Path(folder, Path(folder).name)) as address,
             Listener(address, "AF_UNIX") as listener,
         ):
-            environment = os.environ | {ADDRESS: address, LANES: str(self._lanes), BUNDLES: self._bundles}
+            environment = os.environ | {ADDRESS: address, LANES: str(self.lanes), BUNDLES: self._bundles}
             self._pytest = start_pytest(self._arguments, self._folder, environment, self._output)
-            _thread(self._wake_up, address)
-            for number in range(self._lanes):
-                line = listener.accept()
-                if self._ended.is_set():
-                    break
-                _thread(self._serve, number, line)
+            threading.Thread(target=self._wake_up, args=(address,), name="cutheal-runs", daemon=True).start()
+            while len(self._lines) < self.lanes and not self._ended.is_set():
+                self._lines.append(listener.accept())
         if self._ended.is_set():
             said = self._said()
-            self._output.close()
+            self.__exit__()
             raise CannotRun(f"pytest cannot run the test: {said}")
         return self
 
     def __exit__(self, *_raised: object) -> None:
-        for _ in range(self._lanes):
-            self._put(None)
+        for line in self._lines:
+            line.close()
         for end in (self._pytest.terminate, self._pytest.kill):
             if self._ended.wait(END_REAL_S):
                 break
@@ -219,28 +198,35 @@ class TestRuns:
 
         """
         waiting = iter(orders)
-        done: SimpleQueue[RunReport | None] = SimpleQueue()
-        under_way, ended = 0, 0
+        under_way: set[Connection] = set()
+        ended: list[RunReport] = []
         while True:
-            free = (self._pace(ended) if self._pace else self._lanes) - under_way
-            ended = 0
-            for order in islice(waiting, max(0, free)):
-                self._put((order, done))
-                under_way += 1
-            if not under_way:
+            free = (self._pace(len(ended)) if self._pace else self.lanes) - len(under_way)
+            idle = [line for line in self._lines if line not in self._busy]
+            for line, order in zip(idle[: max(0, free)], waiting, strict=False):
+                send(line, order)
+                under_way.add(line)
+            if idle and not under_way:
                 return
+            self._busy |= under_way
             left_real_s = min(deadline - monotonic(), ASK_EVERY_REAL_S if self._pace else inf)
-            try:
-                run = done.get(timeout=None if left_real_s == inf else max(0.0, left_real_s))
-            except Empty:
-                if monotonic() >= deadline:
-                    return
-                continue
-            if run is None:
+            reports = self._reports(None if left_real_s == inf else max(0.0, left_real_s))
+            ended = [run for line, run in reports.items() if line in under_way]
+            under_way -= reports.keys()
+            if not ended and monotonic() >= deadline:
+                return
+            yield from ended
+
+    def _reports(self, within_real_s: float | None) -> dict[Connection, RunReport]:
+        """Wait until runs have ended, and return these; their lanes are idle then. Raises CannotRun."""
+        reports = {}
+        for line in self._busy.intersection(wait(self._busy, within_real_s)):
+            if (run := receive(line, RunReport)) is None:
                 self._ended.wait(END_REAL_S)  # what it says comes last
                 raise CannotRun(f"pytest ended while it ran the test: {self._said()}")
-            under_way, ended = under_way - 1, 1
-            yield run
+            self._busy.remove(line)
+            reports[line] = run
+        return reports
 
     def _said(self) -> str:
         """Return the line of pytest's output that names a mistake, or else the last one."""
@@ -248,28 +234,6 @@ class TestRuns:
         lines = self._output.read().split("\n")
         mistakes = [line for mistake in _MISTAKES for line in lines if mistake.search(line)]
         return next((line for line in (*mistakes, *reversed(lines)) if line.strip()), "it said nothing")
-
-    def _put(self, task: "_Task | None") -> None:
-        with self._changed:
-            self._tasks.append(task)
-            self._changed.notify_all()
-
-    def _task_for(self, lane: int) -> "_Task | None":
-        with self._changed:
-            self._idle.add(lane)
-            self._changed.wait_for(lambda: self._tasks and min(self._idle) == lane)
-            self._idle.remove(lane)
-            self._changed.notify_all()
-            return self._tasks.popleft()
-
-    def _serve(self, lane: int, line: Connection) -> None:
-        """Have one worker do one task after another."""
-        with line:
-            while (task := self._task_for(lane)) is not None:
-                order, done = task
-                with suppress(BrokenPipeError):
-                    send(line, order)
-                done.put(receive(line, RunReport))
 
     def _wake_up(self, address: str) -> None:
         """Connect in the place of workers that will never come, for pytest has ended."""
@@ -279,5 +243,13 @@ class TestRuns:
             Client(address, "AF_UNIX").close()
 
 
-def _thread(work: Callable[..., None], *arguments: object) -> None:
-    threading.Thread(target=work, args=arguments, name="cutheal-runs", daemon=True).start()
+@contextmanager
+def paced_runs(
+    arguments: Sequence[str], folder: Path, lanes: int | None, per_core: int, bundles: Path | None = None
+) -> Iterator[TestRuns]:
+    """Yield runs in so many lanes; None: in as many as the machine carries, up to so many for each core."""
+    most = lanes or per_core * usable_cores()
+    with nullcontext() if lanes else Canary() as canary:
+        pace = Pace(most, canary.stretch) if canary else None
+        with TestRuns(arguments, folder, lanes=most, bundles=bundles, pace=pace) as tests:
+            yield tests
