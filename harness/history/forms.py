@@ -17,8 +17,7 @@ from typing import Any
 import msgspec
 
 from cutheal.harness.checkers.operation import BadOperation
-from cutheal.harness.history import others
-from cutheal.harness.history.history import FAULT, NEMESIS, BadHistory, Json, Kind
+from cutheal.harness.history import FAULT, NEMESIS, BadHistory, Json, Kind, others
 
 # Operations that were written when they had ended: one record each, with its start and its end, as in
 # `{"process": 3, "f": "write", "key": "k1", "value": 5, "start": 1200, "end": 1900}`.

@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Any
 
 from cutheal.harness.checkers.operation import BadOperation, Operation
-from cutheal.harness.history.history import BadHistory, Json, Kind
+from cutheal.harness.history import BadHistory, Json, Kind
 
 # Reads EDN, the notation in which Jepsen and Porcupine write histories: maps, vectors, keywords.
 #

@@ -9,8 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from cutheal.harness.checkers.operation import ABSENT, BadOperation, Outcome, Value, frozen
-from cutheal.harness.history import forms, others
-from cutheal.harness.history.history import NEMESIS, BadHistory, FaultLines, History, Json, Kind
+from cutheal.harness.history import NEMESIS, BadHistory, FaultLines, History, Json, Kind, forms, others
 from cutheal.harness.history.table import OperationTable
 from cutheal.text_files import UnreadableFile, text_lines
 
