@@ -229,11 +229,12 @@ class Workload:
         calls, errors = Calls(self._plan, process), 0
         while not self._ending.is_set():
             call = calls.draw()
-            self._count(in_flight=1)
+            with self._counting:
+                self._in_flight += 1
             asked = monotonic()
             kind, result = perform(self._writer, process, client, call)
-            self._count(in_flight=-1, acknowledged=kind is Kind.OK and call.f != "read")
-            self._maybe_join(is_quick=kind is Kind.OK and monotonic() - asked < QUICK_REAL_S)
+            is_quick = kind is Kind.OK and monotonic() - asked < QUICK_REAL_S
+            self._count_end(is_acknowledged=kind is Kind.OK and call.f != "read", is_quick=is_quick)
             if kind is Kind.OK:
                 calls.learn(call, result)
             if kind is Kind.INFO:
@@ -243,14 +244,11 @@ class Workload:
             if pause_real_s:
                 self._ending.wait(pause_real_s)
 
-    def _count(self, *, in_flight: int, acknowledged: int = 0) -> None:
+    def _count_end(self, *, is_acknowledged: bool, is_quick: bool) -> None:
+        """Count an operation; have another client begin where the system has answered quickly for a while."""
         with self._counting:
-            self._in_flight += in_flight
-            self._acknowledged += acknowledged
-
-    def _maybe_join(self, *, is_quick: bool) -> None:
-        """Have another client begin where the system has answered quickly for a while."""
-        with self._counting:
+            self._in_flight -= 1
+            self._acknowledged += is_acknowledged
             self._quick = self._quick + 1 if is_quick else 0
             if self._quick < QUICK_ANSWERS or self._begun >= len(self._threads) or self._ending.is_set():
                 return
@@ -375,7 +373,8 @@ class Calls:
 def perform(writer: HistoryWriter, process: int | str, client: Client, call: Call) -> tuple[Kind, Json]:
     """Have a client do something; write down what was asked and how it ended, and return that.
 
-    A `write_many` stands in the history as a write of each of its keys, by a process for each.
+    It comes with what was read, or else with why it did not succeed. A `write_many` stands in the history as
+    a write of each of its keys, by a process for each.
 
     Raises:
         Exception: what the client raised that is neither Refused nor Unsure; the operation stays open.
@@ -384,24 +383,18 @@ def perform(writer: HistoryWriter, process: int | str, client: Client, call: Cal
     each = [(process, call)]
     if call.f == "write_many":
         each = [(f"{process}:{key}", Call(f="write", key=key, value=new)) for key, new in call.value.items()]
-
-    def end(kind: Kind, error: Exception | None = None) -> tuple[Kind, Json]:
-        for who, one in each:
-            writer.write(who, kind, one, error=str(error or ""))
-        return kind, None
-
     for who, one in each:
         writer.write(who, Kind.INVOKE, one, node=node)
     try:
         result = returned(client.do(call))
-    except Refused as error:
-        return end(Kind.FAIL, error)
-    except Unsure as error:
-        return end(Kind.INFO, error)
-    if call.f == "write_many":
-        return end(Kind.OK)
-    shown = result if result is not None or call.f == "read" else call.value
-    writer.write(process, Kind.OK, Call(f=call.f, key=call.key, value=shown))
+    except (Refused, Unsure) as error:
+        kind = Kind.FAIL if isinstance(error, Refused) else Kind.INFO
+        for who, one in each:
+            writer.write(who, kind, one, error=str(error))
+        return kind, str(error)
+    has_answer = call.f == "read" or (result is not None and call.f != "write_many")
+    for who, one in each:
+        writer.write(who, Kind.OK, Call(f=one.f, key=one.key, value=result) if has_answer else one)
     return Kind.OK, result
 
 

@@ -65,17 +65,11 @@ class FunctionClient:
         self._unsure: tuple[type[Exception], ...] = (OSError, NotEnded, *unsure)
         self._answer_real_s = HURRIED_REAL_S if is_hurried else ANSWER_REAL_S
         self._connection: Any = None
-        self.error = ""
-        """Why the last question had no answer."""
 
     def do(self, call: Call) -> Json:
         """See `Client.do`."""
         words = (call.key, call.value) if call.f in WITH_VALUE else (call.key,)
-        try:
-            answer = self.ask(self._functions[call.f], *words)
-        except (Refused, Unsure) as error:
-            self.error = str(error)
-            raise
+        answer = self.ask(self._functions[call.f], *words)
         return answer if call.f in RETURNING else None
 
     def ask(self, function: Callable[..., Any], *words: Json) -> Json:

@@ -23,7 +23,7 @@ from cutheal.harness.cluster.parties import Parties
 from cutheal.harness.cluster.recording import Recording
 from cutheal.harness.coroutines import AlsoAsync
 from cutheal.harness.excerpt import counted
-from cutheal.harness.history import Call, History, Json, Kind
+from cutheal.harness.history import Call, History, Kind
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.questions import judge
@@ -178,12 +178,11 @@ class JudgedClients(AlsoAsync):
 
     def _perform(self, call: Call, client: FunctionClient) -> None:
         """Do something at last; a queue is emptied."""
-        result: Json = call
-        while result is not None:
+        while True:
             kind, result = perform(self._recording.writer, f"last-{next(self._tries)}", client, call)
             if kind is not Kind.OK:
-                raise Unsure(client.error)
-            if call.f != "dequeue":
+                raise Unsure(result)
+            if call.f != "dequeue" or result is None:
                 return
 
     def _answered(self, what: str, ask: Callable[[FunctionClient], object]) -> None:
