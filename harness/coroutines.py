@@ -95,7 +95,11 @@ def returned_to_test(told: Awaitable[T] | T, instead: str, within_real_s: float)
     """
     home = _HOME.get()
     if home is not None:
-        home.check(told)
+        import asyncio  # noqa: PLC0415 - 30 ms, for those who use it
+
+        if home.is_left:
+            _drop(told)
+            raise asyncio.CancelledError
         return returned(told, within_real_s=within_real_s, loop=home.loop)
     if isinstance(told, Awaitable) and _running_loop() is not None:
         _drop(told)
@@ -103,20 +107,13 @@ def returned_to_test(told: Awaitable[T] | T, instead: str, within_real_s: float)
     return returned(told, within_real_s=within_real_s)
 
 
+@dataclass(slots=True)
 class _Home:
     """The loop of a test that waits in a thread beside it."""
 
-    def __init__(self, loop: "AbstractEventLoop") -> None:
-        self.loop = loop
-        self.is_left = False
-
-    def check(self, told: object) -> None:
-        """End the thread, at its next look, when the test was cancelled and waits no longer."""
-        import asyncio  # noqa: PLC0415 - 30 ms, for those who use it
-
-        if self.is_left:
-            _drop(told)
-            raise asyncio.CancelledError
+    loop: "AbstractEventLoop"
+    is_left: bool = False
+    """The test was cancelled and waits no longer: the thread ends at its next look."""
 
 
 _HOME: ContextVar[_Home | None] = ContextVar("_HOME", default=None)
@@ -145,8 +142,7 @@ async def beside_loop(wait: Callable[[], T]) -> T:
         value, error = await asyncio.to_thread(outcome)
     finally:
         home.is_left = True
-    reached: T = _ended(value, error)
-    return reached
+    return cast("T", _ended(value, error))
 
 
 def _run(told: Awaitable[T], within_real_s: float | None, loop: "AbstractEventLoop") -> T:
@@ -179,8 +175,7 @@ def _run(told: Awaitable[T], within_real_s: float | None, loop: "AbstractEventLo
     finally:
         running.cancel()  # nothing, where it has ended
         del running, answer
-    come: T = _ended(value, error)
-    return come
+    return cast("T", _ended(value, error))
 
 
 def _ended(value: Any, error: BaseException | None) -> Any:
