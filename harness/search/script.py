@@ -92,23 +92,16 @@ class Script:
         """Return the same without any fault."""
         return self.only(())
 
-    def without(self, fault: int) -> "Script":
-        """Return the same without one fault; what was done meanwhile is done all the same."""
+    def only(self, kept: Collection[int]) -> "Script":
+        """Return the same with these faults alone; what was done during others is done all the same."""
         stretches = [self.stretches[0]]
         for mark, stretch in zip(self.marks, self.stretches[1:], strict=True):
-            if mark == fault:
+            if mark not in kept:
                 before = stretches.pop()
                 stretch = Stretch(before.rounds + stretch.rounds, before.for_s + stretch.for_s)  # noqa: PLW2901
             stretches.append(stretch)
-        marks = tuple(mark for mark in self.marks if mark != fault)
+        marks = tuple(mark for mark in self.marks if mark in kept)
         return replace(self, marks=marks, stretches=tuple(stretches))
-
-    def only(self, kept: Collection[int]) -> "Script":
-        """Return the same with these faults alone."""
-        script = self
-        for fault in set(self.marks) - set(kept):
-            script = script.without(fault)
-        return script
 
     def surer(self) -> Iterator["Script"]:
         """Yield what should fail more often: the longest wait is doubled, or faults come again and again."""

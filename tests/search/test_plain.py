@@ -137,7 +137,7 @@ def test_a_script_gets_smaller_in_everything_that_is_done() -> None:
         stretches=(Stretch(1), Stretch(), Stretch(2, 4), Stretch(), Stretch(1)),
         work=test.work,
     )
-    assert script.without(1).stretches == (Stretch(1), Stretch(2, 4), Stretch(1))
+    assert script.only([0]).stretches == (Stretch(1), Stretch(2, 4), Stretch(1))
     assert script.calm().stretches == (Stretch(4, 4),)
     smaller = list(script.smaller(is_loop=True))
     assert {len(one.marks) for one in smaller} == {4, 2}
