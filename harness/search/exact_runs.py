@@ -8,14 +8,12 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from itertools import count, islice
-from math import inf
 from pathlib import Path
 from typing import Self
 from zlib import crc32
 
 from msgspec import DecodeError, Struct, json
 
-from cutheal.clock import monotonic
 from cutheal.harness.exact.kernel import INSIDE, Job, find_kernel, needed_folders, run, steady_environment
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.processes.run_folders import passing_folder
@@ -56,7 +54,7 @@ def as_it_was_asked(bundle: Path, case: Case) -> tuple[tuple[str, ...], RunOrder
 
 
 class ExactRuns:
-    """Runs a test for each order that comes; has the methods of `TestRuns`.
+    """Runs a test for each order that comes, as `TestRuns` does.
 
         with ExactRuns(["test_shop.py::test_orders"], Path.cwd(), lanes=2) as runs:
             for run in runs.each(Order(seed=seed) for seed in range(20)):
@@ -97,20 +95,16 @@ class ExactRuns:
         self._is_over = True
         self._threads.shutdown(cancel_futures=True)
 
-    def each(self, orders: Iterable[RunOrder], deadline: float = inf) -> Iterator[RunReport]:
-        """Run the test for each order; yield each run when it ends. Raises CannotRun.
-
-        Those that have not ended at the deadline, a CLOCK_MONOTONIC time, are given up.
-        """
+    def each(self, orders: Iterable[RunOrder]) -> Iterator[RunReport]:
+        """Run the test for each order; yield each run when it ends. Raises CannotRun."""
         waiting = iter(orders)
         under_way: set[Future[RunReport]] = set()
         while True:
             free = self._lanes - len(under_way)
             under_way |= {self._threads.submit(self._run, order) for order in islice(waiting, free)}
-            left_real_s = None if deadline == inf else max(0.0, deadline - monotonic())
-            ended, under_way = wait(under_way, left_real_s, FIRST_COMPLETED)
-            if not ended:
+            if not under_way:
                 return
+            ended, under_way = wait(under_way, return_when=FIRST_COMPLETED)
             yield from (future.result() for future in ended)
 
     def _run(self, order: RunOrder) -> RunReport:
