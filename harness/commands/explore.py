@@ -210,10 +210,8 @@ class FailureSearch:
         others: Others | None = None,
     ) -> None:
         self._tests, self._others = tests, others
-        self._like = RunOrder(
-            faults=arguments.faults, has_restarts=not arguments.faults, is_quick=not arguments.exact
-        )
-        self._is_exact: bool = arguments.exact
+        is_quick = not arguments.exact
+        self._like = RunOrder(faults=arguments.faults, has_restarts=not arguments.faults, is_quick=is_quick)
         self._is_exhaustive: bool = arguments.exhaustive
         self._budget_real_s = arguments.budget or (math.inf if arguments.exhaustive else BUDGET_REAL_S)
         self._tell = tell
@@ -230,12 +228,11 @@ class FailureSearch:
     def failed(self) -> RunReport | None:
         """Return a run that fails because of its faults; None: there was none, or `calm` says why."""
         calm = replace(self._like, is_calm=True)
-        orders: Iterator[RunOrder] = iter(self._curiosity)
         if self._is_exhaustive:
             [self.calm] = self._tests.each([calm])
             orders = iter(exhaustive_orders(self.calm.plans))
         else:
-            orders = chain([calm], orders)
+            orders = chain([calm], self._curiosity)
         orders = self._with_doubtful(until(orders, self.tally.since + self._budget_real_s))
         found: RunReport | None = None
         for run in chain(self._tests.each(orders), self._tests.each(self._doubtful())):
@@ -254,7 +251,7 @@ class FailureSearch:
         if self.calm is None or not _is_sound(self.calm):
             return []
         count = min(CALM_MAX, CALM_PER_SCHEDULE * (self.tally.runs - self.tally.unproved))
-        if self._is_exact:  # each takes a minute of a processor
+        if not self._like.is_quick:  # each exact run takes a minute of a processor
             count = 1
         first = found.order.client_seed  # its clients first: they may do it alone
         calm = replace(self._like, is_calm=True)

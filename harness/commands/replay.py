@@ -79,21 +79,20 @@ def _run(arguments: argparse.Namespace) -> int:
         tests = TestRuns(case.arguments, case.place, lanes=lanes, bundles=bundles)
     with tests:
         runs = list(tests.each(repeat(order, arguments.runs)))
-    said = [run for run in runs if run.is_proved]
-    failed = [run for run in said if run.outcome is RunOutcome.FAILED]
-    rate = Rate(len(failed), len(said))
+    silent = [run for run in runs if not run.is_proved]
+    failed = [run for run in runs if run.outcome is RunOutcome.FAILED]
+    rate = Rate(len(failed), len(runs) - len(silent))
     reasons = Counter(run.reason for run in failed).most_common()
     document = {
         "runs": len(runs),
         "failed": len(failed),
-        "unproved": len(runs) - len(said),
+        "unproved": len(silent),
         "interval": rate.interval,
         "reasons": dict(reasons),
     }
     lines = [f"{case.test}: fails in {rate}", *(f"  {count} x {reason}" for reason, count in reasons)]
-    if len(said) < len(runs):
-        silent = next(run for run in runs if not run.is_proved)
-        lines.append(f"  {len(runs) - len(said)} runs say nothing: {silent.message or silent.outcome}")
+    if silent:
+        lines.append(f"  {len(silent)} runs say nothing: {silent[0].message or silent[0].outcome}")
     if arguments.exact:
         different = Counter(run.fingerprint for run in runs)
         again = different[case.fingerprint] if case.fingerprint else 0
@@ -102,6 +101,6 @@ def _run(arguments: argparse.Namespace) -> int:
         if case.fingerprint and not again:
             lines.append("  a changed program or test, or other environment variables, make another run")
     say(arguments, document, "\n".join(lines))
-    if not said:
+    if not rate.runs:
         return ExitCode.UNDECIDED
     return ExitCode.NOT_SO if failed else ExitCode.DONE
