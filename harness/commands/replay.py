@@ -2,6 +2,8 @@
 
 import argparse
 from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import repeat
 from pathlib import Path
 
@@ -11,7 +13,7 @@ from cutheal.harness.processes.slots import usable_cores
 from cutheal.harness.search.case import BadCase, Case
 from cutheal.harness.search.exact_runs import ExactRuns, as_it_was_asked
 from cutheal.harness.search.judge import Rate
-from cutheal.harness.search.orders import RunOrder, RunOutcome
+from cutheal.harness.search.orders import RunOrder, RunOutcome, RunReport
 from cutheal.harness.search.runs import CannotRun, TestRuns
 
 RUNS = 20
@@ -66,19 +68,29 @@ def add_exact(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def _played(arguments: argparse.Namespace, case: Case) -> list[RunReport]:
+    """Return the runs of the test under the faults of its case."""
+    lanes, bundles = min(arguments.lanes, arguments.runs), folder_of(arguments.bundle) / "replay"
+    runs_of: Callable[[Sequence[str]], ExactRuns | TestRuns]
+    runs_of = partial(TestRuns, folder=case.place, lanes=lanes, bundles=bundles)
+    if arguments.exact:
+        seed, lanes = 1 if case.exact is None else case.exact, min(lanes, usable_cores())
+        runs_of = partial(ExactRuns, folder=case.place, lanes=lanes, seed=seed, bundles=bundles)
+
+    def play(words: Sequence[str], order: RunOrder) -> list[RunReport]:
+        with runs_of(words) as tests:
+            return list(tests.each(repeat(order, arguments.runs)))
+
+    if arguments.exact and (asked := as_it_was_asked(folder_of(arguments.bundle), case)):
+        runs = play(*asked)
+        if all(run.played == case.blocks for run in runs):  # else the test is changed, and draws others
+            return runs
+    return play(case.arguments, RunOrder(schedules=case.blocks, client_seed=case.client_seed))
+
+
 def _run(arguments: argparse.Namespace) -> int:
     case = Case.read(arguments.bundle)
-    lanes, bundles = min(arguments.lanes, arguments.runs), folder_of(arguments.bundle) / "replay"
-    order = RunOrder(schedules=case.blocks, client_seed=case.client_seed)
-    tests: ExactRuns | TestRuns
-    if arguments.exact:
-        seed = 1 if case.exact is None else case.exact
-        words, order = as_it_was_asked(folder_of(arguments.bundle), case) or (case.arguments, order)
-        tests = ExactRuns(words, case.place, lanes=min(lanes, usable_cores()), seed=seed, bundles=bundles)
-    else:
-        tests = TestRuns(case.arguments, case.place, lanes=lanes, bundles=bundles)
-    with tests:
-        runs = list(tests.each(repeat(order, arguments.runs)))
+    runs = _played(arguments, case)
     silent = [run for run in runs if not run.is_proved]
     failed = [run for run in runs if run.outcome is RunOutcome.FAILED]
     rate = Rate(len(failed), len(runs) - len(silent))

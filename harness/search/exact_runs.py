@@ -15,7 +15,6 @@ from zlib import crc32
 from msgspec import DecodeError, Struct, json
 
 from cutheal.harness.exact.kernel import INSIDE, Job, find_kernel, needed_folders, run, steady_environment
-from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.processes.run_folders import passing_folder
 from cutheal.harness.search.case import Case
 from cutheal.harness.search.orders import RunOrder, RunReport
@@ -46,10 +45,10 @@ def as_it_was_asked(bundle: Path, case: Case) -> tuple[tuple[str, ...], RunOrder
     Other words for the same faults lie elsewhere in memory, and under heavy load that made another run.
     """
     try:
-        task, played = json.decode((bundle / ASKED).read_bytes(), type=tuple[Task, tuple[Schedule, ...]])
+        task, was = json.decode((bundle / ASKED).read_bytes(), type=tuple[Task, Case])
     except (OSError, DecodeError):
         return None
-    is_same = (played, task.order.client_seed) == (case.blocks, case.client_seed)
+    is_same = (was.arguments, was.blocks, was.client_seed) == (case.arguments, case.blocks, case.client_seed)
     return (task.arguments, task.order) if is_same else None
 
 
@@ -125,7 +124,7 @@ class ExactRuns:
             if (folder / RUN).exists():
                 done = json.decode((folder / RUN).read_bytes(), type=RunReport)
                 if done.bundle:
-                    Path(done.bundle, ASKED).write_bytes(json.encode((task, done.played)))
+                    Path(done.bundle, ASKED).write_bytes(json.encode((task, Case.read(Path(done.bundle)))))
                 return done
             said = folder / MISTAKE if (folder / MISTAKE).exists() else folder / OUTPUT
             lines = said.read_text(errors="replace").splitlines()[-LAST_LINES:]

@@ -10,14 +10,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from msgspec import json, structs
 
 from cutheal.harness.exact import kernel
 from cutheal.harness.exact.kernel import Job, NoKernel, find_kernel, needed_folders
-from cutheal.harness.faults.schedule import SchedulePlan
-from cutheal.harness.search import exact_runs
-from cutheal.harness.search.case import Case
-from cutheal.harness.search.orders import RunOrder
 from tests.plugin.warm_pytest import WITHOUT
 
 pytest_plugins = ["pytester"]
@@ -163,14 +158,3 @@ def test_a_test_that_fails_inside_is_reported_as_any_other(built, pytester, monk
     again = "again, to the byte: *::test_three_are_four *--cutheal-exact=7*"
     told.stdout.fnmatch_lines([again, "cutheal: exact run * of *::test_three_are_four"])
     assert len(list(pytester.path.glob(".pytest_cache/d/cutheal/*/report.html"))) == 1
-
-
-def test_what_a_search_found_is_asked_for_in_the_same_words_until_its_faults_are_changed(tmp_path):
-    played = (SchedulePlan(nodes=("s1", "s2", "s3"), for_s=60).drawn(7),)
-    case = Case(test="test_shop.py::test_it", arguments=("test_shop.py::test_it",), folder="/", blocks=played)
-    assert exact_runs.as_it_was_asked(tmp_path, case) is None  # the bundle of an earlier release
-    task = exact_runs.Task(arguments=("test_shop.py",), seed=1, order=RunOrder(seed=3))
-    (tmp_path / exact_runs.ASKED).write_bytes(json.encode((task, played)))
-    assert exact_runs.as_it_was_asked(tmp_path, case) == (("test_shop.py",), RunOrder(seed=3))
-    calm = structs.replace(case, blocks=(structs.replace(played[0], faults=()),))
-    assert exact_runs.as_it_was_asked(tmp_path, calm) is None

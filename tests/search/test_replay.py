@@ -1,21 +1,27 @@
 """From a failed test to the number of runs in which it fails under the same faults."""
 
 import json
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from cutheal.fixtures.replays import is_late
 from cutheal.harness import cli
 from cutheal.harness.cluster.nemesis import schedule_done
 from cutheal.harness.cluster.waits import NotReached
 from cutheal.harness.commands.output import ExitCode
-from cutheal.harness.faults.schedule import Kill, Pause
+from cutheal.harness.exact.kernel import VARIABLE, why_not_here
+from cutheal.harness.faults.schedule import Kill, Pause, Schedule, SchedulePlan
 from cutheal.harness.processes.waiting import WaitTimeout
 from cutheal.harness.search.case import BadCase, Case
+from cutheal.harness.search.exact_runs import ASKED, ExactRuns, Task
+from cutheal.harness.search.orders import RunOrder, RunOutcome, RunReport
 from tests.plugin.conftest import InnerRun
 
 CUT_OFF = """
@@ -51,6 +57,35 @@ def test_a_failed_test_is_run_again_under_the_same_faults(
     case["blocks"][0]["faults"] = [{"fault": "power", "at_s": 1, "for_s": 1, "node": "s1"}]
     written.write_text(json.dumps(case))
     assert cli.main(["replay", str(bundle), "--runs", "1"]) == ExitCode.UNDECIDED
+
+
+@pytest.mark.skipif(bool(why_not_here()), reason=why_not_here())
+def test_an_exact_replay_asks_as_the_search_did_while_that_brings_the_faults_of_the_bundle(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The search's order has only a seed, from which a changed test draws other faults."""
+    found, other = ((SchedulePlan(nodes=("s1", "s2", "s3"), for_s=60).drawn(seed),) for seed in (7, 8))
+    case = Case(test="test_shop.py::test_it", arguments=("test_shop.py::test_it",), folder="/", blocks=found)
+    task = Task(arguments=("test_shop.py",), seed=1, order=RunOrder(seed=3))
+    (tmp_path / ASKED).write_bytes(msgspec.json.encode((task, case)))
+
+    def orders_of(written: Case, drawn: tuple[Schedule, ...]) -> list[RunOrder]:
+        asked: list[RunOrder] = []
+
+        def run(_runs: ExactRuns, order: RunOrder) -> RunReport:
+            asked.append(order)
+            return RunReport(order=order, outcome=RunOutcome.FAILED, played=order.schedules or drawn)
+
+        monkeypatch.setenv(VARIABLE, sys.executable)
+        monkeypatch.setattr(ExactRuns, "_run", run)
+        (tmp_path / "schedule.json").write_text(written.to_json())
+        assert cli.main(["replay", str(tmp_path), "--exact", "--runs", "1"]) == ExitCode.NOT_SO
+        return asked
+
+    assert orders_of(case, drawn=found) == [task.order]
+    assert orders_of(case, drawn=other) == [task.order, RunOrder(schedules=found)]
+    assert orders_of(replace(case, blocks=other), drawn=found) == [RunOrder(schedules=other)]
+    assert orders_of(replace(case, arguments=("-x",)), drawn=found) == [RunOrder(schedules=found)]
 
 
 def test_a_folder_with_a_name_of_an_old_machine_can_be_written_down() -> None:
