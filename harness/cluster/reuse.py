@@ -5,7 +5,7 @@ and it is looked at again before it is given; what a test held of it before ends
 """
 
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from weakref import WeakKeyDictionary
 
@@ -197,25 +197,20 @@ class Reuse:
             Exception: what the code of the user's own program raised; the cluster is closed.
         """
         kit = self._kits.pop(cluster, None)
-        why_not = "it never was ready"
-        try:
-            if kit is not None:
-                why_not = (
-                    "others wait for slots" if self._slots.are_wanted else kit.reset.bring_back(self.again)
-                )
-        except BaseException:
-            cluster.close()
-            raise
-        if kit is None or why_not:
-            try:
+        with closing(cluster):
+            if kit is None:
+                why_not = "it never was ready"
+            elif self._slots.are_wanted:
+                why_not = "others wait for slots"
+            else:
+                why_not = kit.reset.bring_back(self.again)
+            if kit is None or why_not:
                 cluster.check_alive()  # the last thing that the test asked may have killed a node
-            finally:
-                cluster.close()
-            return why_not
-        self.end()
-        # What the test still holds of the cluster ends nothing any more.
-        self._waiting = structs.replace(kit, release=kit.release.pop_all())
-        return ""
+                return why_not
+            self.end()
+            # From here on to close what the test holds of the cluster ends nothing any more.
+            self._waiting = structs.replace(kit, release=kit.release.pop_all())
+            return ""
 
     def take(self, spec: ClusterSpec, speed: float) -> Kit | None:
         """Return the kit that waits if it is of this spec and as it should be; one that is not is ended."""

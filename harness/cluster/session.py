@@ -153,12 +153,16 @@ class Session:
             FaultNotInForce: a link does not work.
         """
         __tracebackhide__ = True
-        reused = self._reuse(spec, owner, on_took)
-        if reused is not None:
+        begin, speed = monotonic(), self._speed(spec) or 1.0
+        if kit := self.reuse.take(spec, speed):
+            kit.parties.seed = self._seed(owner)
+            cluster = Cluster(kit.parties, kit.release.close)
+            self.reuse.note(cluster, kit)
+            on_took("reuse", monotonic() - begin)
             if on_made is not None:
-                on_made(reused)
-            return reused
-        if (speed := self._speed(spec) or 1.0) > 1 and (why_not := why_no_speed()):
+                on_made(cluster)
+            return cluster
+        if speed > 1 and (why_not := why_no_speed()):
             raise CannotDo(f"speed={speed:g}: {why_not}")
         prepare(spec.program, on_progress)
         time_scale = self.time_scale(spec)
@@ -259,17 +263,6 @@ class Session:
             self._remove_folders()
         self._launcher.close()
         self._ports.close()
-
-    def _reuse(self, spec: ClusterSpec, owner: str, on_took: Callable[[str, float], None]) -> Cluster | None:
-        begin = monotonic()
-        kit = self.reuse.take(spec, self._speed(spec) or 1.0)
-        if kit is None:
-            return None
-        kit.parties.seed = self._seed(owner)
-        cluster = Cluster(kit.parties, kit.release.close)
-        self.reuse.note(cluster, kit)
-        on_took("reuse", monotonic() - begin)
-        return cluster
 
     def _begin(self) -> tuple[Launcher, LinkHost]:
         owner_pid = self.options.run_owner_pid
