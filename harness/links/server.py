@@ -4,7 +4,8 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
 
@@ -98,19 +99,16 @@ def find_server() -> Path:
 
 def version_said(path: Path) -> str | None:
     """Return the version that a program says it is, if it is a Toxiproxy server."""
-    try:
-        told = subprocess.run(
-            [path, "-version"],
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=VERSION_REAL_S,
-            check=False,
-        )
-    except (OSError, subprocess.TimeoutExpired):
-        return None
-    match = VERSION_LINE.search(told.stdout)
+    match = VERSION_LINE.search(output_of([path, "-version"]))
     return match[1] if match else None
+
+
+def output_of(command: Sequence[str | Path]) -> str:
+    """Return what a program says when it is asked for its version; "" where it cannot be run, or hangs."""
+    with suppress(OSError, subprocess.TimeoutExpired):
+        done = subprocess.run(command, capture_output=True, timeout=VERSION_REAL_S, check=False)
+        return done.stdout.decode(errors="replace").strip()
+    return ""
 
 
 def problem_with(version: str | None) -> str:
@@ -168,20 +166,12 @@ class Backend(Struct, frozen=True, kw_only=True):
     Args:
         name: `toxiproxy` or `embedded`.
         path: of the real server's program; None for the embedded one.
-        is_fallback: whether it is the embedded one because no real one was found.
-        passed_over: a sentence for each real server that was found first and cannot be used.
+        hint: why it is not the server that one may expect, and how to get a real one; else empty.
     """
 
     name: str
     path: Path | None = None
-    is_fallback: bool = False
-    passed_over: tuple[str, ...] = ()
-
-    @property
-    def hint(self) -> str:
-        """Why it is not the server that one may expect, and how to get a real one; else empty."""
-        install = (f"`{INSTALL_COMMAND}` installs the real Toxiproxy",) if self.is_fallback else ()
-        return "; ".join((*self.passed_over, *install))
+    hint: str = ""
 
 
 def choose(links: str) -> Backend:
@@ -192,8 +182,9 @@ def choose(links: str) -> Backend:
         return Backend(name=TOXIPROXY, path=find_server())
     found = search()
     if found.place is None:
-        return Backend(name=EMBEDDED, is_fallback=True, passed_over=found.passed_over)
-    return Backend(name=TOXIPROXY, path=found.place.path, passed_over=found.passed_over)
+        install = f"`{INSTALL_COMMAND}` installs the real Toxiproxy"
+        return Backend(name=EMBEDDED, hint="; ".join((*found.passed_over, install)))
+    return Backend(name=TOXIPROXY, path=found.place.path, hint="; ".join(found.passed_over))
 
 
 def title(name: str, version: str) -> str:

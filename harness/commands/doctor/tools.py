@@ -4,7 +4,6 @@ import os
 import platform
 import re
 import shutil
-import subprocess
 import sys
 from importlib import metadata
 
@@ -21,7 +20,6 @@ from cutheal.harness.processes.network import make_network
 from cutheal.harness.processes.own_time import why_no_speed
 from cutheal.harness.programs.compose import find_tool
 
-TOLD_REAL_S = 10.0
 GO_LEAST = (1, 23)
 
 
@@ -54,7 +52,7 @@ def toxiproxy() -> MachineFinding:
 def go(*, has_server: bool) -> MachineFinding:
     """Go, which only `cutheal toxiproxy install` needs, and brings along where there is none."""
     path = shutil.which("go")
-    version = _told([path, "version"]) if path else ""
+    version = server.output_of([path, "version"]) if path else ""
     numbers = re.search(r"go(\d+)\.(\d+)", version)
     if numbers and (int(numbers[1]), int(numbers[2])) >= GO_LEAST:
         return MachineFinding("Go", f"{numbers[0].removeprefix('go')} at {path}")
@@ -93,15 +91,6 @@ def parent_death() -> MachineFinding:
     state = FindingState.PROBLEM if kernel.LINUX else FindingState.WARNING
     advice = "after a `kill -9` of pytest look here whether a process was left"
     return MachineFinding(name, f"the kernel does not end nodes with pytest: {why}", state, advice)
-
-
-def _told(command: list[str]) -> str:
-    """What a program says when it is asked for its version."""
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=TOLD_REAL_S, check=False)
-    except (OSError, subprocess.TimeoutExpired):
-        return ""
-    return done.stdout.strip()
 
 
 def own_hosts() -> list[MachineFinding]:
