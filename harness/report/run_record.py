@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -96,29 +97,20 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def record_of(
-    clusters: Sequence[tuple[str, Cluster]],
-    *,
-    test: str,
-    error: str,
-    command: str,
-    is_of_checker: bool = False,
-    began_s: float = 0.0,
-    failed_ns: int = 0,
-    code: CodeExcerpt | None = None,
+    clusters: Sequence[tuple[str, Cluster]], *, began_s: float = 0.0, failed_ns: int = 0, **of_test: Any
 ) -> RunRecord:
-    """Record how the clusters of a test have fared until now."""
+    """Record how the clusters of a test have fared until now.
+
+    `of_test` are the fields that no cluster knows: `test`, `error`, `is_of_checker`, `command` and `code`.
+    """
     offset = datetime.fromtimestamp(wall_ns() / _NS, UTC).astimezone().utcoffset() or timedelta()
     paces = {cluster.pace for _, cluster in clusters}
     speed, fast_since_ns = paces.pop() if len(paces) == 1 else Pace()  # only a time that all nodes have
     return RunRecord(
-        test=test,
+        **of_test,
         failed_ns=failed_ns or monotonic_ns(),
         clock_ns=wall_ns() - monotonic_ns(),
-        error=error,
-        is_of_checker=is_of_checker,
-        command=command,
         utc_offset_s=round(offset.total_seconds()),
-        code=code,
         doubt=next(filter(None, (cluster.doubt(began_s) for _, cluster in clusters)), ""),
         began_ns=round(began_s * _NS),
         speed=speed,
