@@ -80,12 +80,11 @@ def judge(history: History, model: str | None, budget_real_s: float) -> Judged:
         return [], ""
     if model is None:
         model = next((name for name in MODELS if not any(map(MODELS[name].objection, operations))), None)
-    for name in [model] if model else TRIED:
-        try:
+    if model:
+        return _judged_as(model, history, budget_real_s)
+    for name in TRIED:
+        with suppress(BadOperation):
             return _judged_as(name, history, budget_real_s)
-        except BadOperation:
-            if model:
-                raise
     return [], ""
 
 
