@@ -54,9 +54,8 @@ def explained(counterexample: "Counterexample") -> str:
     return "\n".join(lines)
 
 
-def misfit(counterexample: "Counterexample") -> str:
+def misfit(found: "Counterexample") -> str:
     """Return on one line what has no place in any order, and what its object is when it should have one."""
-    found = counterexample
     return f"{object_name(found.key)}: {operation_text(found.stuck)}, where it is {_short(found.state)}"
 
 

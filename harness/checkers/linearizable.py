@@ -78,13 +78,7 @@ class _Place(NamedTuple):
 class OrderSearch:
     """Looks for an order of one object's operations, given by their invocation; none of them failed."""
 
-    def __init__(
-        self,
-        operations: Sequence[Operation],
-        model: Model,
-        states_max: int,
-        is_out_of_time: Callable[[], bool],
-    ) -> None:
+    def __init__(self, operations: Sequence[Operation], model: Model) -> None:
         self._model = model
         self._may_follow = getattr(model, "may_follow", None)
         """Spares the search orders that end nowhere; see `TextModel`."""
@@ -93,27 +87,20 @@ class OrderSearch:
         self._invoked = [one.invoked for one in self._known]
         self._returned = [end_of(one) for one in self._known]
         self._is_read = [model.is_read(one) for one in self._known]
-        self._read_last = {
-            one.result: one.invoked
-            for one, is_read in zip(self._known, self._is_read, strict=True)
-            if is_read
-        }
-        self._states_max = states_max
-        self._is_out_of_time = is_out_of_time
+        self._read_last = {one.result: one.invoked for one in self._known if model.is_read(one)}
         self._reached: dict[tuple[int, int, State], tuple[int, ...]] = {}
         self._waiting: list[tuple[int, int, int, _Place]] = []
         self._best = _Place(model.begin, 0, 0, 0, None)
-        self._turns = 0
         self.states = 0
         """How many were reached."""
 
-    def run(self) -> Verdict:
+    def run(self, states_max: int, is_out_of_time: Callable[[], bool]) -> Verdict:
         """Search until there is an order, all were tried, or the budget is spent."""
         self._add(self._best)
+        turns = 0
         while self._waiting:
-            self._turns += 1
-            looks = self._turns % _LOOKS == 1
-            if self.states > self._states_max or (looks and self._is_out_of_time()):
+            turns += 1
+            if self.states > states_max or (turns % _LOOKS == 1 and is_out_of_time()):
                 return Verdict.UNKNOWN
             place = heappop(self._waiting)[-1]
             if place.low == len(self._known):
@@ -349,8 +336,8 @@ def check_linearizable(
             if clash == ():
                 continue
             # Where some operations are known to have no order, the search only finds what to show of them.
-            search = OrderSearch(clash or part, model, limit, (lambda: False) if clash else is_out_of_time)
-            verdict = search.run()
+            search = OrderSearch(clash or part, model)
+            verdict = search.run(limit, (lambda: False) if clash else is_out_of_time)
             states += search.states
             if clash or verdict is Verdict.NO:
                 counterexamples.append(search.counterexample(key))
