@@ -46,7 +46,6 @@ class _OneValue:
     """Operations that need a value."""
     returns: ClassVar[str] = "read"
     other: ClassVar[tuple[str, ...]] = ()
-    has_key: ClassVar[bool] = False
 
     def step(self, state: State, operation: Operation) -> tuple[bool, State]:
         """See `Model.step`."""
@@ -64,9 +63,8 @@ class _OneValue:
 
     def objection(self, operation: Operation) -> str:
         """See `Model.objection`."""
-        return cas_objection(operation) or objection_to(
-            self.what, operation, self.takes, (self.returns,), self.other, has_key=self.has_key
-        )
+        names = self.takes, (self.returns,), self.other
+        return cas_objection(operation) or objection_to(self.what, operation, *names)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +93,12 @@ class MapModel(_OneValue):
     what = "a map"
     takes = ("write",)
     other = ("delete",)
-    has_key = True
+
+    def objection(self, operation: Operation) -> str:
+        """See `Model.objection`; each of its operations needs a key."""
+        if operation.key is ABSENT and operation.f in (self.returns, *self.takes, *self.other):
+            return f"expected the key of a {operation.f}, got nothing"
+        return _OneValue.objection(self, operation)  # a dataclass with slots has no super()
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,20 +186,12 @@ def written(operation: Operation) -> Value:
 
 
 def objection_to(
-    what: str,
-    operation: Operation,
-    takes: Sequence[str],
-    returns: Sequence[str],
-    other: Sequence[str] = (),
-    *,
-    has_key: bool = False,
+    what: str, operation: Operation, takes: Sequence[str], returns: Sequence[str], other: Sequence[str] = ()
 ) -> str:
     """Return why an object has no such operation: it is another one, or lacks what the model judges."""
     known = (*returns, *takes, *other)
     if operation.f not in known:
         return f"expected an operation of {what} ({', '.join(known)}), got {operation.f!r}"
-    if has_key and operation.key is ABSENT:
-        return f"expected the key of a {operation.f}, got nothing"
     if operation.f in takes and operation.value is ABSENT:
         return f"expected the value of a {operation.f}, got nothing"
     if operation.f in returns and operation.outcome is Outcome.OK and operation.result is ABSENT:
