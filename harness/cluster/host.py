@@ -9,11 +9,12 @@ import os
 import socket
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from functools import cache
 from itertools import count
 from pathlib import Path
 from subprocess import CompletedProcess
-from typing import Any, ClassVar, Self
+from typing import Any
 from weakref import WeakSet
 
 from cutheal.harness.cluster.node import Node
@@ -75,12 +76,16 @@ class Host:
             process.kill()
         return CompletedProcess(argv, _status(end), log.read_text(errors="backslashreplace"))
 
-    def enter(self) -> "Entered":
+    def enter(self) -> AbstractContextManager[object]:
         """Have this thread speak to other hosts from this one, until its end or that of a `with` block.
 
         Clients written in C have sockets of their own: run them by `run`.
         """
-        return Entered(self)
+        _teach_sockets()
+        way_back = ExitStack()
+        way_back.callback(setattr, _THREAD, "host", _THREAD.host)
+        _THREAD.host = self
+        return way_back
 
     def address_of(self, name: str) -> str:
         """Return the address of another host; what is no host's name comes back as it is."""
@@ -97,28 +102,15 @@ class Host:
         own.settimeout(patience)
 
 
-class Entered:
-    """A thread on a host; leaving the `with` block brings it back to where it was."""
+class _ThreadPlace(threading.local):
+    """On which host a thread is; None: on this machine."""
 
-    _thread = threading.local()
-    moved: ClassVar[WeakSet[socket.socket]] = WeakSet()
-    """Sockets that are where they belong."""
+    host: Host | None = None
 
-    def __init__(self, host: Host) -> None:
-        _teach_sockets()
-        self._before = self.now()
-        self._thread.host = host
 
-    @classmethod
-    def now(cls) -> Host | None:
-        """Return the host on which this thread is."""
-        return getattr(cls._thread, "host", None)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._thread.host = self._before
+_THREAD = _ThreadPlace()
+_MOVED: WeakSet[socket.socket] = WeakSet()
+"""Sockets that are where they belong."""
 
 
 @cache
@@ -127,8 +119,7 @@ def _teach_sockets() -> None:
     look_up: Callable[..., Any] = socket.getaddrinfo
 
     def getaddrinfo(host: Any, *more: Any, **named: Any) -> Any:
-        here = Entered.now()
-        return look_up(here.address_of(host) if here else host, *more, **named)
+        return look_up(_THREAD.host.address_of(host) if _THREAD.host else host, *more, **named)
 
     socket.getaddrinfo = getaddrinfo
     for name in ("connect", "connect_ex", "sendto"):
@@ -139,10 +130,9 @@ def _from_host(speak: Callable[..., Any]) -> Callable[..., Any]:
     """Return a method of sockets that takes the socket to its thread's host before its first word."""
 
     def speak_from_host(own: socket.socket, *arguments: Any) -> Any:
-        here = Entered.now()
-        if here is not None and own not in Entered.moved:
-            here.take(own, arguments[-1])
-            Entered.moved.add(own)
+        if _THREAD.host is not None and own not in _MOVED:
+            _THREAD.host.take(own, arguments[-1])
+            _MOVED.add(own)
         return speak(own, *arguments)
 
     return speak_from_host
