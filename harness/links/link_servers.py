@@ -87,30 +87,28 @@ class LinkHost:
         return Launch(name=name, log_path=log_path, argv=argv, env=TOXIPROXY_ENVIRONMENT)
 
 
-class DatagramHost:
-    """Starts the relay on a reserved control port and knows the links that it carries."""
+class DatagramHost(Datagrams):
+    """The datagram links of one cluster, and their relay, which it starts on a reserved control port."""
 
     def __init__(self, launcher: Launcher, address: str, folder: Path) -> None:
         self._launcher = launcher
         self._address = address
         self._folder = folder
-        self.process, control = self._start()
-        self.datagrams = Datagrams(control)
+        super().__init__(self._start())
 
     def revive(self) -> str | None:
         """Replace a relay that does not answer; return a sentence that says so, or None."""
         try:
-            self.datagrams.look()
+            self.look()
         except LinkServerDied as died:
             self.process.end()
-            self.process, control = self._start()
-            self.datagrams.restore(control)
+            self.restore(self._start())
             return f"{died}; it was replaced and its links restored"
         return None
 
-    def _start(self) -> tuple[Process, RelayControl]:
-        process = self._launcher.fork("datagrams", self._folder, RELAY_ENTRY, self._address)
-        return process, reached(process, lambda: RelayControl(self._address), LinkServerDied)
+    def _start(self) -> RelayControl:
+        self.process = self._launcher.fork("datagrams", self._folder, RELAY_ENTRY, self._address)
+        return reached(self.process, lambda: RelayControl(self._address), LinkServerDied)
 
 
 # Invariant: it is told of each cut and heal before these are proved, so that what it has seen is a part of

@@ -51,6 +51,8 @@ class LinkNetwork(Links):
     time = None
     has_hosts = False
     guard: GuardHost | None
+    datagrams: DatagramHost | None
+    """Of the pushes to agents that subscribe; comes with the first of them."""
 
     def __init__(
         self, server: LinkHost, program: Program, *, folder: Path, secret: str, cp: bool, is_heard: bool
@@ -75,8 +77,6 @@ class LinkNetwork(Links):
         self._agents: dict[str, list[str]] = {}
         """Name of each agent -> the addresses of its links."""
         self.instances: list[CheckedInstance] = []
-        self.relay: DatagramHost | None = None
-        """Of the pushes to agents that subscribe; comes with the first of them."""
 
     @property
     def names(self) -> list[str]:
@@ -86,7 +86,7 @@ class LinkNetwork(Links):
     @property
     def pids(self) -> list[int]:
         """Of the processes that it has besides the link server."""
-        return [one.process.pid for one in (self.relay, self.guard) if one]
+        return [one.process.pid for one in (self.datagrams, self.guard) if one]
 
     # ---- nodes ----
 
@@ -189,17 +189,16 @@ class LinkNetwork(Links):
 
     def open_pushes(self, agent: str, nodes: Iterable[str]) -> dict[str, str]:
         """Make a link for the datagrams of each node to an agent; return where each node is to push to."""
-        if self.relay is None:
-            self.relay = DatagramHost(self._launcher, self._reserve(1)[0], self._folder)
-            self.datagrams = self.relay.datagrams
+        if self.datagrams is None:
+            self.datagrams = DatagramHost(self._launcher, self._reserve(1)[0], self._folder)
             self.observe_loss(self.datagrams)
-        return {node: self.relay.datagrams.open(node, agent) for node in nodes}
+        return {node: self.datagrams.open(node, agent) for node in nodes}
 
     def lead_pushes(self, agent: str, listening: Mapping[str, str], can_answer: Callable[[], bool]) -> None:
         """Let these links lead to where the agent listens for each node."""
-        assert self.relay, "opened before"
+        assert self.datagrams, "opened before"
         for node, address in listening.items():
-            self.relay.datagrams.lead(node, agent, address, can_answer)
+            self.datagrams.lead(node, agent, address, can_answer)
 
     def check(self, address: str, name: str) -> CheckedInstance:
         """Link every node to an instance at this address."""
@@ -219,7 +218,7 @@ class LinkNetwork(Links):
 
     def revive(self) -> str | None:
         """Replace a relay that does not answer."""
-        return self.relay.revive() if self.relay else None
+        return self.datagrams.revive() if self.datagrams else None
 
     def capture(self, _path: Path) -> NoReturn:
         """Refuse: there are no packets."""
@@ -233,11 +232,11 @@ class LinkNetwork(Links):
     def close(self) -> None:
         """Remove every link, end what carries datagrams and watches, give all ports back."""
         try:
-            end_all([one.process for one in (self.relay, self.guard) if one], END_REAL_S)
+            end_all([one.process for one in (self.datagrams, self.guard) if one], END_REAL_S)
             super().close()
         finally:
-            if self.relay:
-                self.relay.datagrams.close()
+            if self.datagrams:
+                self.datagrams.close()
             self._release(list(self._addresses))
 
     def _check(self, nodes: Sequence[str], instances: Sequence[CheckedInstance]) -> None:

@@ -58,7 +58,7 @@ def test_a_dead_relay_fails_the_next_cut_and_is_replaced(session: Session) -> No
     agent = cluster.agent("C3", subscribes=["ServiceA0"])
     s1, s2 = cluster.nodes
     fault = cluster.cut(s1, agent)
-    os.kill(cluster.links.relay.process.pid, signal.SIGKILL)
+    os.kill(cluster.links.datagrams.process.pid, signal.SIGKILL)
     with pytest.raises(LinkServerDied, match=r"the datagram relay at .* does not answer"):
         cluster.partition([s2], [agent])
     sentence = session.revive()
