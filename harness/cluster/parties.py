@@ -71,7 +71,6 @@ class Parties:
 
     def __post_init__(self) -> None:
         self._identity = identity_drawn(self.seed)
-        self._addresses: list[str] = []
         self.is_closed = False
         self.used_up = ""
         """Why no other test may have it; "" while one may, as far as is known here."""
@@ -90,7 +89,8 @@ class Parties:
         """Of clients; a node stands for its own."""
         self.instances: list[CheckedInstance] = []
         """Which the nodes check through links."""
-        self._arrivals: Arrivals | None = None
+        self._held = ExitStack()
+        """Gives back what it has besides processes and links: the ports of disks, the watch over logs."""
 
     @property
     def pids(self) -> list[int]:
@@ -167,7 +167,7 @@ class Parties:
             node.started(process)
         self.nodes = nodes
         if not isinstance(self.spec.program, Nodecore):  # whose lines all tell their time
-            self._arrivals = Arrivals(lambda: [node.log for node in self.nodes])
+            self._held.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
         self.links.know_processes()
 
     def add_node(self) -> Node:
@@ -341,12 +341,9 @@ class Parties:
 
     def _let_go(self) -> None:
         self.is_closed = True
-        if self._arrivals:
-            self._arrivals.close()
+        self._held.close()
         for node in (*self.nodes, *self.removed):
             node.close()
-        self.ports.release(self._addresses)
-        self._addresses.clear()
 
     def _make_nodes(self, names: Sequence[str]) -> list[Node]:
         """Deal addresses, in ring order among themselves, and make all ways from and to these nodes."""
@@ -380,7 +377,7 @@ class Parties:
         node.data_dir.mkdir(parents=True)
         if has_disk:
             (address,) = self.ports.reserve(1)
-            self._addresses.append(address)
+            self._held.callback(self.ports.release, [address])
             node.disk = NodeDisk(name, node.data_dir, address, self.launcher, self._note, self.speed)
             if names_of_container(program):
                 node.disk.blind_spot = blind_spot(plan.disk_server, is_podman=find_engine().is_podman)
