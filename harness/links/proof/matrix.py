@@ -7,6 +7,7 @@ the matrix says which.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from functools import cache
+from typing import Any
 
 from msgspec import Struct, structs, to_builtins
 
@@ -138,15 +139,10 @@ class Matrix(Struct, frozen=True):
 
     def as_json(self) -> list[dict[str, object]]:
         """Return one object per link, for `--json`."""
-        return [
-            {
-                "source": cell.source,
-                "target": cell.target,
-                "channel": cell.channel,
-                **to_builtins(cell.reading),
-            }
-            for cell in self.cells
-        ]
+        cells: list[dict[str, Any]] = to_builtins(list(self.cells))
+        for cell in cells:
+            cell.update(cell.pop("reading"))
+        return cells
 
     def lines(self) -> list[str]:
         """Return a table per channel: who connects in rows, who listens in columns."""

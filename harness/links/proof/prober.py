@@ -488,12 +488,8 @@ class Prober:
             # One that was sent before another cut came tells of that cut only if it was heard after all.
             if probe.effects == effects[probe.link.name] or probe.trip != probe.expected:
                 by_link[probe.link.name].append(probe)
-        return {
-            intent.link.name: reading_of_probes(
-                by_link[intent.link.name], self._targets.dialect_of(intent.link).witness
-            )
-            for intent in intents
-        }
+        witnesses = {intent.link.name: self._targets.dialect_of(intent.link).witness for intent in intents}
+        return {name: reading_of_probes(found, witnesses[name]) for name, found in by_link.items()}
 
 
 def _has_been_heard(probe: Probe) -> bool:
