@@ -10,7 +10,7 @@ import json
 import select
 import socket
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from io import BufferedReader
 from threading import RLock
@@ -301,15 +301,10 @@ class ToxiproxyApi:
 
         Toxiproxy does not stop when a connection is closed: it would make its calls beside the next ones.
         """
-        come = self._answers
-        try:
-            if come is not None:
-                with suppress(OSError):
-                    come.connection.sendall(LAST_CALL)
-                    while come.connection.recv(READ_BYTES):
-                        pass
-        finally:
-            self.close()
+        with closing(self), suppress(OSError):
+            if self._answers is not None:
+                self._answers.connection.sendall(LAST_CALL)
+                self._answers.rest()
 
     def _accept(self, call: ApiCall, status: int, body: bytes) -> object:
         if status == SERVER_GAVE_UP:
