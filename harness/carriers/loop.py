@@ -124,7 +124,8 @@ class Loop:
         return min(SLEEP_MAX_S, max(0.0, self._timers[0][0] - self.now())) * self._per_s
 
 
-ACCEPTS_AT_ONCE = 64
+ACCEPTING_S = 0.01
+"""Then others have their turn: to find out who calls may take a second on a full machine."""
 RETRY_S = 0.05
 """Until it is tried again to accept, where there was no file descriptor left."""
 
@@ -153,7 +154,8 @@ class Listener:
             self._loop.watch(self._own, READ, self._accept)
 
     def _accept(self, _: int) -> None:
-        for _ in range(ACCEPTS_AT_ONCE):
+        until = self._loop.now() + ACCEPTING_S
+        while self._loop.now() < until:
             try:
                 client, address = self._own.accept()
             except OSError as problem:  # nobody else is there, he has gone again, or this was closed

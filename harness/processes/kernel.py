@@ -254,7 +254,8 @@ def descriptors(pid: int) -> Iterator[tuple[int, str]]:
         folder = descriptor_folder(pid)
         try:
             for number in reversed(os.listdir(folder)):  # noqa: PTH208
-                yield int(number), opened(folder, number)
+                with suppress(FileNotFoundError):  # closed meanwhile; where one is forbidden, all are
+                    yield int(number), os.readlink(number, dir_fd=folder)
         finally:
             os.close(folder)
 

@@ -16,7 +16,7 @@ CALL_S1 = f"""
 {CLOSE}
 import os, threading, urllib.request
 
-while not threading.Event().wait(0.01):
+while not threading.Event().wait(0.1):
     try:
         urllib.request.urlopen(os.environ["S1"]).read()
     except OSError as error:
@@ -30,13 +30,18 @@ def pair(cluster_factory, peer):
     return cluster_factory(nodes=2, program=ForeignProgram(Command([*WORDS[:2], serve, *WORDS[3:], peer])))
 
 
+def hears_its_peer(cluster, node):
+    """A caller that cannot be seen is looked for in all processes: on a full machine, for seconds."""
+    cluster.wait_until(lambda: node.api.get("/peer").text, "hello", within_s=1000)
+
+
 def test_a_cut_at_front_doors_is_refused(cluster_factory):
     """Who cannot be told is turned away there, also by his own side."""
     cluster = pair(cluster_factory, "{nodes[s1]}")
     s1, s2 = cluster.nodes
     with pytest.raises(CannotDo, match="SYS_PTRACE"):
         cluster.partition([s1], [s2])
-    assert s2.api.get("/peer").text == "hello"
+    hears_its_peer(cluster, s2)
 
 
 def test_links_are_cut_and_nodes_are_hurt_as_ever(cluster_factory):
@@ -48,7 +53,7 @@ def test_links_are_cut_and_nodes_are_hurt_as_ever(cluster_factory):
     s2.pause()
     s2.resume()
     s2.restart()
-    assert s2.api.get("/peer").text == "hello"
+    hears_its_peer(cluster, s2)
 
 
 def test_a_worker_that_is_turned_away_by_its_own_side_is_told(cluster_factory):
@@ -58,5 +63,5 @@ def test_a_worker_that_is_turned_away_by_its_own_side_is_told(cluster_factory):
     cluster = cluster_factory(nodes=3, program=program)
     s1, s2, s3 = cluster.nodes
     with pytest.raises(FaultNotInForce) as caught, cluster.partition([s1, s2], [s3]):
-        cluster.wait_until(lambda: s2.has_logged("reset by peer"), True, within_s=200)
+        cluster.wait_until(lambda: s2.has_logged("reset by peer"), True, within_s=1000)
     assert "SYS_PTRACE" in caught.value.wrong[0]

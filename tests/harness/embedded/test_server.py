@@ -18,7 +18,7 @@ import pytest
 import requests
 
 from cutheal.harness import cli
-from cutheal.harness.carriers.loop import READ, Loop
+from cutheal.harness.carriers.loop import READ, Listener, Loop
 from cutheal.harness.faults.link import socket_address
 from cutheal.harness.links.api import ApiCall, LinkServerRefused, Proxy, Toxic, ToxiproxyApi
 from cutheal.harness.links.changes import add_toxic, remove_toxic
@@ -43,6 +43,20 @@ def test_a_moment_in_a_hundred_years_does_not_end_the_loop() -> None:
         writable.send(b"!")
         loop.run()
     loop.close()
+
+
+def test_callers_who_take_a_second_each_let_others_have_their_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A guard looks through all processes for one who cannot be seen, and has to hear orders meanwhile."""
+    loop, accepted = Loop(), []
+    monkeypatch.setattr(loop, "now", lambda: float(len(accepted)))
+    with socket.create_server(("127.0.0.1", 0)) as door, ExitStack() as callers:
+        for _ in range(5):
+            callers.enter_context(socket.create_connection(door.getsockname()))
+        Listener(loop, door, lambda caller, _: accepted.append(callers.enter_context(caller)))
+        loop.call_at(1, loop.stop)
+        loop.run()
+    loop.close()
+    assert len(accepted) == 1
 
 
 # `cutheal links serve`, as a user types it.
