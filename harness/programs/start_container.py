@@ -219,7 +219,9 @@ class ContainerWatch:
         """Write down that the container runs, and then how far it has come, until it is up."""
 
         def is_running() -> bool:
-            return bool(self._engine.state(self._asked.name)["Running"])
+            state = self._engine.state(self._asked.name)
+            self._first, self._lives = state["Pid"], 1
+            return bool(state["Running"])
 
         with suppress(WaitTimeout):
             wait_for("it to run", is_running, bool, AFTER_REAL_S, LOOK_REAL_S, tolerate=(EngineRefused,))
