@@ -21,6 +21,8 @@ MANUAL = {"README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"}
 FILES = MANUAL | {"pyproject.toml", "LICENSE", "tox.ini"}
 MYPY = "mypy --cache-dir=/dev/null" if "CI" in os.environ else "mypy"
 """Nobody reads the cache of a clone that is thrown away, and writing it takes a quarter of the time."""
+BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
+"""Where a statement holds others."""
 BANNED_WORDS = ("TO" + "DO", "FIX" + "ME", "XX" + "X", "NotImplemented" + "Error", "time." + "sleep(")
 
 
@@ -43,7 +45,9 @@ def test_tools_find_nothing(command: str) -> None:
 
 def functions(path: Path) -> Iterator[tuple[int, str]]:
     """Yield the length of each function, without its docstring, and where it is."""
-    for node in ast.walk(ast.parse(path.read_text())):
+    blocks: list[ast.AST] = [ast.parse(path.read_text())]
+    for node in blocks:  # `ast.walk` would look into each expression too, which takes thrice as long
+        blocks += [inner for name in BLOCKS for inner in getattr(node, name, ())]
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             first = node.body[0]
             docstring = (first.end_lineno or 0) - first.lineno + 1 if ast.get_docstring(node) else 0

@@ -8,7 +8,6 @@ import ctypes
 import errno
 import json
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -50,7 +49,7 @@ class Player:
 
     def begin_real(self) -> None:
         """Mount a new ext4, which commits nothing by itself."""
-        shutil.copyfile(self._folder / "new", self._folder / "disk")
+        self._copy("new", "disk")
         subprocess.run(
             ["mount", "-o", "loop,commit=300", self._folder / "disk", self._folder / "real"], check=True
         )
@@ -62,12 +61,16 @@ class Player:
 
     def end_real(self) -> dict[str, Any]:
         """Cut its power; return what it has."""
-        shutil.copyfile(self._folder / "disk", self._folder / "cut")
+        self._copy("disk", "cut")
         self._leave("real")
         subprocess.run(["mount", "-o", "loop", self._folder / "cut", self._folder / "after"], check=True)
         found = tree(self._folder / "after/played")
         self._leave("after")
         return found
+
+    def _copy(self, image: str, to: str) -> None:
+        """Leave out the zeros, which are nearly all of it."""
+        subprocess.run(["cp", "--sparse=always", image, to], cwd=self._folder, check=True)
 
     def begin_node(self, server: str) -> None:
         """Mount a disk that the process at this socket serves."""

@@ -28,7 +28,11 @@ PRELOAD = (
     "cutheal.harness.processes.launcher",
     "cutheal.harness.programs.code",
     "cutheal.harness.cluster.nemesis",
+    "cutheal.harness.load.load",
+    "cutheal.harness.report.page",
     "cutheal.nodecore.__main__",
+    "cutheal.nodecore.web.metrics_page",
+    "requests",
 )
 WORKERS = 3
 """Two, and one that takes the place of a killed one; where there are more, interpreters are started."""
@@ -102,7 +106,7 @@ def have_workers_forked() -> None:
 def have_launcher_forked() -> None:
     """Fork a spare launcher, and have this process take it where it would start this interpreter.
 
-    The second one is an interpreter, and so is that of a copy of this process, whose child it is not.
+    The second one is an interpreter. A copy of this process needs its own, for this one is not its child.
     """
     if HAS_NO_CLUSTER in os.environ:
         return
@@ -118,6 +122,18 @@ def have_launcher_forked() -> None:
         return spare.pop()
 
     handle._execute = execute
+
+
+def pytest_configure() -> None:
+    """Have each lane of a search, which is a copy of this process, begin with a spare launcher too."""
+    if lanes := sys.modules.get("cutheal.fixtures.replays"):
+        work_and_end = lanes._work_and_end
+
+        def with_a_launcher(name: str, item: pytest.Item) -> None:
+            have_launcher_forked()
+            work_and_end(name, item)
+
+        lanes._work_and_end = with_a_launcher
 
 
 class Fork:
@@ -235,4 +251,4 @@ def work() -> None:
 
 if __name__ == "__main__":
     serve(sys.argv[1:])
-    sys.exit(pytest.main(sys.argv[1:]))
+    sys.exit(pytest.main(sys.argv[1:], plugins=[sys.modules[__name__]]))

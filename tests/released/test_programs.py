@@ -1,6 +1,5 @@
 """Programs that people wrote for an earlier release, by what its pages offered, still do what they did."""
 
-import gzip
 import inspect
 import json
 import math
@@ -19,6 +18,7 @@ from harness.checkers import MODELS, Verdict, check_linearizable
 from harness.history import Call, History, HistoryWriter, Kind
 from harness.programs import Command, ForeignProgram, Wsgi
 from tests.released import members
+from tests.released.answers import make_app
 
 SERVE = """
 import sys
@@ -50,31 +50,6 @@ def test_a_cluster_is_described_by_numbers_of_numpy(cluster: Cluster) -> None:
 def test_a_cluster_has_cp_by_a_one(cluster: Cluster) -> None:
     """Python itself takes it for True."""
     assert cluster.wait_leader(within_s=600) in cluster.nodes
-
-
-def make_app(_node: object) -> Any:
-    """Make an application whose answers `requests` alone reads as they are meant."""
-
-    def app(environ: dict[str, Any], start_response: Any) -> list[bytes]:
-        path, headers = environ["PATH_INFO"], [("Content-Type", "application/json")]
-        body = json.dumps({"tea": "thé"}, ensure_ascii=False).encode()
-        status = "200 OK"
-        if path == "/packed":
-            headers, body = [*headers, ("Content-Encoding", "gzip")], gzip.compress(body)
-        elif path == "/latin":
-            headers = [("Content-Type", "application/json; charset=iso-8859-1")]
-            body = body.decode().encode("latin-1")
-        elif path == "/session" and "HTTP_COOKIE" not in environ:
-            status = "403 Forbidden" if greeted else status
-            headers.append(("Set-Cookie", "guest=1"))
-            greeted.append(path)
-        elif path == "/choosy" and "HTTP_ACCEPT" not in environ:
-            status = "406 Not Acceptable"
-        start_response(status, headers)
-        return [body]
-
-    greeted: list[str] = []
-    return app
 
 
 @pytest.mark.parametrize("path", ["/packed", "/latin", "/session", "/choosy"])

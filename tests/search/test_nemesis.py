@@ -1,10 +1,6 @@
 """Faults that come and go on a real cluster, and what is told of them afterwards."""
 
-import os
 from collections import Counter
-from pathlib import Path
-from typing import Any
-from wsgiref.simple_server import demo_app
 
 import pytest
 from hypothesis import find, given, settings
@@ -24,6 +20,7 @@ from cutheal.harness.faults.schedule import (
     Rot,
 )
 from cutheal.harness.programs import CannotDo, Capability, ForeignProgram
+from tests.search.careful import make_careful_app
 
 NODES = ("s1", "s2", "s3")
 APART = (("s1",), ("s2", "s3"))
@@ -58,17 +55,6 @@ def test_each_fault_comes_lasts_and_ends(cluster: Cluster) -> None:
     faults = [fault for fault in planned.faults if not isinstance(fault, Join)]  # that one is no fault
     assert set(done) == set(map(str, faults))  # on a busy machine one may be late
     assert [fault for fault in faults if done[str(fault)] < fault.for_s - 0.1] == []
-
-
-def make_careful_app(node: Any) -> Any:
-    """Has a note that it syncs, and refuses to start when that has changed."""
-    note = Path(node.data_dir, "note")
-    assert not note.exists() or note.read_bytes() == b"whole"
-    with note.open("wb") as file:
-        file.write(b"whole")
-        file.flush()
-        os.fsync(file.fileno())
-    return demo_app
 
 
 def test_disks_have_trouble_lose_their_power_and_rot(cluster_factory: ClusterFactory) -> None:
