@@ -3,16 +3,24 @@
 import os
 import signal
 from collections import defaultdict
+from functools import partial
 
 import pytest
 
 from cutheal import Cluster, NodeDied, Refused, WorkloadPlan
 from cutheal.harness.checkers.operation import Outcome
+from cutheal.harness.cluster.judged import JudgedClients
 from cutheal.harness.processes.waiting import START_REAL_S, wait_for
+
+CLOSED = "closed on Sundays"
 
 
 def refuse(*_: object) -> None:
-    raise Refused("closed on Sundays")
+    raise Refused(CLOSED)
+
+
+def errors(clients: JudgedClients) -> set[str]:
+    return {one.error or "" for one in clients.history().operations}
 
 
 def test_all_keys_are_read_from_the_node_that_answers(cluster: Cluster) -> None:
@@ -43,7 +51,9 @@ def test_a_node_that_died_of_its_clients_is_what_failed(cluster: Cluster) -> Non
             "set", nodes=["s1"], add=lambda api, *_: refuse(api.state()), read=lambda *_: []
         ) as clients:
             os.kill(cluster.nodes[0].pid, signal.SIGKILL)
-            wait_for("an error", lambda: clients.history().count(Outcome.INFO), bool, START_REAL_S)
+            wait_for(
+                "another error", partial(errors, clients), lambda seen: seen - {"", CLOSED}, START_REAL_S
+            )
 
     with pytest.raises(NodeDied, match="s1"):
         kill()
