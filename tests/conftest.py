@@ -20,7 +20,7 @@ TAKE_LONG = (
 )
 """Recipes for users to copy, in which no mark of ours can stand."""
 
-ONLY_COMPUTE = ("core", "simulation", "checkers", "packaging")
+ONLY_COMPUTE = ("core", "simulation", "checkers")
 """Folders whose tests hardly ever wait."""
 
 
@@ -38,26 +38,24 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Have half of the workers begin with what takes long, and the others with what only computes.
+    """Have each worker begin with what takes long, and end with what only computes.
 
-    A long test at the end has all others wait for it, and mostly waits itself: side by side, they would leave
-    the cores idle. Each worker of `-n` first gets as many tests as any other, in their order here.
+    A test that waits at the end leaves the cores idle, and a long one has all others wait for it. Each worker
+    of `-n` first gets as many tests as any other, in their order here; who is idle takes the last of others.
     """
     items.sort(key=lambda item: item.path)  # see `_begin_elsewhere`
     workers: int = getattr(config, "workerinput", {"workercount": 1})["workercount"]
     long = [item for item in items if item.get_closest_marker("takes_long") or item.path.name in TAKE_LONG]
     computing = [item for item in items if item.path.parent.name in ONLY_COMPUTE and item not in long]
-    half = (workers + 1) // 2
-    share = len(computing) // max(1, workers - half) + 1
     files = [[*tests] for _, tests in groupby(long, key=lambda item: item.path)]  # they may share a cluster
-    begins = [[item for file in files[worker::half] for item in file] for worker in range(half)]
-    begins += [computing[worker * share :][:share] for worker in range(workers - half)]
-    begun = {item for begin in begins for item in begin}
-    others = iter([item for item in items if item not in begun])
+    placed = {*long, *computing}
+    others = iter([item for item in items if item not in placed])
     dealt: list[pytest.Item] = []
-    for worker, begin in enumerate(begins):
+    for worker in range(workers):
+        begin = [item for file in files[worker::workers] for item in file]
+        end = computing[worker * len(computing) // workers : (worker + 1) * len(computing) // workers]
         number = (len(items) - len(dealt)) // (workers - worker)
-        dealt += [*begin, *islice(others, max(0, number - len(begin)))]
+        dealt += [*begin, *islice(others, max(0, number - len(begin) - len(end))), *end]
     assert len(dealt) == len(items), "every test has a worker"
     items[:] = dealt
 

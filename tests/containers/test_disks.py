@@ -15,6 +15,8 @@ from cutheal.harness.processes.reaper import disk_folder
 from tests.containers.conftest import users_with_subordinate_ids
 from tests.pages import ROOT
 
+pytestmark = pytest.mark.takes_long  # they mostly wait for the engine
+
 SOME = 20
 REDIS_USER = ("--user", "999")
 """That of the image which all know: the folders that it makes have to be its own."""
@@ -77,7 +79,6 @@ def podman_user():
     return users[0]
 
 
-@pytest.mark.takes_long
 def test_an_ordinary_user_has_the_same_with_podman(podman_user):
     try:
         done = subprocess.run(

@@ -11,6 +11,8 @@ from cutheal.harness.processes import kernel
 from cutheal.harness.processes.engine import HOLDER_IMAGE
 from cutheal.harness.processes.waiting import wait_for
 
+pytestmark = pytest.mark.takes_long  # they mostly wait for the engine
+
 BOOT_REAL_S = 120.0
 GONE_REAL_S = 60.0
 """It takes less than a second where the machine has time."""
