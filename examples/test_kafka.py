@@ -68,9 +68,10 @@ def read_all(address):
 def test_no_acknowledged_order_is_lost(cluster):
     client = admin.AdminClient({"bootstrap.servers": cluster.nodes[0].api})
     cluster.wait_until(lambda: len(client.list_topics(timeout=5).brokers), 3, within_s=120)
-    client.create_topics([admin.NewTopic("orders", 1, 3)])["orders"].result(30)
 
     def led_by():
+        """Ask for the topic until it is there: the client may drop its first connection with the request."""
+        client.create_topics([admin.NewTopic("orders", 1, 3)])["orders"].exception(30)
         partitions = client.list_topics("orders", timeout=5).topics["orders"].partitions
         return partitions[0].leader if partitions else -1
 
