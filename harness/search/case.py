@@ -94,10 +94,10 @@ class Case(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.json.format(msgspec.json.encode(written), indent=2).decode() + "\n"
 
 
-def fingerprint(files: Iterable[Path]) -> str:
-    """Return a text that is the same for runs whose logs and histories are the same, to the byte."""
+def fingerprint(files: Iterable[Path], outcome: str) -> str:
+    """Return a text that is the same for runs whose logs, histories and outcome are the same, to the byte."""
     hashes = (sha256(file.read_bytes() if file.exists() else b"").digest() for file in files)
-    return sha256(b"".join(hashes)).hexdigest()[:FINGERPRINT_DIGITS]
+    return sha256(b"".join(hashes) + outcome.encode()).hexdigest()[:FINGERPRINT_DIGITS]
 
 
 FINGERPRINT_DIGITS = 12

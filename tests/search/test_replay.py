@@ -19,7 +19,7 @@ from cutheal.harness.commands.output import ExitCode
 from cutheal.harness.exact.kernel import VARIABLE, why_not_here
 from cutheal.harness.faults.schedule import Kill, Pause, Schedule, SchedulePlan
 from cutheal.harness.processes.waiting import WaitTimeout
-from cutheal.harness.search.case import BadCase, Case
+from cutheal.harness.search.case import BadCase, Case, fingerprint
 from cutheal.harness.search.exact_runs import ASKED, ExactRuns, Task
 from cutheal.harness.search.orders import RunOrder, RunOutcome, RunReport
 from tests.plugin.conftest import InnerRun
@@ -86,6 +86,11 @@ def test_an_exact_replay_asks_as_the_search_did_while_that_brings_the_faults_of_
     assert orders_of(case, drawn=other) == [task.order, RunOrder(schedules=found)]
     assert orders_of(replace(case, blocks=other), drawn=found) == [RunOrder(schedules=other)]
     assert orders_of(replace(case, arguments=("-x",)), drawn=found) == [RunOrder(schedules=found)]
+
+
+def test_a_run_that_fails_is_not_one_that_passes_though_its_nodes_log_nothing(tmp_path: Path) -> None:
+    silent = [tmp_path / "s1.log"]
+    assert fingerprint(silent, "failed") != fingerprint(silent, "passed")
 
 
 def test_a_folder_with_a_name_of_an_old_machine_can_be_written_down() -> None:
