@@ -28,6 +28,7 @@ listeners=PLAINTEXT://:9092,CONTROLLER://:9093
 advertised.listeners=PLAINTEXT://{address}
 controller.listener.names=CONTROLLER
 log.dirs=log
+auto.create.topics.enable=false
 min.insync.replicas=2
 offsets.topic.replication.factor=3
 replica.lag.time.max.ms=2000
