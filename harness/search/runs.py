@@ -43,8 +43,8 @@ MEMORY_LEFT = 0.25
 """The part of the memory that is left to others."""
 
 
-class Pace:
-    """Says how many runs may go on now: `TestRuns(..., lanes=16, pace=Pace(16, canary.stretch))`.
+class Throttle:
+    """Says how many runs may go on now: `TestRuns(..., lanes=16, pace=Throttle(16, canary.stretch))`.
 
     Args:
         most: there are never more.
@@ -250,6 +250,6 @@ def paced_runs(
     """Yield runs in so many lanes; None: in as many as the machine carries, up to so many for each core."""
     most = lanes or per_core * usable_cores()
     with nullcontext() if lanes else Canary() as canary:
-        pace = Pace(most, canary.stretch) if canary else None
+        pace = Throttle(most, canary.stretch) if canary else None
         with TestRuns(arguments, folder, lanes=most, bundles=bundles, pace=pace) as tests:
             yield tests

@@ -19,7 +19,7 @@ from cutheal.harness.search.case import Case
 from cutheal.harness.search.judge import Candidate, FailureJudge, Rate
 from cutheal.harness.search.minimiser import Minimiser, docstring
 from cutheal.harness.search.orders import RunOrder, RunOutcome, RunReport
-from cutheal.harness.search.runs import Pace, TestRuns
+from cutheal.harness.search.runs import Throttle, TestRuns
 from tests.plugin.conftest import InnerRun
 
 CULPRIT = Pause(at_s=1, for_s=2, node="s1")
@@ -135,7 +135,7 @@ def test_it_goes_by_what_the_runs_lose(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         psutil, "virtual_memory", lambda: SimpleNamespace(available=machine["free"], total=1.0)
     )
-    allowed = Pace(5, lambda since: machine["lost"] * (machine["now"] - since))
+    allowed = Throttle(5, lambda since: machine["lost"] * (machine["now"] - since))
     assert {allowed(0) for _ in range(20)} == {2}
     allowed(1)
     assert {allowed(0) for _ in range(20)} == {3, 4, 5}
