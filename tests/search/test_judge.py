@@ -19,7 +19,7 @@ from cutheal.harness.search.case import Case
 from cutheal.harness.search.judge import Candidate, FailureJudge, Rate
 from cutheal.harness.search.minimiser import Minimiser, docstring
 from cutheal.harness.search.orders import RunOrder, RunOutcome, RunReport
-from cutheal.harness.search.runs import Throttle, TestRuns
+from cutheal.harness.search.runs import TestRuns, Throttle
 from tests.plugin.conftest import InnerRun
 
 CULPRIT = Pause(at_s=1, for_s=2, node="s1")
