@@ -321,7 +321,7 @@ def test_what_a_used_cluster_shows_has_to_show_on_a_new_one(
                 assert not cluster.is_quick
         """
     )
-    assert cli.main(["explore", "test_inner.py", "--budget=1s", "-n1", "--json"]) == ExitCode.DONE
+    assert cli.main(["explore", "test_inner.py", "--budget=0.001s", "-n1", "--json"]) == ExitCode.DONE
     told = json.loads(capsys.readouterr().out)
     assert (told["failed"], told["unproved"]) == (False, 1)
     assert "AssertionError: assert not cluster.is_quick" in told["why_unproved"]
