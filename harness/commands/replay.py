@@ -4,7 +4,7 @@ import argparse
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import repeat
+from itertools import repeat, takewhile
 from pathlib import Path
 
 from cutheal.harness.commands.output import ExitCode, add_json, add_number, say, whole_number
@@ -77,15 +77,16 @@ def _played(arguments: argparse.Namespace, case: Case) -> list[RunReport]:
         seed, lanes = 1 if case.exact is None else case.exact, min(lanes, usable_cores())
         runs_of = partial(ExactRuns, folder=case.place, lanes=lanes, seed=seed, bundles=bundles)
 
-    def play(words: Sequence[str], order: RunOrder) -> list[RunReport]:
-        with runs_of(words) as tests:
-            return list(tests.each(repeat(order, arguments.runs)))
-
     if arguments.exact and (asked := as_it_was_asked(folder_of(arguments.bundle), case)):
-        runs = play(*asked)
-        if all(run.played == case.blocks for run in runs):  # else the test is changed, and draws others
+        words, order = asked
+        with runs_of(words) as tests:
+            each = tests.each(repeat(order, arguments.runs))
+            runs = list(takewhile(lambda run: run.played == case.blocks, each))
+        if len(runs) == arguments.runs:  # else the test is changed, and draws other faults
             return runs
-    return play(case.arguments, RunOrder(schedules=case.blocks, client_seed=case.client_seed))
+    order = RunOrder(schedules=case.blocks, client_seed=case.client_seed)
+    with runs_of(case.arguments) as tests:
+        return list(tests.each(repeat(order, arguments.runs)))
 
 
 def _run(arguments: argparse.Namespace) -> int:

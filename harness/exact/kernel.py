@@ -86,6 +86,7 @@ def needed_folders(*folders: Path) -> tuple[str, ...]:
 
     Without a folder of PATH, another version of a program would run unnoticed.
     """
+    # With "/." a file that stands in PATH by mistake is left out.
     on_path = [folder for folder in map(Path, os.get_exec_path()) if os.access(f"{folder}/.", os.X_OK)]
     return tuple(str(folder.absolute()) for folder in (*folders, Path(sys.prefix), PACKAGE, *on_path))
 

@@ -8,7 +8,6 @@ import re
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -97,17 +96,26 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def record_of(
-    clusters: Sequence[tuple[str, Cluster]], *, began_s: float = 0.0, failed_ns: int = 0, **of_test: Any
+    clusters: Sequence[tuple[str, Cluster]],
+    *,
+    test: str,
+    error: str,
+    command: str,
+    is_of_checker: bool = False,
+    code: CodeExcerpt | None = None,
+    began_s: float = 0.0,
+    failed_ns: int = 0,
 ) -> RunRecord:
-    """Record how the clusters of a test have fared until now.
-
-    `of_test` are the fields that no cluster knows: `test`, `error`, `is_of_checker`, `command` and `code`.
-    """
+    """Record how the clusters of a test have fared until now."""
     offset = datetime.fromtimestamp(wall_ns() / _NS, UTC).astimezone().utcoffset() or timedelta()
     paces = {cluster.pace for _, cluster in clusters}
     speed, fast_since_ns = paces.pop() if len(paces) == 1 else Pace()  # only a time that all nodes have
     return RunRecord(
-        **of_test,
+        test=test,
+        error=error,
+        command=command,
+        is_of_checker=is_of_checker,
+        code=code,
         failed_ns=failed_ns or monotonic_ns(),
         clock_ns=wall_ns() - monotonic_ns(),
         utc_offset_s=round(offset.total_seconds()),

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from httptools import HttpParserError, HttpResponseParser
 from msgspec import Struct, field
@@ -260,6 +260,13 @@ def _lines(headers: Mapping[str, str]) -> str:
 NACOS_VERSION = "1.4.2"
 
 
+class AddToCounter(Protocol):
+    """What `loop.EventCounts.add` is to those whom the loop imports."""
+
+    def __call__(self, name: str, *labels: str, amount: float = 1.0) -> None:
+        """Add to a counter."""
+
+
 class Caller(Struct):
     """Turns a call to another member into HTTP and back; logs and counts it.
 
@@ -268,8 +275,7 @@ class Caller(Struct):
 
     _config: NodeConfig
     _log: logs.LogWriter
-    _count: Callable[..., None]
-    """Adds to a counter, as `loop.EventCounts.add` does."""
+    _count: AddToCounter
 
     def steps(self, exchange: PeerConnection, call: CallPeer) -> Iterator[CallEnded | None]:
         """Make a call: yield None whenever it has to wait for its connection, and at last its outcome."""
@@ -359,7 +365,7 @@ class Peers:
         config: NodeConfig,
         log: logs.LogWriter,
         deliver: Callable[[CallEnded], None],
-        count: Callable[..., None],
+        count: AddToCounter,
     ) -> None:
         self._caller = Caller(config, log, count)
         self._headers = _headers(config)
