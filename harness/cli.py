@@ -3,7 +3,7 @@
 import argparse
 import sys
 from collections.abc import Sequence
-from importlib import import_module, metadata
+from importlib import import_module
 
 from cutheal.harness.commands.output import ExitCode, complain, end_output, is_read, parsed, table
 
@@ -77,6 +77,8 @@ def _parser(words: Sequence[str]) -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     if len(words) != 1:
+        from importlib import metadata  # noqa: PLC0415 - 20 ms that no command needs
+
         told = f"cutheal {metadata.version('cutheal')}"
         parser.add_argument(VERSION, action="version", version=told, help="print the version")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")

@@ -100,7 +100,6 @@ class Session:
         self.server_links = ServerLinks(lambda: self.link_server)
         self._canary = Canary()
         self._launcher, self._links = self._begin()
-        self._canary.start()
         run_folders.sweep(options.run_folder.parent)
 
     @property
@@ -114,7 +113,7 @@ class Session:
         return self._links.backend
 
     def lost_since(self, monotonic: float) -> float:
-        """Return for how many real seconds this machine stood still since a CLOCK_MONOTONIC time."""
+        """Return for how many real seconds clusters stood still since a CLOCK_MONOTONIC time."""
         return self._canary.stretch(monotonic)
 
     @property
@@ -314,6 +313,7 @@ class Session:
             parties.hurry = parties.speed
             parties.is_quick = parties.hurry > 1
         self._open[name] = parties
+        self._canary.start()
         return parties
 
     def _close_parties(self, name: str) -> None:
@@ -324,6 +324,8 @@ class Session:
             except KeyboardInterrupt:  # what remains goes with the session, which ends
                 self._open[name] = parties
                 raise
+        if not self._open:  # tests without a cluster are not woken fifty times a second
+            self._canary.stop()
 
     def _join(self, name: str, spec: ClusterSpec, seed: int) -> Network:
         """Return what joins the nodes: wires between hosts of their own, or links on this one."""

@@ -6,7 +6,6 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from importlib import metadata
 from pathlib import Path
 
 from msgspec import Struct
@@ -190,6 +189,8 @@ def choose(links: str) -> Backend:
 def title(name: str, version: str) -> str:
     """Return how a report names a link server."""
     if name == EMBEDDED:
+        from importlib import metadata  # noqa: PLC0415 - 20 ms, for reports alone
+
         return f"{EMBEDDED} {metadata.version('cutheal')} (API of Toxiproxy {version})"
     return f"{name} {version}"
 

@@ -10,7 +10,6 @@ import os
 import socket
 from collections.abc import Iterable
 from contextlib import AbstractContextManager
-from secrets import token_bytes
 
 from cutheal.harness.processes import kernel
 from cutheal.harness.processes.protocol import ProcessesSurvived
@@ -115,7 +114,7 @@ def accepts(host: str, port: int, within_real_s: float = CONNECT_REAL_S) -> bool
 def _bind(port: int) -> tuple[str, socket.socket]:
     """Bind to this port on an address of 127.0.0.0/8 that nobody has taken it on."""
     for _ in range(ADDRESSES_TRIED):
-        a, b, c = token_bytes(3)
+        a, b, c = os.urandom(3)
         host = f"127.{a | 1}.{b}.{c | 1}"  # never 127.0.0.1, nor the end of a net
         try:
             with socket.socket() as asked:

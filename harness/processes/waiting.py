@@ -51,7 +51,7 @@ class Canary:
         self._due = 0.0
         self._noting = threading.Lock()
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="cutheal-stall-canary", daemon=True)
+        self._thread: threading.Thread | None = None
 
     def __enter__(self) -> Self:
         self.start()
@@ -61,16 +61,22 @@ class Canary:
         self.stop()
 
     def start(self) -> None:
-        """Begin to watch; virtual time is never late."""
+        """Begin to watch, or to watch again; virtual time is never late."""
         if is_virtual():
             self._stopping.set()
-        self._due = monotonic() + PERIOD_REAL_S
-        self._thread.start()
+        elif self._thread is None:
+            self._due = monotonic() + PERIOD_REAL_S
+            self._stopping.clear()
+            self._thread = threading.Thread(target=self._run, name="cutheal-stall-canary", daemon=True)
+            self._thread.start()
 
     def stop(self) -> None:
         """End the thread; what it has seen stays readable."""
-        self._stopping.set()
-        self._thread.join()
+        if self._thread is not None:
+            self._note()  # of a stall that has only just ended
+            self._stopping.set()
+            self._thread.join()
+            self._thread = None
 
     def worst_since(self, monotonic: float) -> float:
         """Return the longest stall, in real seconds, after this CLOCK_MONOTONIC time."""

@@ -6,6 +6,7 @@ Invariant: text that users bring stays text: jinja2 escapes it, the data stand i
 
 import os
 from collections.abc import Iterable, Sequence
+from functools import cache
 from html import escape
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -59,8 +60,9 @@ def _page(document: Document, scripts: Iterable[str]) -> str:
     return environment().get_template("page.html").render(story=document, style=style, script=script)
 
 
+@cache
 def environment() -> Environment:
-    """Return the templates: `environment().get_template("page.html")`."""
+    """Return the templates, each compiled once: `environment().get_template("page.html")`."""
     environment = Environment(loader=FileSystemLoader(_PARTS), autoescape=True, trim_blocks=True)
     environment.filters["visible"] = _visible
     environment.policies["json.dumps_kwargs"] = {"separators": (",", ":")}

@@ -136,7 +136,7 @@ class Node:
                 return answers.RefusedAnswer(NotLoaded.status, f"{parts.config.name} {sentence}")
             case operation if request.forwarded_by is None and (said := self._switched_off(operation)):
                 return said
-            case operation if self._cp and (asked := self._cp.asked(operation)):
+            case _ if self._cp and (asked := self._cp.asked(request.operation)):
                 return asked
             case operations.CpAnswered() as operation:
                 return self._cp.answered(operation, now) if self._cp else answers.Done()

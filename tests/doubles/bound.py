@@ -7,7 +7,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any, TypeVar
 
 from cutheal.harness.links.api import LinkServerDied
@@ -18,11 +17,7 @@ from cutheal.harness.processes.waiting import wait_for
 Control = TypeVar("Control")
 ANSWERS_WITHIN_REAL_S = 60.0
 
-_BIND = (
-    "import os, sys; sys.path.insert(0, sys.argv.pop(1)); from kernel import arm_parent_death; "
-    "arm_parent_death(); os.execvp(sys.argv[1], sys.argv[1:])"
-)
-"""Imports the one file beside none of its package: a hundred link servers of this suite start so."""
+_BIND = ("setpriv", "--pdeathsig", "KILL") if kernel.LINUX else ()
 
 
 def bound(argv: Sequence[str]) -> list[str]:
@@ -30,7 +25,7 @@ def bound(argv: Sequence[str]) -> list[str]:
 
     The bond is to the thread that starts it: start it from the main thread.
     """
-    return [sys.executable, "-S", "-c", _BIND, str(Path(kernel.__file__).parent), *map(str, argv)]
+    return [*_BIND, *map(str, argv)]
 
 
 @contextmanager

@@ -52,6 +52,8 @@ def serve(options: Sequence[str]) -> None:
         sys.stdout = sys.__stdout__
     for module in PRELOAD:
         import_module(module)
+    for template in ("page.html", "picture.svg", "index.html"):  # to compile them takes a tenth of a second
+        import_module("cutheal.harness.report.page").environment().get_template(template)
     gc.collect()
     gc.freeze()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # who gives the orders ends runs, and this by giving no more

@@ -1,0 +1,12 @@
+from .handle import Launcher as Launcher
+from .kernel import arm_parent_death as arm_parent_death
+from .logs import Log as Log
+from .logs import Mark as Mark
+from .process import Process as Process
+from .protocol import Exit as Exit
+from .protocol import Launch as Launch
+from .protocol import LauncherDied as LauncherDied
+from .protocol import LaunchRefused as LaunchRefused
+from .protocol import ProcessDied as ProcessDied
+from .protocol import ProcessesSurvived as ProcessesSurvived
+from .protocol import SharedFolder as SharedFolder
