@@ -1,8 +1,13 @@
 """harness: clusters, links, faults and what they are judged by."""
 
-from cutheal.harness.faults.cut import Cut
+from typing import TYPE_CHECKING
 
-__all__ = ["Cut"]
+if TYPE_CHECKING:
+    from cutheal.harness.faults.cut import Cut as Cut
+else:  # each process of the harness imports this file
+    from lazy_loader import attach
+
+    __getattr__, _, __all__ = attach(__name__, submod_attrs={"faults.cut": ["Cut"]})
 
 if __name__ == "harness":  # the name of earlier releases
     from cutheal.released_names import hand_over

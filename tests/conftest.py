@@ -29,7 +29,9 @@ def pytest_configure(config: pytest.Config) -> None:
     _hear_ctrl_c()
     _reach_loopback_without_a_proxy()
     _start_doubles_with_this_python()
-    if config.pluginmanager.hasplugin("hypothesispytest") and not config.getoption("--hypothesis-profile"):
+    has_hypothesis = config.pluginmanager.hasplugin("hypothesispytest")
+    only_deals = config.getoption("dist") != "no" and bool(config.getoption("tx"))  # all workers wait for it
+    if has_hypothesis and not only_deals and not config.getoption("--hypothesis-profile"):
         _let_examples_take_their_time()
     config.addinivalue_line("markers", "takes_long: 10 s and more where nothing else runs; begins early")
     config.addinivalue_line(
@@ -70,6 +72,7 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
     finally:
         gc.enable()
         gc.freeze()
+        gc.set_threshold(20_000)  # simulations and parsers make millions of objects that need no collector
 
 
 @pytest.fixture(scope="session")

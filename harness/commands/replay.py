@@ -2,7 +2,6 @@
 
 import argparse
 from collections import Counter
-from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import repeat, takewhile
 from pathlib import Path
@@ -71,7 +70,7 @@ def add_exact(parser: argparse.ArgumentParser) -> None:
 def _played(arguments: argparse.Namespace, case: Case) -> list[RunReport]:
     """Return the runs of the test under the faults of its case."""
     lanes, bundles = min(arguments.lanes, arguments.runs), folder_of(arguments.bundle) / "replay"
-    runs_of: Callable[[Sequence[str]], ExactRuns | TestRuns]
+    runs_of: partial[ExactRuns] | partial[TestRuns]
     runs_of = partial(TestRuns, folder=case.place, lanes=lanes, bundles=bundles)
     if arguments.exact:
         seed, lanes = 1 if case.exact is None else case.exact, min(lanes, usable_cores())

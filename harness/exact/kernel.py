@@ -19,7 +19,6 @@ from itertools import count
 from pathlib import Path
 from typing import IO
 
-import psutil
 from msgspec import Struct, json
 
 from cutheal.harness.links.server import cache_folder
@@ -197,6 +196,8 @@ def one_processor() -> Iterator[None]:
 
 def _wait_for_end(process: subprocess.Popen[bytes], is_wanted: Callable[[], bool]) -> None:
     """Wait, and have the kernel name and end a program that goes on without a call, for time stands still."""
+    import psutil  # noqa: PLC0415 - not inside, where an import takes five times as long
+
     seen: dict[int, tuple[int, float]] = {}
     while is_wanted():
         with suppress(subprocess.TimeoutExpired):

@@ -133,7 +133,7 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def _listed(self, states: int) -> Iterator[Socket]:
         """Ask for all sockets in these states; only the older request tells of both families at once."""
         if socket.IPPROTO_TCP not in self._asked:
-            yield from (one for one, state in _in_files(socket.IPPROTO_TCP) if states & 1 << state)
+            yield from _in_files(socket.IPPROTO_TCP, states)
             return
         self._send(_ALL, _REQUEST | _DUMP, _ANY_ADDRESS + struct.pack("=II", states, 0))
         while True:
@@ -180,19 +180,21 @@ def _inode_in_files(here: SocketAddress, there: SocketAddress, protocol: int) ->
     ends = [(here, there)]
     if protocol == socket.IPPROTO_UDP:
         ends += [(here, (ANY, 0)), ((ANY, here[1]), (ANY, 0))]
-    return next((one.inode for one, _ in _in_files(protocol) if (one.here, one.there) in ends), 0)
+    return next((one.inode for one in _in_files(protocol) if (one.here, one.there) in ends), 0)
 
 
-def _in_files(protocol: int) -> Iterator[tuple[Socket, int]]:
-    """Yield every socket in /proc/net that has an IPv4 address, and its state."""
+def _in_files(protocol: int, states: int = ~0) -> Iterator[Socket]:
+    """Yield every socket in /proc/net that has an IPv4 address and one of these states."""
     for name in _FILES[protocol]:
         with suppress(FileNotFoundError), Path("/proc/net", name).open(encoding="ascii") as table:
             next(table)
             for line in table:
                 _, local, remote, state, _, _, _, user, _, inode = line.split()[:10]
+                if not states & 1 << int(state, 16):  # a busy machine has ten thousands that have ended
+                    continue
                 here, there = _address_in_file(local), _address_in_file(remote)
                 if here and there:
-                    yield Socket(here, there, int(inode), int(user)), int(state, 16)
+                    yield Socket(here, there, int(inode), int(user))
 
 
 def _address_in_file(text: str) -> SocketAddress | None:

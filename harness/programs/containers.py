@@ -176,7 +176,8 @@ class Container:
     def start(self, plan: NodePlan) -> Start:
         """Fork a process that runs the container. Others are waited for once: a later start is a restart."""
         engine, own = find_engine(), Path(plan.stage_path)
-        after, before = {} if own.exists() else self.after, ContainerReport.read(own)
+        is_first, before = not own.exists(), ContainerReport.read(own)
+        after = self.after if is_first else {}
         ContainerReport().write(own)
         entrypoint = image_of(engine, self.image).entrypoint if self.argv is None else ()
         options = [*self._options(engine, plan), *(forms.fill(word, plan) for word in self.options)]
@@ -199,6 +200,7 @@ class Container:
                 check=self.health_check,
                 is_awaited=self.is_awaited,
             ),
+            is_first=is_first,
             is_restarted=bool(self.restart),
             is_detached="--interactive" in self.options,
             work_folder=_word_after("--workdir", options) if engine.is_podman else "",

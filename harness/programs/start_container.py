@@ -31,7 +31,7 @@ AFTER_REAL_S = 600.0
 """Others may take long to be healthy; who waits for the cluster has a deadline of his own."""
 
 LOOK_REAL_S, CHECK_REAL_S = 0.1, 0.3
-"""Between two looks, and two health checks: each takes time from what is to start."""
+"""Between two looks, and two calls of the engine: each takes time from what is to start."""
 
 CHECK_WITHIN_REAL_S = 30.0
 """As Docker has it where nothing is said."""
@@ -74,6 +74,7 @@ class ToStart(msgspec.Struct, frozen=True, kw_only=True):
         command: words after it.
         stage_path: where to tell how far it has come.
         named: what it has to show to be up.
+        is_first: whether it was never started before.
         is_restarted: whether the engine starts it again when it ends.
         is_detached: whether the engine keeps its stdin: ours is at its end.
         work_folder: where it begins, if the engine does not make that folder.
@@ -90,6 +91,7 @@ class ToStart(msgspec.Struct, frozen=True, kw_only=True):
     command: tuple[str, ...]
     stage_path: str
     named: evidence.NamedPorts
+    is_first: bool = False
     is_restarted: bool = False
     is_detached: bool = False
     work_folder: str = ""
@@ -115,10 +117,10 @@ def main(argv: Sequence[str]) -> int:
         attach_for(engine, asked.disk.folder, asked.disk.server)
     watch = ContainerWatch(engine, asked)
     Thread(target=watch.run, daemon=True).start()
-    status = _run(engine, asked)
+    status = _run(engine, asked, is_new=asked.is_first or not engine.has_container(asked.name))
     if status and asked.work_folder and engine.has_container(asked.name) and not _has_run(engine, asked.name):
         _make_folder(engine, asked)
-        status = _run(engine, asked)
+        status = _run(engine, asked, is_new=False)
     if asked.disk:
         detach(asked.disk.folder)
         if status == NOT_STARTED:
@@ -146,9 +148,8 @@ def _make_folder(engine: Engine, asked: ToStart) -> None:
         engine.ask("cp", f"{root}/.", f"{asked.name}:/")
 
 
-def _run(engine: Engine, asked: ToStart) -> int:
+def _run(engine: Engine, asked: ToStart, *, is_new: bool) -> int:
     """Run the container; return how it ended, after all its lives where the engine starts it again."""
-    is_new = not engine.has_container(asked.name)
     described = ("--pull", "never", "--name", asked.name, *asked.options, asked.image, *asked.command)
     if not (asked.is_restarted or asked.is_detached):
         words = ("run", *described) if is_new else ("start", "--attach", asked.name)
@@ -217,8 +218,13 @@ class ContainerWatch:
 
     def run(self) -> None:
         """Write down that the container runs, and then how far it has come, until it is up."""
+        asked_at = monotonic()
 
         def is_running() -> bool:
+            nonlocal asked_at
+            if monotonic() - asked_at < CHECK_REAL_S and not self._table.listening():
+                return False  # a call of the engine costs as much as a hundred looks at who listens
+            asked_at = monotonic()
             state = self._engine.state(self._asked.name)
             self._first, self._lives = state["Pid"], 1
             return bool(state["Running"])

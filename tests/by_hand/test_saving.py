@@ -1,8 +1,6 @@
 """What was done by hand is a test: green as long as the bug is there, then red until it is mended."""
 
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
@@ -18,7 +16,7 @@ from cutheal.harness.by_hand.saving import LEARNT, Trial, pauses_to_recover
 from cutheal.harness.faults.orders import CutApart, Heal, Isolate, KillNode, Order, Restart
 from cutheal.harness.search.orders import RunOutcome
 from tests.by_hand.conftest import Client, running
-from tests.plugin.warm_pytest import WITHOUT
+from tests.plugin.warm_pytest import WITHOUT, WarmPytest
 
 BUG = "raise  # the bug"
 STORE = f'''
@@ -54,22 +52,25 @@ STORE = ForeignProgram(Wsgi(make_app))
 
 
 @pytest.fixture
-def shop(tmp_path: Path) -> Iterator[tuple[Client, Path]]:
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Client, Path]]:
     """A cluster of a store with a bug, in a folder of its own."""
     (tmp_path / "store.py").write_text(STORE)
+    monkeypatch.setenv("PYTEST_ADDOPTS", WITHOUT)
     with running(["--program", "store.py:STORE", "--nodes", "2"], tmp_path) as client:
         yield client, tmp_path
 
 
-def outcome(folder: Path) -> str:
+def outcome(warm_pytest: WarmPytest, folder: Path) -> str:
     """How pytest ends there."""
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tb=line", "test_found.py"]
-    command += WITHOUT.split()
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout
+    words, told = ["-q", "-p", "no:cacheprovider", "--tb=line", "test_found.py"], folder / "told.txt"
+    warm_pytest.start(words, folder=folder, stdout=told, stderr=told).wait()
+    return told.read_text()
 
 
 @pytest.mark.takes_long
-def test_a_bug_that_was_found_by_hand_leaves_a_test(shop: tuple[Client, Path]) -> None:
+def test_a_bug_that_was_found_by_hand_leaves_a_test(
+    shop: tuple[Client, Path], warm_pytest: WarmPytest
+) -> None:
     client, folder = shop
     client.order(order="partition", sides=[["s1"], ["s2"]])
     tea = client.order(order="ask", node="s1", method="POST", path="/orders", json={"item": "tea"})
@@ -105,9 +106,9 @@ def test_found(cluster):
 '''
     )
     found.write_text(text.replace("== 500", "== 200"))
-    assert "1 failed" in outcome(folder)
+    assert "1 failed" in outcome(warm_pytest, folder)
     (folder / "store.py").write_text(STORE.replace(BUG, "pass"))
-    assert "1 passed" in outcome(folder)
+    assert "1 passed" in outcome(warm_pytest, folder)
 
 
 @pytest.mark.parametrize("file", ["../test_found.py", "/tmp/test_found.py", "found.py", "no/test_found.py"])

@@ -8,7 +8,7 @@ import shutil
 import sys
 import warnings
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -104,9 +104,21 @@ def written(tmp_path: Path) -> Path:
 
 def kills(before: Path, act: Callable[[Path], object]) -> Iterator[Path]:
     """The folder as it is after a kill at each line of `act`, one after another."""
+
+    @cache
+    def content(file: str) -> tuple[bytes, int]:
+        whole = Path(file).read_bytes()
+        return whole.rstrip(b"\0"), len(whole)
+
+    def copy(file: str, to: str) -> None:
+        """Leave out the megabyte of zeros that a journal has in reserve: there are a thousand copies."""
+        written, length = content(file)
+        Path(to).write_bytes(written)
+        os.truncate(to, length)
+
     line = 0
     while True:
-        path = shutil.copytree(before, before.with_name(f"line {line}"))
+        path = shutil.copytree(before, before.with_name(f"line {line}"), copy_function=copy)
         if not killed_at(line, lambda: act(path)):  # noqa: B023  called before the next turn
             break
         yield path
