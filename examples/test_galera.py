@@ -47,6 +47,7 @@ exec mariadbd --defaults-file=my.cnf $new
 
 def connect(node):
     server = {"host": node.host, "port": node.port, "user": "root", "database": "test", "autocommit": True}
+    server["ssl_disabled"] = True  # else each connection reads all certificates of this machine
 
     def ask(statement):
         with pymysql.connect(**server) as connection, connection.cursor() as cursor:

@@ -5,7 +5,6 @@ import os
 import signal
 import sys
 from collections.abc import Generator, Iterator
-from itertools import groupby, islice
 from pathlib import Path
 
 import pytest
@@ -20,8 +19,8 @@ TAKE_LONG = (
 )
 """Recipes for users to copy, in which no mark of ours can stand."""
 
-ONLY_COMPUTE = ("core", "simulation", "checkers")
-"""Folders whose tests hardly ever wait."""
+ONLY_COMPUTE = ("runtime", "simulation", "checkers", "core")
+"""Folders whose tests hardly ever wait, those with the shortest files last."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -33,33 +32,28 @@ def pytest_configure(config: pytest.Config) -> None:
     only_deals = config.getoption("dist") != "no" and bool(config.getoption("tx"))  # all workers wait for it
     if has_hypothesis and not only_deals and not config.getoption("--hypothesis-profile"):
         _let_examples_take_their_time()
-    config.addinivalue_line("markers", "takes_long: 10 s and more where nothing else runs; begins early")
+    config.addinivalue_line(
+        "markers", "takes_long: its file takes 10 s and more on a quiet machine; begins early"
+    )
     config.addinivalue_line(
         "markers", "endpoint(*routes): routes this test asks, as `GET /path`; every route has one"
     )
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Have each worker begin with what takes long, and end with what only computes.
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Begin with the files that take long, and end with those that only compute; workers take one each.
 
-    A test that waits at the end leaves the cores idle, and a long one has all others wait for it. Each worker
-    of `-n` first gets as many tests as any other, in their order here; who is idle takes the last of others.
+    A test that waits at the end leaves the cores idle, and a long one has all others wait for it.
     """
-    items.sort(key=lambda item: item.path)  # see `_begin_elsewhere`
-    workers: int = getattr(config, "workerinput", {"workercount": 1})["workercount"]
-    long = [item for item in items if item.get_closest_marker("takes_long") or item.path.name in TAKE_LONG]
-    computing = [item for item in items if item.path.parent.name in ONLY_COMPUTE and item not in long]
-    files = [[*tests] for _, tests in groupby(long, key=lambda item: item.path)]  # they may share a cluster
-    placed = {*long, *computing}
-    others = iter([item for item in items if item not in placed])
-    dealt: list[pytest.Item] = []
-    for worker in range(workers):
-        begin = [item for file in files[worker::workers] for item in file]
-        end = computing[worker * len(computing) // workers : (worker + 1) * len(computing) // workers]
-        number = (len(items) - len(dealt)) // (workers - worker)
-        dealt += [*begin, *islice(others, max(0, number - len(begin) - len(end))), *end]
-    assert len(dealt) == len(items), "every test has a worker"
-    items[:] = dealt
+    long = {item.path for item in items if item.get_closest_marker("takes_long")}
+
+    def turn(item: pytest.Item) -> tuple[int, Path]:
+        folder = item.path.parent.name
+        if item.path in long or item.path.name in TAKE_LONG:
+            return -1, item.path
+        return ONLY_COMPUTE.index(folder) + 1 if folder in ONLY_COMPUTE else 0, item.path
+
+    items.sort(key=turn)  # whatever `_begin_elsewhere` did
 
 
 @pytest.hookimpl(wrapper=True)

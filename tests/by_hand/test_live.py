@@ -15,7 +15,7 @@ from tests.by_hand.picture import WORDS, cut_off_the_leader, live_page
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 
-pytestmark = pytest.mark.takes_long  # else idle workers take some of these, and each starts a browser
+pytestmark = pytest.mark.takes_long
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ from cutheal.harness.programs.evidence import (
     judged,
 )
 
-pytestmark = pytest.mark.takes_long  # else idle workers take some of these, and each starts the containers
+pytestmark = pytest.mark.takes_long
 
 UNUSUAL = """
 services:

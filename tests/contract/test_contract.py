@@ -7,6 +7,8 @@ import pytest
 from tests.contract.catalogue import DEAF, Check, checks, verify
 from tests.contract.start import SERVERS, Servers
 
+pytestmark = pytest.mark.takes_long
+
 
 @pytest.fixture(scope="session")
 def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:

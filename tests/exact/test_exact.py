@@ -136,6 +136,7 @@ def test_a_program_that_goes_on_without_a_call_is_named_with_its_place(run, monk
     assert "in wait_for_nobody" in said
 
 
+@pytest.mark.takes_long
 def test_a_test_that_fails_inside_is_reported_as_any_other(built, pytester, monkeypatch):
     pytester.makepyfile(
         """

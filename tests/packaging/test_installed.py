@@ -13,7 +13,7 @@ import pytest
 from tests.pages import ROOT
 from tests.plugin.warm_pytest import WITHOUT
 
-pytestmark = pytest.mark.takes_long  # else idle workers take some of these, and each installs anew
+pytestmark = pytest.mark.takes_long
 
 AS_SOMEBODY = ("-c", "user.name=nobody", "-c", "user.email=nobody@localhost")
 

@@ -16,7 +16,7 @@ from tests.report.bundles import BEGIN, UNTRUSTED, Call, S, drawn, listed, opene
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 
-pytestmark = pytest.mark.takes_long  # else idle workers take some of these, and each starts a browser
+pytestmark = pytest.mark.takes_long
 
 
 def test_each_message_is_an_arrow(page: "Page", tmp_path: Path) -> None:

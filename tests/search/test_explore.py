@@ -32,6 +32,7 @@ WITHIN_REAL_S = 60.0
 NODES = ("s1", "s2", "s3", "s4", "s5")
 
 
+@pytest.mark.takes_long
 def test_a_service_that_never_tells_again_is_found_out(
     examples: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
