@@ -185,7 +185,7 @@ def test_the_list_has_what_is_in_view(page: "Page", tmp_path: Path) -> None:
     call = {"type": "invoke", "f": "write", "key": "a", "value": 1}
     events = [call | {"process": s, "time_ns": BEGIN + s * S} for s in (1, 6)]
     opened(page, write_bundle(tmp_path, events=events))
-    page.goto(f"{page.url.partition('#')[0]}#from=1900&to=2500")
+    page.evaluate("location.hash = 'from=1900&to=2500'; settle()")  # as the page writes its own address
     drawn(page, "operations", 1)
     listed(page, 1)
     assert "isolate s1" in page.inner_text(".line")

@@ -335,8 +335,8 @@ element("silent").hidden = messages.length > 0 || !story.nodes.length || Boolean
 timeline.setAttribute("aria-label", `Timeline of ${sizes}; the list below has the same as text`);
 
 // An address leads to what was in view when it was copied.
-function followAddress() {
-  const said = new URLSearchParams(location.hash.slice(1)), number = (name) => Number.parseFloat(said.get(name));
+function followAddress(address) {
+  const said = new URLSearchParams(new URL(address).hash.slice(1)), number = (name) => Number.parseFloat(said.get(name));
   showRows(said.get("only") ?? "", said.getAll("hide"));
   if (said.get("finding")) showFinding(number("finding") - 1);
   if (said.get("find")) setFind(said.get("find"));
@@ -360,10 +360,11 @@ window.addEventListener("afterprint", () => {
   view.isPrinted = false;
   setTheme(themeBefore);
 });
-if (!story.live) window.addEventListener("hashchange", followAddress);
+// By the time of the event, `settle` may have put the view of before into the address again.
+if (!story.live) window.addEventListener("hashchange", (event) => followAddress(event.newURL));
 layOut();
 new ResizeObserver(() => { redraw(); showLines(); }).observe(lanes);
 setTheme(window.matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light");
 if (story.findings.length || !logLines.length) listed.add("operation");
-if (!story.live) followAddress();
+if (!story.live) followAddress(location.href);
 fillList();
