@@ -19,7 +19,7 @@ LOGGING = (
     "/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-simple.jar"  # else Debian's servers log nothing
 )
 START = f"""
-export JVMFLAGS=-Xbootclasspath/a:{LOGGING}
+export JVMFLAGS="-Xbootclasspath/a:{LOGGING} -XX:TieredStopAtLevel=1"  # a short life needs no better code
 mkdir -p data && hostname | tr -d s > data/myid
 cat > zoo.cfg <<END
 tickTime=2000

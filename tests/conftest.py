@@ -32,9 +32,7 @@ def pytest_configure(config: pytest.Config) -> None:
     only_deals = config.getoption("dist") != "no" and bool(config.getoption("tx"))  # all workers wait for it
     if has_hypothesis and not only_deals and not config.getoption("--hypothesis-profile"):
         _let_examples_take_their_time()
-    config.addinivalue_line(
-        "markers", "takes_long: its file takes 10 s and more; begins early"
-    )
+    config.addinivalue_line("markers", "takes_long: its file takes 10 s and more; begins early")
     config.addinivalue_line(
         "markers", "endpoint(*routes): routes this test asks, as `GET /path`; every route has one"
     )

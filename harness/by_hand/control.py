@@ -25,7 +25,6 @@ from cutheal.harness.by_hand.events import LiveEvent
 from cutheal.harness.by_hand.hand_made import Origin
 from cutheal.harness.by_hand.watch import ClusterWatch
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.report.page import live_page
 
 HOST = "127.0.0.1"
 NAMES = (HOST, "localhost")
@@ -150,6 +149,8 @@ class _Handler(BaseHTTPRequestHandler):
                 last = fresh[-1].number if fresh else last
 
     def _show(self) -> None:
+        from cutheal.harness.report.page import live_page  # noqa: PLC0415 - 40 ms, for those who look
+
         self._say(HTTPStatus.OK, live_page(), HTML)
 
     def _say(self, status: HTTPStatus, body: Any, kind: str = JSON) -> None:

@@ -6,9 +6,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from rich.console import Console
-from rich.table import Table
-
 from cutheal.harness.client import DEFAULT_NAMESPACE, Instance, grouped_name, instance_from_json
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
@@ -243,6 +240,9 @@ def _introduce(session: Session, cluster: Cluster) -> None:
 
 
 def _show(phase: Phase) -> None:
+    from rich.console import Console  # noqa: PLC0415 - 50 ms that `cutheal up` and --json need not pay
+    from rich.table import Table  # noqa: PLC0415
+
     mark = "as specified" if phase.matches else "DIFFERS from the specification"
     table = Table("", "healthy", *SERVICES, title=f"{phase.name}: {mark}", title_justify="left")
     if phase.seen is not None:

@@ -8,11 +8,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from errno import EACCES, ENOSPC, EPERM, EUSERS
 from pathlib import Path
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from cutheal.harness.processes import kernel
 from cutheal.harness.processes.keeper import end_like
-from cutheal.harness.processes.protocol import Home
+
+if TYPE_CHECKING:
+    from cutheal.harness.processes.protocol import Home
 
 # An ordinary user may make namespaces too, in a user namespace where he is still himself: he has capabilities
 # there until he executes a program, and over nothing but what was made there. Invariant: what fails is an
@@ -187,7 +189,7 @@ class Tree:
         os._exit(0)
 
 
-def move_in(home: Home, tell_armed: Callable[[int, int], None]) -> Tree:
+def move_in(home: "Home", tell_armed: Callable[[int, int], None]) -> Tree:
     """Continue as the first process of a new tree on this host.
 
     Args:
@@ -211,7 +213,7 @@ def move_in(home: Home, tell_armed: Callable[[int, int], None]) -> Tree:
     return Tree(telling)
 
 
-def _enter_network(home: Home) -> None:
+def _enter_network(home: "Home") -> None:
     kept = f"/proc/{home.gateway_pid}"
     spaces = [] if os.geteuid() == 0 else [(f"{kept}/ns/user", "the users' namespace")]
     for path, what in [*spaces, (f"{kept}/fd/{home.network_fd}", f"the network of {home.name}")]:
@@ -220,7 +222,7 @@ def _enter_network(home: Home) -> None:
         os.close(descriptor)
 
 
-def _furnish(home: Home) -> None:
+def _furnish(home: "Home") -> None:
     """Have the tree see itself, its name, and the files that are this host's own."""
     own_mounts()
     unshare(NAMES | IPC, "what else a host has of its own")

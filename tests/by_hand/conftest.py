@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import requests
 
-from tests.report.conftest import FOUND
+from tests.report.conftest import FOUND, PLAIN
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
@@ -77,7 +77,7 @@ def chromium() -> Iterator["Browser"]:
 
     with sync_playwright() as playwright:
         names = "--host-resolver-rules=MAP other.example 127.0.0.1"
-        yield playwright.chromium.launch(executable_path=FOUND, args=["--no-sandbox", names])
+        yield playwright.chromium.launch(executable_path=FOUND, args=[*PLAIN, names])
 
 
 @pytest.fixture(scope="module")
@@ -91,6 +91,9 @@ def browser() -> Iterator["Browser"]:
 
 @pytest.fixture(scope="module")
 def client() -> Iterator[Client]:
-    """Of three nodes of nodecore that all tests of a file share: each leaves them whole."""
-    with running() as client:
+    """Of three nodes of nodecore that all tests of a file share: each leaves them whole.
+
+    No test waits for their timers, so these are slow: nodes that chatter take a tenth of a core.
+    """
+    with running(["--time-scale", "0.25"]) as client:
         yield client

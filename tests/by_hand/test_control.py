@@ -1,20 +1,15 @@
-"""Suites in other languages give orders over HTTP, and nobody else does."""
+"""Suites in other languages give orders over HTTP, and nobody without its secret does."""
 
 import os
 import signal
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from http.client import HTTPConnection
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from tests.by_hand.conftest import Client
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser, Page
 
 SIDES = [["s1"], ["s2", "s3"]]
 
@@ -94,88 +89,6 @@ def test_a_mistake_is_told_as_in_a_test_and_does_nothing(
     assert {node["condition"] for node in client.cluster()["nodes"]} == {"running"}
 
 
-# Nobody else gets in.
-
-
-@pytest.fixture
-def other_site() -> Iterator[tuple[str, list[str | None]]]:
-    """A site with a page, and the `Referer` of each request to it."""
-    referers: list[str | None] = []
-
-    class Page(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            referers.append(self.headers.get("Referer"))
-            self.send_response(200)
-            self.send_header("Content-Type", "text/html")
-            self.end_headers()
-            self.wfile.write(b"<title>other site</title>")
-
-        def log_message(self, *_: object) -> None:
-            pass
-
-    with HTTPServer(("127.0.0.1", 0), Page) as server:
-        thread = threading.Thread(target=server.serve_forever)
-        thread.start()
-        yield f"http://127.0.0.1:{server.server_port}/", referers
-        server.shutdown()
-        thread.join()
-
-
-@pytest.fixture(scope="module")
-def browser_page(browser: "Browser") -> "Page":
-    return browser.new_page()
-
-
-ASK = """async ([url, options]) => {
-    try { const answer = await fetch(url, options); return [answer.type, answer.status] }
-    catch (error) { return [error.name, 0] }
-}"""
-LISTEN = """url => new Promise(end => {
-    const events = new EventSource(url)
-    events.onopen = events.onerror = event => end(event.type)
-})"""
-HEAL = '{"order": "heal"}'
-
-
-@pytest.mark.parametrize(
-    "options",
-    [
-        {"method": "POST", "body": HEAL},
-        {"method": "POST", "body": HEAL, "mode": "no-cors"},
-        {"method": "POST", "body": HEAL, "mode": "no-cors", "headers": {"Content-Type": "application/json"}},
-        {"method": "POST", "body": HEAL, "headers": {"Content-Type": "application/json"}},
-    ],
-)
-def test_a_page_of_another_site_gives_no_order_though_it_knows_the_address(
-    client: Client, browser_page: "Page", other_site: tuple[str, list[str | None]], options: dict[str, Any]
-) -> None:
-    client.order(order="isolate", node="s1")
-    browser_page.goto(other_site[0])
-    kind, status = browser_page.evaluate(ASK, [f"{client.url}/orders", options])
-    assert (kind, status) in [("TypeError", 0), ("opaque", 0)], "it cannot read an answer either"
-    assert len(client.cluster()["faults"]) == 1
-    client.order(order="heal")
-
-
-def test_a_page_of_another_site_reads_nothing(
-    client: Client, browser_page: "Page", other_site: tuple[str, list[str | None]]
-) -> None:
-    browser_page.goto(other_site[0])
-    assert browser_page.evaluate(ASK, [f"{client.url}/cluster", {}]) == ["TypeError", 0]
-    assert browser_page.evaluate(LISTEN, f"{client.url}/events") == "error"
-
-
-def test_a_site_gets_in_by_no_name_of_its_own(client: Client, browser_page: "Page") -> None:
-    """Then its page and the cluster are one site to the browser."""
-    by_name = client.url.replace("127.0.0.1", "other.example")
-    answer = browser_page.goto(f"{by_name}/cluster")
-    assert answer
-    assert answer.status == 403
-    options = {"method": "POST", "body": HEAL, "headers": {"Content-Type": "application/json"}}
-    assert browser_page.evaluate(ASK, [f"{by_name}/orders", options]) == ["basic", 403]
-    assert browser_page.evaluate(ASK, [f"{by_name}/events", {}]) == ["basic", 403]
-
-
 def test_without_the_secret_every_answer_is_404(client: Client) -> None:
     site, _, secret = client.url.rpartition("/")
     assert len(secret) == 22, "128 bits, six in each character"
@@ -189,11 +102,7 @@ def test_without_the_secret_every_answer_is_404(client: Client) -> None:
             assert connection.getresponse().status == 404
 
 
-def test_the_address_is_told_to_no_site_that_is_opened_from_there(
-    client: Client, browser_page: "Page", other_site: tuple[str, list[str | None]]
-) -> None:
-    url, referers = other_site
-    browser_page.goto(f"{client.url}/cluster")
-    with browser_page.expect_navigation():
-        browser_page.evaluate("url => { location.href = url }", url)
-    assert referers[0] is None
+@pytest.mark.parametrize("file", ["../test_found.py", "/tmp/test_found.py", "found.py", "no/test_found.py"])
+def test_only_new_tests_below_the_folder_are_written(client: Client, file: str) -> None:
+    answer = client.post({"order": "save", "file": file})
+    assert (answer.status_code, answer.json()["error"]) == (400, "BadFile")

@@ -8,20 +8,25 @@ import subprocess
 import termios
 from collections.abc import Iterator
 from contextlib import suppress
+from importlib.util import find_spec
 
 import pytest
 
+from cutheal.harness.by_hand.asking import AskNode
 from cutheal.harness.by_hand.console import AnyOrder, BadOrder, Heal
 from cutheal.harness.faults.orders import CutApart, Isolate, LosePower, Restart, SetClock
 from cutheal.harness.processes.waiting import wait_for
 from tests.by_hand.conftest import ANSWER_REAL_S, UP
 
-pytest.importorskip("prompt_toolkit")
-
-from cutheal.harness.by_hand.asking import AskNode
-from cutheal.harness.by_hand.prompt import order_in
+pytestmark = pytest.mark.skipif(not find_spec("prompt_toolkit"), reason="no prompt_toolkit")
 
 SIDES = (("web",), ("db", "worker"))
+
+
+def order_in(line: str) -> AnyOrder | None:
+    from cutheal.harness.by_hand import prompt  # noqa: PLC0415 - a sixth of a second for each worker of -n
+
+    return prompt.order_in(line)
 
 
 @pytest.mark.parametrize(

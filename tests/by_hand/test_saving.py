@@ -111,12 +111,6 @@ def test_found(cluster):
     assert "1 passed" in outcome(warm_pytest, folder)
 
 
-@pytest.mark.parametrize("file", ["../test_found.py", "/tmp/test_found.py", "found.py", "no/test_found.py"])
-def test_only_new_tests_below_the_folder_are_written(client: Client, file: str) -> None:
-    answer = client.post({"order": "save", "file": file})
-    assert (answer.status_code, answer.json()["error"]) == (400, "BadFile")
-
-
 # How it is written.
 
 ORIGIN = Origin(keywords={"nodes": "3"}, agents={}, own_host=False, time_scale=0.05, command="cutheal up")

@@ -12,6 +12,7 @@ import pytest
 
 from cutheal import CannotDo, Command, ForeignProgram
 from cutheal.harness.programs import Capability
+from tests.plugin.warm_pytest import WITHOUT
 from tests.programs.test_same_ports import WORDS
 
 DAEMON = [sys.executable, str(Path(__file__).with_name("daemon.py"))]
@@ -67,4 +68,4 @@ def test_where_nobody_may_see_who_calls_no_cut_passes_for_another(pytester):
     """The tests of `unseen.py`, run by somebody who may not look into processes of others."""
     run = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", Path(__file__).with_name("unseen.py")]
     without = ["setpriv", "--bounding-set=-sys_ptrace", "--inh-caps=-sys_ptrace"] if os.getuid() == 0 else []
-    pytester.run(*without, *run).assert_outcomes(passed=3)
+    pytester.run(*without, *run, *WITHOUT.split()).assert_outcomes(passed=3)

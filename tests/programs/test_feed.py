@@ -16,13 +16,16 @@ MUCH_BYTES = 20 * 1024 * 1024
 def serve(node):
     readers: list[socket.socket] = []
     listener = socket.create_server((node.host, node.port))
-    threading.Thread(target=feed, args=[readers], daemon=True).start()
+    has_come = threading.Event()
+    threading.Thread(target=feed, args=[readers, has_come], daemon=True).start()
     while True:
         readers.append(listener.accept()[0])
+        has_come.set()
 
 
-def feed(readers):
-    while True:
+def feed(readers, has_come):
+    while readers or has_come.wait():
+        has_come.clear()
         for reader in [*readers]:
             try:
                 reader.sendall(CHUNK)

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
 BROWSERS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
 """The first is the same browser without a window, and takes a third less processor time."""
 FOUND = next(filter(None, map(shutil.which, BROWSERS)), None)
+PLAIN = ("--no-sandbox", "--disable-gpu", "--disable-software-rasterizer")
+"""Root may have no sandbox, and the pages need no graphics card to be imitated."""
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +24,7 @@ def tab() -> Iterator[tuple["Page", list[str]]]:
     from playwright.sync_api import sync_playwright  # noqa: PLC0415 - a fifth of a second for each worker of -n
 
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=FOUND, args=["--no-sandbox"])
+        browser = playwright.chromium.launch(executable_path=FOUND, args=PLAIN)
         opened = browser.new_page(color_scheme="light")
         complaints: list[str] = []
         opened.on("console", lambda said: complaints.append(said.text))
