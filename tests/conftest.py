@@ -6,6 +6,7 @@ import signal
 import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
+from zlib import crc32
 
 import pytest
 
@@ -19,8 +20,11 @@ TAKE_LONG = (
 )
 """Recipes for users to copy, in which no mark of ours can stand."""
 
-ONLY_COMPUTE = ("runtime", "simulation", "checkers", "core")
-"""Folders whose tests hardly ever wait, those with the shortest files last."""
+ONLY_COMPUTE = ("core", "simulation", "checkers")
+"""Folders whose tests hardly ever wait."""
+
+BETWEEN_LONG = 3
+"""How many other files begin between two long ones."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -28,9 +32,7 @@ def pytest_configure(config: pytest.Config) -> None:
     _hear_ctrl_c()
     _reach_loopback_without_a_proxy()
     _start_doubles_with_this_python()
-    has_hypothesis = config.pluginmanager.hasplugin("hypothesispytest")
-    only_deals = config.getoption("dist") != "no" and bool(config.getoption("tx"))  # all workers wait for it
-    if has_hypothesis and not only_deals and not config.getoption("--hypothesis-profile"):
+    if config.pluginmanager.hasplugin("hypothesispytest") and not config.getoption("--hypothesis-profile"):
         _let_examples_take_their_time()
     config.addinivalue_line("markers", "takes_long: its file takes 10 s and more; begins early")
     config.addinivalue_line(
@@ -39,19 +41,19 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with the files that take long, and end with those that only compute; workers take one each.
+    """Order the files so that no core is idle; each worker of `-n` takes the next one.
 
-    A test that waits at the end leaves the cores idle, and a long one has all others wait for it.
+    Long ones come early, or all would wait for them at the end. They take turns with the others, which come
+    in no order of their folders: most of a folder either waits or computes. What only computes comes last.
     """
-    long = {item.path for item in items if item.get_closest_marker("takes_long")}
-
-    def turn(item: pytest.Item) -> tuple[int, Path]:
-        folder = item.path.parent.name
-        if item.path in long or item.path.name in TAKE_LONG:
-            return -1, item.path
-        return ONLY_COMPUTE.index(folder) + 1 if folder in ONLY_COMPUTE else 0, item.path
-
-    items.sort(key=turn)  # whatever `_begin_elsewhere` did
+    marked = {item.path for item in items if item.get_closest_marker("takes_long")}
+    paths = sorted({item.path for item in items}, reverse=True)  # those of a search are the longest
+    long = [path for path in paths if path in marked or path.name in TAKE_LONG]
+    last = [path for path in paths if path.parent.name in ONLY_COMPUTE and path not in long]
+    others = sorted({*paths} - {*long, *last}, key=lambda path: (crc32(path.name.encode()), path))
+    turns = {path: BETWEEN_LONG * place for place, path in enumerate(long)}
+    turns |= {path: place for place, path in enumerate([*others, *last])}
+    items.sort(key=lambda item: (turns[item.path], item.path))
 
 
 @pytest.hookimpl(wrapper=True)

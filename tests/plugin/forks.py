@@ -5,6 +5,7 @@ and cutheal are given such a one where they would start an interpreter; all else
 who needs it, and does what it is told through a pipe or a socket.
 """
 
+import atexit
 import gc
 import json
 import os
@@ -13,10 +14,12 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Sequence
 from importlib import import_module
 from multiprocessing import connection
 from pathlib import Path
+from typing import NoReturn
 
 import pytest
 from execnet import gateway_io
@@ -247,10 +250,19 @@ def work() -> None:
     if line:
         have_launcher_forked()
         exec(eval(line), {"__name__": "__main__"})
-        sys.exit()
+        end(0)
     os._exit(0)  # the controller has ended, or let it go: nobody needed it
+
+
+def end(status: int) -> NoReturn:
+    """End as an interpreter does, but for freeing each object: a fork would copy all its memory for that."""
+    threading._shutdown()
+    atexit._run_exitfuncs()
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(status)
 
 
 if __name__ == "__main__":
     serve(sys.argv[1:])
-    sys.exit(pytest.main(sys.argv[1:], plugins=[sys.modules[__name__]]))
+    end(pytest.main(sys.argv[1:], plugins=[sys.modules[__name__]]))

@@ -8,7 +8,7 @@ import shutil
 import sys
 import warnings
 from collections.abc import Callable, Iterator
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -93,8 +93,10 @@ def killed_at(line: int, act: Callable[[], object]) -> bool:
 
 
 @pytest.fixture
-def written(tmp_path: Path) -> Path:
-    """A folder with promises and five entries."""
+def written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A folder with promises and five entries; little is in reserve, for it is copied a thousand times."""
+    for name in ("SPARE_BYTES", "_GROWTH_BYTES"):
+        monkeypatch.setattr(f"cutheal.nodecore.raft.storage.{name}", 8192)
     folder = opened(tmp_path / "written")
     folder.keep(KeepPromises(PROMISES))
     folder.keep(KeepEntries(0, ENTRIES))
@@ -104,21 +106,9 @@ def written(tmp_path: Path) -> Path:
 
 def kills(before: Path, act: Callable[[Path], object]) -> Iterator[Path]:
     """The folder as it is after a kill at each line of `act`, one after another."""
-
-    @cache
-    def content(file: str) -> tuple[bytes, int]:
-        whole = Path(file).read_bytes()
-        return whole.rstrip(b"\0"), len(whole)
-
-    def copy(file: str, to: str) -> None:
-        """Leave out the megabyte of zeros that a journal has in reserve: there are a thousand copies."""
-        written, length = content(file)
-        Path(to).write_bytes(written)
-        os.truncate(to, length)
-
     line = 0
     while True:
-        path = shutil.copytree(before, before.with_name(f"line {line}"), copy_function=copy)
+        path = shutil.copytree(before, before.with_name(f"line {line}"))
         if not killed_at(line, lambda: act(path)):  # noqa: B023  called before the next turn
             break
         yield path
