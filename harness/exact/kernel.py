@@ -21,7 +21,6 @@ from typing import IO
 
 from msgspec import Struct, json
 
-from cutheal.harness.links.server import cache_folder
 from cutheal.harness.processes import kernel
 
 INSTALL_COMMAND = "cutheal exact install"
@@ -97,6 +96,8 @@ def steady_environment() -> dict[str, str]:
 
 def cached_kernel() -> Path:
     """Return where `cutheal exact install` keeps the kernel that belongs to this version's patch."""
+    from cutheal.harness.links.server import cache_folder  # noqa: PLC0415 - as psutil below
+
     version = sha256(PATCH.read_bytes() + CONFIG.read_bytes()).hexdigest()[:12]
     return cache_folder("exact") / version / "linux"
 

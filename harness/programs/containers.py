@@ -16,7 +16,7 @@ from typing import ClassVar
 import msgspec
 
 from cutheal.harness.disks.syncs import blind_spot, podman_profile
-from cutheal.harness.processes.engine import Engine, NoContainers, find_engine, image_of
+from cutheal.harness.processes.engine import Engine, EngineRefused, NoContainers, find_engine, image_of
 from cutheal.harness.processes.own_time import IN_CONTAINER
 from cutheal.harness.processes.reaper import disk_folder
 from cutheal.harness.programs import forms
@@ -155,7 +155,9 @@ class Container:
         """Have the image here, and say so when that takes an engine's time. Raises NoContainers."""
         engine, words = find_engine(), ("build", "--tag", self.image, *self.build)
         if not self.build:
-            if not engine.has_image(self.image):
+            try:
+                image_of(engine, self.image)  # asked once, however many nodes have it
+            except EngineRefused:
                 self._pull(engine, tell)
         elif words not in _built:
             try:

@@ -17,6 +17,9 @@ BOOT_REAL_S = 120.0
 GONE_REAL_S = 60.0
 """It takes less than a second where the machine has time."""
 
+LOOK_REAL_S = 0.7
+"""A look is three calls of the engine."""
+
 HANGS = """
 from pathlib import Path
 
@@ -76,5 +79,5 @@ def test_nothing_is_left_of_a_run(engine, run, victim, how):
     firsts = [engine.state(container)["Pid"] for container in engine.names_of("container", name)]
     pids = kernel.trees(firsts)
     os.kill({"pytest": run.pid, "worker": launcher.ppid(), "launcher": launcher.pid}[victim], how)
-    wait_for("all to be gone", lambda: left_of(engine, name), lambda left: not left, GONE_REAL_S)
+    wait_for("all to be gone", lambda: left_of(engine, name), lambda left: not left, GONE_REAL_S, LOOK_REAL_S)
     assert not any(map(kernel.is_running, pids))

@@ -29,6 +29,7 @@ def ask(source, target):
     return source.api.get(f"/{target}:8000").text
 
 
+@pytest.mark.takes_long
 def test_the_test_reaches_a_node_around_all_cuts(hosts, tmp_path):
     s1, s2, s3 = hosts.nodes
     assert {node.port_of(8000) for node in hosts.nodes}.isdisjoint({8000})

@@ -65,6 +65,7 @@ def mute(cluster_factory):
         (lambda c: c.nodes[0].restart(), Capability.RESTART),
     ],
 )
+@pytest.mark.takes_long
 def test_what_it_cannot_do_is_said(mute, ask, lacking):
     with pytest.raises(CannotDo) as problem:
         ask(mute)

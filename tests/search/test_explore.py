@@ -36,6 +36,8 @@ NODES = ("s1", "s2", "s3", "s4", "s5")
 def test_a_service_that_never_tells_again_is_found_out(
     examples: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    test = examples / "test_board.py"
+    test.write_text(test.read_text().replace("for_s=30", "for_s=10"))  # it runs six times and more
     assert cli.main(["explore", "test_board.py", "--budget", "1m", "-n", "1", "--json"]) == ExitCode.NOT_SO
     told = json.loads(capsys.readouterr().out)
     assert told["reason"] == "NotReached: cluster.wait_converged(within_s=5)"
@@ -47,6 +49,7 @@ def test_a_service_that_never_tells_again_is_found_out(
 def test_what_cannot_be_explored_is_told(inner: InnerRun, capsys: pytest.CaptureFixture[str]) -> None:
     inner.prepare(
         test="""
+        @pytest.mark.cluster(nodes=1)
         def test_has_no_block(cluster):
             pass
 
@@ -185,6 +188,7 @@ def test_a_killed_search_takes_a_run_that_hangs_along(inner: InnerRun) -> None:
         from pathlib import Path
         from threading import Event
 
+        @pytest.mark.cluster(nodes=1)
         def test_hangs(cluster):
             with cluster.nemesis(for_s=1):
                 Path("hanging").write_text(str(os.getpid()))
@@ -246,6 +250,7 @@ def test_clients_ask_something_else_until_a_failure_is_replayed(
         from cutheal.harness.cluster.nemesis import BLOCKS
         from cutheal.harness.workload import Calls, WorkloadPlan
 
+        @pytest.mark.cluster(nodes=1)
         def test_it(cluster):
             with cluster.nemesis(for_s=1, dwell_s=1, faults=["pause"]):
                 calls = Calls(WorkloadPlan(), 0)
@@ -270,6 +275,7 @@ def test_a_defect_that_needs_no_fault_is_told(inner: InnerRun, capsys: pytest.Ca
         test="""
         from pathlib import Path
 
+        @pytest.mark.cluster(nodes=1)
         def test_it(cluster):
             with cluster.nemesis(for_s=1, dwell_s=1, faults=["pause"]):
                 is_first = not Path("began").exists()
@@ -354,6 +360,7 @@ def test_several_machines_search_until_one_has_found_something(inner: InnerRun) 
         test="""
         from cutheal.harness.cluster.nemesis import BLOCKS
 
+        @pytest.mark.cluster(nodes=1)
         def test_it(cluster):
             with cluster.nemesis(for_s=1, dwell_s=1, faults=["pause"]):
                 pass

@@ -87,7 +87,7 @@ def test_notes(cluster):
     cluster["s2"].resume()
     with cluster.partition(["s1"], ["s2", "s3"]):
         cluster["s1"].api.post("/", "note")
-    cluster.wait_converged(within_s=5)
+    assert all(node.api.get("/").json() for node in cluster.nodes)
 """
 
 
