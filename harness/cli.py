@@ -1,6 +1,7 @@
 """The command `cutheal`: what each word does, and with which exit code it ends."""
 
 import argparse
+import gc
 import sys
 from collections.abc import Sequence
 from importlib import import_module
@@ -26,7 +27,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     Whoever reads the output may stop early, as `head` does: no error, and nothing to be said.
     """
     try:
-        return _run(sys.argv[1:] if argv is None else argv)
+        return _run(sys.argv[1:] if argv is None else argv, is_own_process=argv is None)
     except BrokenPipeError:
         if is_read():
             raise  # not stdout's: a fault of cutheal itself
@@ -39,8 +40,11 @@ def main(argv: Sequence[str] | None = None) -> int:
         end_output()
 
 
-def _run(words: Sequence[str]) -> int:
-    arguments = parsed(_parser(_meant(words)), words)
+def _run(words: Sequence[str], *, is_own_process: bool) -> int:
+    parser = _parser(_meant(words))
+    if is_own_process:
+        gc.freeze()  # what is imported stays: to look through it at the end took a tenth of a short command
+    arguments = parsed(parser, words)
     try:
         return int(arguments.run(arguments))
     except getattr(arguments, "mistakes", ()) as mistake:  # the user's: the command names their types

@@ -14,11 +14,11 @@ from tests.plugin.warm_pytest import WarmPytest
 
 pytest_plugins = ["pytester"]
 
-TAKE_LONG = (
-    *("test_etcd_load.py", "test_galera.py", "test_nats.py", "test_nats_orders.py"),
-    *("test_redis_orders.py", "test_redis_sentinel.py", "test_serf.py"),
+UNDER_LOAD = (
+    *("test_etcd_load.py", "test_galera.py", "test_nats_orders.py", "test_postgresql.py"),
+    *("test_redis_orders.py", "test_redis_sentinel.py", "test_zookeeper.py"),
 )
-"""Recipes for users to copy, in which no mark of ours can stand."""
+"""Recipes that take as much of the cores as they get, for a set time: they come first, and share them."""
 
 ONLY_COMPUTE = ("core", "simulation", "checkers")
 """Folders whose tests hardly ever wait."""
@@ -48,11 +48,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """
     marked = {item.path for item in items if item.get_closest_marker("takes_long")}
     paths = sorted({item.path for item in items}, reverse=True)  # those of a search are the longest
-    long = [path for path in paths if path in marked or path.name in TAKE_LONG]
+    long = [path for path in paths if path in marked]
     last = [path for path in paths if path.parent.name in ONLY_COMPUTE and path not in long]
     others = sorted({*paths} - {*long, *last}, key=lambda path: (crc32(path.name.encode()), path))
     turns = {path: BETWEEN_LONG * place for place, path in enumerate(long)}
     turns |= {path: place for place, path in enumerate([*others, *last])}
+    turns |= {path: -1 for path in paths if path.name in UNDER_LOAD}
     items.sort(key=lambda item: (turns[item.path], item.path))
 
 

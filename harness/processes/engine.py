@@ -60,8 +60,13 @@ class EngineRefused(Exception):
     """The engine refused a call; the message has its own words."""
 
 
-def captured(command: Sequence[str], within_real_s: float | None = None) -> subprocess.CompletedProcess[str]:
-    """Run a command to its end, and keep what it says. Raises OSError, TimeoutExpired."""
+def captured(
+    command: Sequence[str], within_real_s: float | None = None, **variables: str
+) -> subprocess.CompletedProcess[str]:
+    """Run a command to its end, with these variables too; keep what it says.
+
+    Raises OSError, TimeoutExpired.
+    """
     return subprocess.run(
         command,
         capture_output=True,
@@ -70,6 +75,7 @@ def captured(command: Sequence[str], within_real_s: float | None = None) -> subp
         check=False,
         timeout=within_real_s,
         stdin=subprocess.DEVNULL,
+        env=os.environ | variables,
     )
 
 
@@ -92,7 +98,7 @@ class Engine(Struct, frozen=True):
     def ask(self, *words: str, within_real_s: float = ANSWER_REAL_S) -> str:
         """Call it, and return what it says."""
         try:
-            done = captured([self.path, *words], within_real_s)
+            done = captured([self.path, *words], within_real_s, GOGC="800")  # a fifth less work for Go
         except subprocess.TimeoutExpired:
             raise EngineRefused(f"{self.name} {words[0]}: no answer within {within_real_s:g} s") from None
         if done.returncode:

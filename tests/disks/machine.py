@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,6 +9,7 @@ from pathlib import Path
 
 from cutheal.harness.disks.control import DiskControl
 from tests.doubles.bound import controlled
+from tests.doubles.forked import Forked
 
 ROOT = Path(__file__).parent.parent.parent
 WITHIN_REAL_S = 60.0
@@ -31,9 +31,8 @@ class Machine:
         return told.strip()
 
     def start(self, code: str) -> subprocess.Popen[str]:
-        command = [sys.executable, "-m", "tests.disks.on_disk", str(self._uid)]
-        command += [str(self._folder / "disk"), str(self._folder / "mounts"), code]
-        return subprocess.Popen(command, cwd=ROOT, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        command = ["tests.disks.on_disk", self._uid, self._folder / "disk", self._folder / "mounts", code]
+        return Forked(command, cwd=ROOT, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
 
 @contextmanager
@@ -45,6 +44,5 @@ def machine_of(uid: int) -> Iterator[Machine]:
             os.chown(path, uid, uid)
         # No time passes for it: however slow this machine is, nothing reaches the disk by itself.
         server = "cutheal.harness.disks.server", folder / "behind", folder / "mounts", 0
-        who = {} if uid == os.getuid() else {"user": uid, "group": uid, "extra_groups": ()}
-        with controlled(DiskControl, *server, cwd=ROOT, **who) as (disk, _):
+        with controlled(DiskControl, *server, cwd=ROOT, user=uid) as (disk, _):
             yield Machine(folder, uid, disk)

@@ -4,7 +4,6 @@ Invariant: the process keeps its pid; what runs in it in the end is exactly the 
 """
 
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, TypeVar
@@ -13,6 +12,7 @@ from cutheal.harness.links.api import LinkServerDied
 from cutheal.harness.processes import kernel
 from cutheal.harness.processes.ports import Reservations
 from cutheal.harness.processes.waiting import wait_for
+from tests.doubles.forked import Forked
 
 Control = TypeVar("Control")
 ANSWERS_WITHIN_REAL_S = 60.0
@@ -35,8 +35,7 @@ def controlled(
     """Run a module that takes orders at an address, its first argument, until the block ends."""
     with Reservations() as ports:
         (address,) = ports.reserve(1)
-        command = [sys.executable, "-m", module, address, *map(str, arguments)]
-        with subprocess.Popen(command, **options) as process:
+        with Forked([module, address, *arguments], **options) as process:
             try:
                 answers = (OSError, LinkServerDied)
                 yield (

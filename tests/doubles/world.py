@@ -20,6 +20,7 @@ from cutheal.harness.processes.ports import Reservations
 from cutheal.harness.programs.protocol import PROBE_PATH, Probing
 from cutheal.harness.topology import Edge
 from tests.doubles.bound import bound
+from tests.doubles.forked import Forked
 from tests.doubles.greeted import Greeted
 from tests.doubles.standin import StandIn
 
@@ -36,15 +37,20 @@ class LinkServerProcess:
 
     def __init__(self, api_address: str, log: Path, path: Path = REAL, seed: int = 1) -> None:
         if path == EMBEDDED:
-            module = "cutheal.harness.links.embedded.main"
-            argv = [sys.executable, "-m", module, "--listen", api_address, "--seed", str(seed)]
+            start, argv = (
+                Forked,
+                ["cutheal.harness.links.embedded.main", "--listen", api_address, "--seed", seed],
+            )
         else:
-            argv = [*server_argv(find_server() if path == REAL else path, api_address)]
+            start, argv = (
+                subprocess.Popen,
+                bound(server_argv(find_server() if path == REAL else path, api_address)),
+            )
         self.log = log
         python = Path(sys.executable).parent  # for the deaf one, which is a script
         environment = {**os.environ, "LOG_LEVEL": "error", "PATH": f"{python}:{os.environ['PATH']}"}
         with log.open("ab") as written:
-            self.process = subprocess.Popen(bound(argv), env=environment, stdout=written, stderr=written)
+            self.process = start(argv, env=environment, stdout=written, stderr=written)
         self.api: ToxiproxyApi = wait_ready(api_address, pid=self.process.pid)
 
     def close(self) -> None:

@@ -10,13 +10,13 @@ from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.links.links import Links
 from cutheal.harness.processes import handle
 from tests.doubles.world import LinkWorld
-from tests.harness.warm_launchers import WarmLauncher
+from tests.harness.warm_launchers import warm_launcher
 
 
 @pytest.fixture
 def warm_launchers(monkeypatch: pytest.MonkeyPatch) -> None:
     """Sessions that a test starts in this process have launchers that are forked."""
-    monkeypatch.setattr(handle, "_execute", WarmLauncher)
+    monkeypatch.setattr(handle, "_execute", warm_launcher)
 
 
 @pytest.fixture

@@ -1,13 +1,11 @@
 """A host of its own, as a test holds it: it hands out sockets, and a socket stays on the host that made it.
 
-`python -m tests.hosts.host CHANNEL USER ADDRESS...` makes one: it sends its wire, then a socket for each kind
-that it is asked for.
+`python -m tests.hosts.host USER ADDRESS...` makes one: over its stdin, a Unix socket, it sends its wire,
+then a socket for each kind that it is asked for.
 """
 
-import ctypes
 import os
 import socket
-import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -15,6 +13,7 @@ from pathlib import Path
 
 from cutheal.harness.processes import namespaces
 from cutheal.harness.processes.network import make_network
+from tests.doubles.forked import Forked, become_user
 
 ROOT = Path(__file__).parents[2]
 WITHIN_REAL_S = 60.0
@@ -72,8 +71,7 @@ def host(name: str, addresses: Sequence[str], user: int) -> Iterator[tuple[Host,
         PermissionError: this machine does not allow it.
     """
     ours, theirs = socket.socketpair()
-    command = [sys.executable, "-m", "tests.hosts.host", str(theirs.fileno()), str(user), *addresses]
-    with ours, subprocess.Popen(command, cwd=ROOT, pass_fds=[theirs.fileno()]):
+    with ours, Forked([__name__, user, *addresses], cwd=ROOT, stdin=theirs):
         theirs.close()
         said, wires, _, _ = socket.recv_fds(ours, 1000, 1)
         if not wires:
@@ -102,13 +100,9 @@ def main(channel: socket.socket, user: int, addresses: Sequence[str]) -> None:
 
 def be_ordinary(user: int) -> None:
     """Be allowed as an ordinary user is."""
-    if os.getuid() != user:
-        os.setgroups([])
-        os.setresgid(user, user, user)
-        os.setresuid(user, user, user)
-    ctypes.CDLL(None).prctl(4, 1)  # a process that has changed its user could not write what follows
+    become_user(user)
     namespaces.become_able()
 
 
 if __name__ == "__main__":
-    main(socket.socket(fileno=int(sys.argv[1])), int(sys.argv[2]), sys.argv[3:])
+    main(socket.socket(fileno=0), int(sys.argv[1]), sys.argv[2:])

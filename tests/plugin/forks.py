@@ -16,7 +16,7 @@ import sys
 import tempfile
 import threading
 from collections.abc import Sequence
-from importlib import import_module
+from importlib import import_module, metadata
 from multiprocessing import connection
 from pathlib import Path
 from typing import NoReturn
@@ -49,6 +49,8 @@ GIVEN_BYTES_MAX = 1024 * 1024
 
 def serve(options: Sequence[str]) -> None:
     """Fork a process for each order, which returns from here; the parent never does."""
+    for name in ("entry_points", "files", "metadata"):
+        read_once(name)
     with Path(os.devnull).open("w") as null:
         sys.stdout = null
         pytest.main([*options, "-p", "no:cacheprovider"])  # by itself, so that it rewrites what it would
@@ -69,6 +71,18 @@ def serve(options: Sequence[str]) -> None:
         print(pid, flush=True)
         print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
     os._exit(0)
+
+
+def read_once(name: str) -> None:
+    """Keep something that each run of pytest reads anew of each installed package, in search of plugins."""
+    read, known = getattr(metadata.PathDistribution, name).fget, {}
+
+    def kept(package: metadata.PathDistribution) -> object:
+        if str(package._path) not in known:
+            known[str(package._path)] = read(package)
+        return known[str(package._path)]
+
+    setattr(metadata.PathDistribution, name, property(kept))
 
 
 def become(folder: str, environment: dict[str, str], arguments: list[str], *files: str) -> None:

@@ -64,7 +64,7 @@ MISSING = re.compile(
 
 @pytest.mark.takes_long
 def test_the_examples_of_all_pages_pass(
-    inner: InnerRun, pytester: pytest.Pytester, subtests: pytest.Subtests
+    inner: InnerRun, pytester: pytest.Pytester, subtests: pytest.Subtests, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Those of released pages too, each copied into an empty folder, with nothing but the plugin.
 
@@ -77,6 +77,7 @@ def test_the_examples_of_all_pages_pass(
         for number, text in enumerate(examples(path), 1)
     }
     pytester.makepyfile(**{name: text for text, name in found.items()})
+    monkeypatch.setenv("HYPOTHESIS_STORAGE_DIRECTORY", str(ROOT / ".hypothesis"))  # has read our source
     done = inner("-q", "-rp")
     missing = MISSING.findall("\n".join(done.outlines))
     for example, server in missing:

@@ -1,0 +1,90 @@
+"""`python -m MODULE` without a new interpreter: a fork of a process that has imported what it needs.
+
+To start an interpreter and to import the harness takes a tenth of a second of processor time, which most of
+the hundred and more servers of these tests do not live for. Invariant: it ends with the process that asked.
+"""
+
+import ctypes
+import os
+import runpy
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from multiprocessing import forkserver, get_context
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any
+
+from cutheal.harness.processes.kernel import arm_parent_death
+
+FORKS = get_context("forkserver")
+FORKS.set_forkserver_preload(
+    [
+        *("pytest", "cutheal.nodecore.__main__", "cutheal.harness.client", "cutheal.harness.disks.server"),
+        *("cutheal.harness.links.embedded.main", "cutheal.harness.processes.launcher", __name__),
+    ]
+)
+
+
+class Forked(subprocess.Popen):
+    """Runs a module as `Popen` would: `Forked(["cutheal.harness.links.relay", address], user=65534)`."""
+
+    def __init__(self, args: Sequence[object], *, user: int | None = None, **options: Any) -> None:
+        self._user = user
+        super().__init__([*map(str, args)], **options)
+
+    def _execute_child(self, args: list[str], *given: Any) -> None:
+        """Take the place of fork and exec; `Popen` has made the pipes."""
+        folder, environment, pipes = given[4], given[5], given[9:15]
+        wanted = (pipes[0], pipes[3], pipes[5])  # the child's ends; -1: as this process has it
+        streams = [Connection(os.dup(number if fd == -1 else fd)) for number, fd in enumerate(wanted)]
+        where = str(folder or Path.cwd()), dict(environment or os.environ)
+        self._process = FORKS.Process(target=run, args=(args, streams, *where, self._user), daemon=True)
+        self._process.start()
+        self.pid = self._process.pid
+        for stream in streams:
+            stream.close()
+        self._close_pipe_fds(*pipes)
+
+    def poll(self) -> int | None:
+        self.returncode = self._process.exitcode
+        return self.returncode
+
+    def wait(self, timeout: float | None = None) -> int:
+        self._process.join(timeout)
+        if self.poll() is None:
+            raise subprocess.TimeoutExpired(self.args, timeout or 0)
+        return self.returncode
+
+
+def run(
+    args: list[str],
+    streams: Sequence[Connection],
+    folder: str,
+    environment: Mapping[str, str],
+    user: int | None,
+) -> None:
+    """Take on what a new process would have been given, and run the module."""
+    for number, stream in enumerate(streams):
+        os.dup2(stream.fileno(), number)
+        stream.close()
+    sys.stdin = os.fdopen(0, closefd=False)
+    os.chdir(folder)
+    os.environ.clear()
+    os.environ.update(environment)
+    if user is not None:
+        become_user(user)
+    arm_parent_death()  # of the server of forks, which ends with the last who holds its descriptor:
+    os.close(forkserver._forkserver._forkserver_alive_fd)
+    sys.argv = args
+    sys.modules.pop(args[0], None)
+    runpy.run_module(args[0], run_name="__main__", alter_sys=True)
+
+
+def become_user(user: int) -> None:
+    """Be this user, as if he had started the process."""
+    if os.getuid() != user:
+        os.setgroups([])
+        os.setresgid(user, user, user)
+        os.setresuid(user, user, user)
+    ctypes.CDLL(None).prctl(4, 1)  # else a process that has changed its user may not write in its own /proc
