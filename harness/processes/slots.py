@@ -12,6 +12,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from io import FileIO
 from pathlib import Path
 
 from cutheal.clock import monotonic
@@ -204,7 +205,7 @@ class _Claim:
         self.who = who
         self._turnstile = _open(folder / TURNSTILE)
         self._free = [_open(folder / f"slot-{index}") for index in range(capacity)]
-        self._mine: list[int] = []
+        self._mine: list[FileIO] = []
 
     @property
     def count(self) -> int:
@@ -222,42 +223,43 @@ class _Claim:
 
     def take_what_is_free(self) -> None:
         """Lock free slots, up to the wanted number."""
-        for descriptor in list(self._free):
-            if self.count < self.wanted and _lock(descriptor):
-                self._free.remove(descriptor)
-                self._mine.append(descriptor)
-                os.ftruncate(descriptor, 0)
-                os.pwrite(descriptor, f"{self.who} (pid {os.getpid()})".encode(), 0)
+        for file in list(self._free):
+            if self.count < self.wanted and _lock(file):
+                self._free.remove(file)
+                self._mine.append(file)
+                file.truncate(0)
+                file.write(f"{self.who} (pid {os.getpid()})".encode())
 
     def describe(self) -> str:
         """Say what it has, and who holds the others."""
-        holders = Counter(_signature(descriptor) for descriptor in self._free)
+        holders = Counter(_signature(file) for file in self._free)
         held = ", ".join(f"{holder}: {count}" for holder, count in sorted(holders.items()))
         return f"{self.count} of {self.wanted}; the others were last taken by {held}"
 
     def release(self) -> None:
         """Free everything."""
-        for descriptor in (self._turnstile, *self._free, *self._mine):
-            _close(descriptor)
+        for file in (self._turnstile, *self._free, *self._mine):
+            _close(file)
 
 
-def _open(path: Path) -> int:
-    return os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+def _open(path: Path) -> FileIO:
+    """No bare descriptor: what Ctrl-C leaves of a claim is closed by the garbage collector."""
+    return FileIO(path, "a+")
 
 
-def _lock(descriptor: int) -> bool:
+def _lock(file: FileIO) -> bool:
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True
 
 
-def _close(descriptor: int) -> None:
+def _close(file: FileIO) -> None:
     """Closing alone would not end a lock: a process that was forked meanwhile has the descriptor too."""
-    fcntl.flock(descriptor, fcntl.LOCK_UN)
-    os.close(descriptor)
+    fcntl.flock(file, fcntl.LOCK_UN)
+    file.close()
 
 
-def _signature(descriptor: int) -> str:
-    return os.pread(descriptor, 256, 0).decode(errors="replace") or "nobody yet"
+def _signature(file: FileIO) -> str:
+    return os.pread(file.fileno(), 256, 0).decode(errors="replace") or "nobody yet"

@@ -37,15 +37,10 @@ class LinkServerProcess:
 
     def __init__(self, api_address: str, log: Path, path: Path = REAL, seed: int = 1) -> None:
         if path == EMBEDDED:
-            start, argv = (
-                Forked,
-                ["cutheal.harness.links.embedded.main", "--listen", api_address, "--seed", seed],
-            )
+            argv = ["cutheal.harness.links.embedded.main", "--listen", api_address, "--seed", seed]
         else:
-            start, argv = (
-                subprocess.Popen,
-                bound(server_argv(find_server() if path == REAL else path, api_address)),
-            )
+            argv = bound(server_argv(find_server() if path == REAL else path, api_address))
+        start = Forked if path == EMBEDDED else subprocess.Popen
         self.log = log
         python = Path(sys.executable).parent  # for the deaf one, which is a script
         environment = {**os.environ, "LOG_LEVEL": "error", "PATH": f"{python}:{os.environ['PATH']}"}

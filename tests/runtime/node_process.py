@@ -15,6 +15,7 @@ import requests
 from cutheal.harness.processes.logs import last_lines
 from cutheal.harness.processes.waiting import wait_for
 from tests.doubles.bound import bound
+from tests.doubles.forked import Forked
 
 START_REAL_S = 30.0
 """Of a process that imports everything, on a machine that is busy with other tests."""
@@ -60,8 +61,11 @@ def node_process(folder: Path, *flags: str, prefix: Sequence[str] = ()) -> Itera
     name = flags[flags.index("--name") + 1] if "--name" in flags else "node"
     log = folder / f"{name}.log"
     with log.open("w") as stderr:
-        command = bound([*prefix, sys.executable, "-m", "cutheal.nodecore", *flags])
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=stderr, text=True)
+        words, streams = ["cutheal.nodecore.__main__", *flags], {"stdout": subprocess.PIPE, "stderr": stderr}
+        if prefix:
+            process = subprocess.Popen(bound([*prefix, sys.executable, "-m", *words]), text=True, **streams)
+        else:
+            process = Forked(words, text=True, **streams)
     session = requests.Session()
     session.trust_env = False
     try:
