@@ -14,6 +14,7 @@ from itertools import count
 from math import ceil
 from pathlib import Path
 from random import Random
+from threading import Lock
 
 from msgspec import Struct, field
 
@@ -98,7 +99,7 @@ class Session:
         self._slots = Slots(options.run_folder / SLOTS, self.slots_capacity)
         self.reuse = Reuse(self._slots, options.run_folder / STARTS_QUICKLY)
         self.server_links = ServerLinks(lambda: self.link_server)
-        self._canary = Canary()
+        self._canary, self._watching = Canary(), Lock()
         self._launcher, self._links = self._begin()
         run_folders.sweep(options.run_folder.parent)
 
@@ -313,7 +314,7 @@ class Session:
             parties.hurry = parties.speed
             parties.is_quick = parties.hurry > 1
         self._open[name] = parties
-        self._canary.start()
+        self._watch()
         return parties
 
     def _close_parties(self, name: str) -> None:
@@ -324,8 +325,12 @@ class Session:
             except KeyboardInterrupt:  # what remains goes with the session, which ends
                 self._open[name] = parties
                 raise
-        if not self._open:  # tests without a cluster are not woken fifty times a second
-            self._canary.stop()
+        self._watch()
+
+    def _watch(self) -> None:
+        """Watch for stalls while a cluster is open; tests without one are not woken fifty times a second."""
+        with self._watching:  # one thread may close the last cluster while another one opens the next
+            (self._canary.start if self._open else self._canary.stop)()
 
     def _join(self, name: str, spec: ClusterSpec, seed: int) -> Network:
         """Return what joins the nodes: wires between hosts of their own, or links on this one."""

@@ -72,11 +72,12 @@ class Canary:
 
     def stop(self) -> None:
         """End the thread; what it has seen stays readable."""
-        if self._thread is not None:
+        thread, self._thread = self._thread, None
+        if thread is not None:
             self._note()  # of a stall that has only just ended
             self._stopping.set()
-            self._thread.join()
-            self._thread = None
+            if thread.is_alive():  # Ctrl-C may have come while it was started
+                thread.join()
 
     def worst_since(self, monotonic: float) -> float:
         """Return the longest stall, in real seconds, after this CLOCK_MONOTONIC time."""

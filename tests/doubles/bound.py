@@ -18,6 +18,7 @@ Control = TypeVar("Control")
 ANSWERS_WITHIN_REAL_S = 60.0
 
 _BIND = ("setpriv", "--pdeathsig", "KILL") if kernel.LINUX else ()
+"""Of util-linux; other kernels have no such bond."""
 
 
 def bound(argv: Sequence[str]) -> list[str]:

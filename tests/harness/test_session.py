@@ -10,6 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from cutheal.clock import monotonic
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.node import _empty
 from cutheal.harness.cluster.recording import LINK_SERVER_REPLACED
@@ -289,3 +290,16 @@ def test_a_link_to_a_folder_is_removed_and_what_it_leads_to_is_not(tmp_path: Pat
     _empty(data)
     assert list(data.iterdir()) == []
     assert list(outside.iterdir()) == [outside / "kept"]
+
+
+def test_stalls_count_while_a_cluster_is_open_and_not_between_two(session: Session) -> None:
+    def is_seen_to_stall() -> bool:
+        before = session.lost_since(0)
+        with session._canary._noting:
+            session._canary._due = monotonic() - 5  # as if it had not run since
+        return session.lost_since(0) - before >= 5
+
+    for _ in range(2):
+        with session.cluster(ClusterSpec(nodes=1), owner="test"):
+            assert is_seen_to_stall()
+        assert not is_seen_to_stall()
