@@ -3,7 +3,7 @@
 import socket
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -300,6 +300,6 @@ def test_stalls_count_while_a_cluster_is_open_and_not_between_two(session: Sessi
         return session.lost_since(0) - before >= 5
 
     for _ in range(2):
-        with session.cluster(ClusterSpec(nodes=1), owner="test"):
+        with closing(session.cluster(ClusterSpec(nodes=1), owner="test")):
             assert is_seen_to_stall()
         assert not is_seen_to_stall()
