@@ -12,7 +12,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from io import FileIO
+from functools import partial
 from pathlib import Path
 
 from cutheal.clock import monotonic
@@ -109,8 +109,9 @@ class Slots:
 
         Raises WaitTimeout after `within_real_s`.
         """
-        claim = _Claim(self.folder, self.capacity, min(weight, self.capacity), who)
+        claim = _Claim(self.folder, min(weight, self.capacity), who)
         try:
+            claim.open(self.capacity)  # takes long enough for a Ctrl-C to come meanwhile
             with self._lock:
                 holds_already = any(other.count for other in self._claims)
                 self._claims.add(claim)
@@ -199,13 +200,19 @@ class Room:
 class _Claim:
     """The slots that one `take` has and wants: one locked file each, its content names the holder."""
 
-    def __init__(self, folder: Path, capacity: int, wanted: int, who: str) -> None:
+    def __init__(self, folder: Path, wanted: int, who: str) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self.wanted = wanted
         self.who = who
         self._turnstile = _open(folder / TURNSTILE)
-        self._free = [_open(folder / f"slot-{index}") for index in range(capacity)]
-        self._mine: list[FileIO] = []
+        self._folder = folder
+        self._free: list[int] = []
+        self._mine: list[int] = []
+
+    def open(self, capacity: int) -> None:
+        """Open the file of each slot; `release` closes those that it came to."""
+        paths = [self._folder / f"slot-{index}" for index in range(capacity)]
+        self._free.extend(map(_open, paths))
 
     @property
     def count(self) -> int:
@@ -223,43 +230,42 @@ class _Claim:
 
     def take_what_is_free(self) -> None:
         """Lock free slots, up to the wanted number."""
-        for file in list(self._free):
-            if self.count < self.wanted and _lock(file):
-                self._free.remove(file)
-                self._mine.append(file)
-                file.truncate(0)
-                file.write(f"{self.who} (pid {os.getpid()})".encode())
+        for descriptor in list(self._free):
+            if self.count < self.wanted and _lock(descriptor):
+                self._free.remove(descriptor)
+                self._mine.append(descriptor)
+                os.ftruncate(descriptor, 0)
+                os.pwrite(descriptor, f"{self.who} (pid {os.getpid()})".encode(), 0)
 
     def describe(self) -> str:
         """Say what it has, and who holds the others."""
-        holders = Counter(_signature(file) for file in self._free)
+        holders = Counter(_signature(descriptor) for descriptor in self._free)
         held = ", ".join(f"{holder}: {count}" for holder, count in sorted(holders.items()))
         return f"{self.count} of {self.wanted}; the others were last taken by {held}"
 
     def release(self) -> None:
         """Free everything."""
-        for file in (self._turnstile, *self._free, *self._mine):
-            _close(file)
+        for descriptor in (self._turnstile, *self._free, *self._mine):
+            _close(descriptor)
 
 
-def _open(path: Path) -> FileIO:
-    """No bare descriptor: what Ctrl-C leaves of a claim is closed by the garbage collector."""
-    return FileIO(path, "a+")
+_open = partial(os.open, flags=os.O_RDWR | os.O_CREAT, mode=0o644)
+"""No function of ours: Ctrl-C would come between the opening and the noting of the descriptor."""
 
 
-def _lock(file: FileIO) -> bool:
+def _lock(descriptor: int) -> bool:
     try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True
 
 
-def _close(file: FileIO) -> None:
+def _close(descriptor: int) -> None:
     """Closing alone would not end a lock: a process that was forked meanwhile has the descriptor too."""
-    fcntl.flock(file, fcntl.LOCK_UN)
-    file.close()
+    fcntl.flock(descriptor, fcntl.LOCK_UN)
+    os.close(descriptor)
 
 
-def _signature(file: FileIO) -> str:
-    return os.pread(file.fileno(), 256, 0).decode(errors="replace") or "nobody yet"
+def _signature(descriptor: int) -> str:
+    return os.pread(descriptor, 256, 0).decode(errors="replace") or "nobody yet"

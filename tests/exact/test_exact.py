@@ -13,9 +13,9 @@ import pytest
 
 from cutheal.harness.exact import kernel
 from cutheal.harness.exact.kernel import Job, NoKernel, find_kernel, needed_folders
-from tests.plugin.conftest import inner, link_server
+from tests.plugin.warm_pytest import WITHOUT
 
-__all__ = ["inner", "link_server"]
+pytest_plugins = ["pytester"]
 
 MEETING = """
 import os, random, socket, time
@@ -137,7 +137,7 @@ def test_a_program_that_goes_on_without_a_call_is_named_with_its_place(run, monk
 
 
 @pytest.mark.takes_long
-def test_a_test_that_fails_inside_is_reported_as_any_other(built, pytester, inner, monkeypatch):
+def test_a_test_that_fails_inside_is_reported_as_any_other(built, pytester, monkeypatch):
     pytester.makepyfile(
         """
         import os
@@ -153,7 +153,7 @@ def test_a_test_that_fails_inside_is_reported_as_any_other(built, pytester, inne
     )
     for name, value in {kernel.VARIABLE: str(built), "SHOP": "open", "SSH_TTY": "/dev/pts/7"}.items():
         monkeypatch.setenv(name, value)
-    told = inner("--cutheal-exact=7", "-p", "no:randomly")
+    told = pytester.runpytest_subprocess("--cutheal-exact=7", "-p", "no:randomly", *WITHOUT.split())
     told.assert_outcomes(failed=1, passed=1)
     assert "assert 3 == 4" in told.stdout.str()
     again = "again, to the byte: *::test_three_are_four *--cutheal-exact=7*"

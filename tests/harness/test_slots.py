@@ -69,8 +69,8 @@ def test_a_forked_child_that_lives_on_keeps_no_slots(tmp_path):
     with ExitStack() as child:
         with slots.take(2, who="gw0"):
             (claim,) = slots._claims
-            for file in claim._mine:
-                child.callback(os.close, os.dup(file.fileno()))
+            for descriptor in claim._mine:
+                child.callback(os.close, os.dup(descriptor))
         with slots.take(2, who="gw1", within_real_s=0) as got:
             assert got == 2
 
