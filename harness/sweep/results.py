@@ -1,0 +1,303 @@
+"""The result of a sweep, as data. Every output format is rendered from these structs.
+
+They hold no request bodies or passwords, unless the user has asked for bodies.
+"""
+
+from enum import StrEnum
+
+import msgspec
+
+
+class FaultKind(StrEnum):
+    """What happens to the one request that a run targets. Fault IDs and marks contain these values."""
+
+    LOSE_REQUEST = "lose_request"
+    """The request never reaches the server, and the client gets a reset."""
+    LOSE_REPLY = "lose_reply"
+    """The server executes the request, and the client gets a reset instead of the reply."""
+    HALF_OPEN = "half_open"
+    """The server executes the request, and the connection stays silent. New connections work."""
+    LATE_REPLY = "late_reply"
+    """The reply arrives only after the client has stopped waiting for it."""
+    DEAD_CONNECTION = "dead_connection"
+    """The server has closed the pooled connections while they were idle."""
+
+
+class FindingKind(StrEnum):
+    """The kinds of bugs that a sweep reports, most serious first."""
+
+    UNSAFE_RETRY = "unsafe_retry"
+    DUPLICATE_WRITE = "duplicate_write"
+    PARTIAL_WRITE = "partial_write"
+    WRONG_STATUS = "wrong_status"
+    """A server's failure was answered with a 4xx status."""
+    MISDELIVERED_REPLY = "misdelivered_reply"
+    """A late reply reached the wrong caller. Only a deep sweep looks for this."""
+    NO_RECOVERY = "no_recovery"
+    """The client keeps failing after the fault has ended. Only a deep sweep looks for this."""
+
+    @property
+    def heading(self) -> str:
+        """The kind in prose, such as `unsafe retry`."""
+        return self.value.replace("_", " ")
+
+
+class AdviceKind(StrEnum):
+    """Weaknesses of a client's configuration. They never change the exit code."""
+
+    NO_TIMEOUT = "no_timeout"
+    DEAD_CONNECTIONS = "dead_connections"
+
+
+class SiteStatus(StrEnum):
+    """How far the sweep got with a call site."""
+
+    TRIED = "tried"
+    NOT_REACHED = "not_reached"
+    """The reference run reached it, but no run with a fault did."""
+    OUT_OF_TIME = "out_of_time"
+    """The time budget ran out, or the sweep was interrupted."""
+    NOT_REPEATABLE = "not_repeatable"
+    """The tests that reach it do not pass reliably without a fault."""
+    REMOTE_SERVER = "remote_server"
+    """Its server is on another machine, and the user has not named it."""
+
+
+class RequestOutcome(StrEnum):
+    """What became of one request."""
+
+    DELIVERED = "delivered"
+    REQUEST_LOST = "request_lost"
+    REPLY_LOST = "reply_lost"
+    REPLY_WITHHELD = "reply_withheld"
+    REPLY_LATE = "reply_late"
+
+
+class Frame(msgspec.Struct, frozen=True):
+    """A line of Python code.
+
+    Attributes:
+        path: Relative to pytest's root directory if `in_project`, and otherwise to the import path.
+        line: The line number, from 1.
+        function: The qualified name, such as `Stock.reserve`.
+        in_project: Whether the file belongs to the project, and not to a library.
+
+    """
+
+    path: str
+    line: int
+    function: str
+    in_project: bool = True
+
+    def __str__(self) -> str:
+        return f"{self.path}:{self.line} in {self.function}"
+
+
+class Server(msgspec.Struct, frozen=True, order=True):
+    """A server that the tests talk to.
+
+    Attributes:
+        protocol: Its name in prose, such as `Redis`.
+        address: `HOST:PORT`, or the path of a Unix socket.
+
+    """
+
+    protocol: str
+    address: str
+
+    def __str__(self) -> str:
+        return f"{self.protocol} at {self.address}"
+
+
+class CallSite(msgspec.Struct, frozen=True):
+    """A place in the project that sends one kind of request.
+
+    Attributes:
+        key: Identifies the site. It contains no line number or port, so it survives unrelated edits.
+        server: Where the request went in the reference run.
+        label: The request in a few words, such as `EXEC`.
+        frames: The innermost frames of the project, innermost first. Empty if the sender is not Python.
+        endpoint: The test client's request that was being served, such as `POST /orders`, if any.
+
+    """
+
+    key: str
+    server: Server
+    label: str
+    frames: tuple[Frame, ...]
+    endpoint: str | None = None
+
+    def __str__(self) -> str:
+        return f"{self.frames[0] if self.frames else self.endpoint or 'unknown caller'} ({self.label})"
+
+
+class SiteResult(msgspec.Struct, frozen=True):
+    """What the sweep did with a call site.
+
+    Attributes:
+        site: The call site.
+        status: Whether it was tried, or why not.
+        test: The node ID of the test that was chosen for it.
+        requests: How many requests it sent in the reference run.
+        faults: The faults that were injected at it.
+
+    """
+
+    site: CallSite
+    status: SiteStatus
+    test: str
+    requests: int
+    faults: tuple[FaultKind, ...] = ()
+
+
+class RequestRecord(msgspec.Struct, frozen=True):
+    """One of the requests around a fault.
+
+    Attributes:
+        offset_ms: The time since the faulted request, which is negative before it.
+        connection: The connection's number within the run, from 1.
+        server: Where it went.
+        label: The request in a few words.
+        frame: The innermost frame of the project, if it is known.
+        outcome: What became of it. Anything but `DELIVERED` marks the faulted request.
+        is_repeat: Whether it repeats the faulted request.
+        body: The start of the request, only with `--cutheal-sweep-bodies`.
+
+    """
+
+    offset_ms: float
+    connection: int
+    server: Server
+    label: str
+    frame: Frame | None
+    outcome: RequestOutcome = RequestOutcome.DELIVERED
+    is_repeat: bool = False
+    body: str | None = None
+
+
+class Fault(msgspec.Struct, frozen=True):
+    """One fault at one call site. `id` is the value for `--cutheal-fault`."""
+
+    id: str
+    kind: FaultKind
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """A bug at one call site, which appeared again beside a fault-free control run.
+
+    Attributes:
+        key: Identifies the finding in the file of accepted findings. It survives unrelated edits.
+        kind: The kind of bug.
+        site: Where the fault was injected.
+        fault: The fault that shows the bug.
+        test: The node ID of the test that shows it.
+        explanation: What happened, as lines that are ready to print.
+        reproduce: The shell command that repeats the run.
+        mark: The decorator that pins the fault on a test.
+        failure: The type and location of the exception that failed the test, if it failed.
+        requests: The requests around the fault, in order.
+
+    """
+
+    key: str
+    kind: FindingKind
+    site: CallSite
+    fault: Fault
+    test: str
+    explanation: tuple[str, ...]
+    reproduce: str
+    mark: str
+    failure: str | None = None
+    requests: tuple[RequestRecord, ...] = ()
+
+
+class FindingGroup(msgspec.Struct, frozen=True):
+    """Findings that have one cause.
+
+    Attributes:
+        key: Identifies the cause. It survives unrelated edits.
+        kind: The most serious kind among the findings.
+        cause: The frame that retries, which may be in a library. Without a retry, it is the call site.
+        findings: At least one, with the best example first.
+
+    """
+
+    key: str
+    kind: FindingKind
+    cause: Frame | None
+    findings: tuple[Finding, ...]
+
+
+class Advice(msgspec.Struct, frozen=True):
+    """A weakness of one client, which is reported once. `message` is ready to print after `advice: `."""
+
+    key: str
+    kind: AdviceKind
+    message: str
+    site: CallSite
+    fault: Fault
+    test: str
+    reproduce: str
+    requests: tuple[RequestRecord, ...] = ()
+
+
+class ServerTraffic(msgspec.Struct, frozen=True):
+    """What the tests sent to one server in the reference run, and whether it may get faults."""
+
+    server: Server
+    requests: int
+    call_sites: int
+    is_faulted: bool = True
+
+
+class ExcludedTest(msgspec.Struct, frozen=True):
+    """A test that got no faults. `reason` completes "The test ...", as in `fails without a fault`."""
+
+    test: str
+    reason: str
+
+
+class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
+    """Everything that a sweep found, and what it did not try.
+
+    Attributes:
+        root: pytest's root directory, to which paths and node IDs are relative.
+        is_deep: Whether `--cutheal-sweep-deep` was given.
+        is_interrupted: Whether Ctrl-C ended the sweep early.
+        tests: How many tests ran in the reference run.
+        excluded_tests: The tests that could not be used. Skipped tests are not listed.
+        servers: The traffic of the reference run, busiest server first.
+        sites: Every call site, whether or not it was tried.
+        groups: The confirmed findings by cause, most serious first.
+        advice: At most one of each kind for each client.
+        unconfirmed: Suspected findings that did not appear again. They are not counted as findings.
+        fault_runs: How many runs had a fault, confirmations included.
+        control_runs: How many fault-free runs followed the reference run.
+        reference_real_s: The wall-clock duration of the reference run.
+        duration_real_s: The wall-clock duration of the whole sweep.
+
+    """
+
+    root: str
+    is_deep: bool = False
+    is_interrupted: bool = False
+    tests: int = 0
+    excluded_tests: tuple[ExcludedTest, ...] = ()
+    servers: tuple[ServerTraffic, ...] = ()
+    sites: tuple[SiteResult, ...] = ()
+    groups: tuple[FindingGroup, ...] = ()
+    advice: tuple[Advice, ...] = ()
+    unconfirmed: tuple[Finding, ...] = ()
+    fault_runs: int = 0
+    control_runs: int = 0
+    reference_real_s: float = 0.0
+    duration_real_s: float = 0.0
+
+    @property
+    def findings(self) -> list[Finding]:
+        """The findings of all groups."""
+        return [finding for group in self.groups for finding in group.findings]
+
+    def sites_with(self, status: SiteStatus) -> list[SiteResult]:
+        """Return the call sites that have this status."""
+        return [site for site in self.sites if site.status is status]
