@@ -4,6 +4,7 @@
 "leftOut", so that nothing is dropped silently.
 """
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import accumulate
@@ -114,8 +115,14 @@ def _leaders(bundle: Bundle) -> list[Leadership]:
     periods = []
     for node in bundle.nodes:
         if node.name in bundle.logs:
-            periods += leaderships(node.name, bundle.logs[node.name].lines, node.states)
+            peers = {alias for other in bundle.nodes for alias in _aliases(other)} - _aliases(node)
+            periods += leaderships(node.name, bundle.logs[node.name].lines, node.states, peers)
     return sorted(periods, key=lambda period: period.since_ns)
+
+
+def _aliases(node: NodeRecord) -> set[str]:
+    """Return what logs may call a node. They lack the prefix that tells the clusters of one test apart."""
+    return {node.name, re.sub(r"^\d+-", "", node.name), node.address}
 
 
 def _leader_row(leader: Leadership, timeline: Timeline) -> Row:

@@ -4,33 +4,13 @@ Only a node's statements about itself count. During a partition two nodes may bo
 and the report must show exactly that.
 """
 
-import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
+from cutheal.harness.processes import leader_lines
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.report.node_logs import LoggedLine
 from cutheal.harness.report.run_record import Span
-
-_LEADS = re.compile(
-    r"(?i:\bleads(?: (?:in |the )?(?:term|epoch|cluster)\b|$)"
-    r"|\b(?:became|becom(?:es?|ing)|I am|I'm)(?: now)?(?: the| a)? (?:leader|master|primary)\b"
-    r"|\bentering leader state\b|\btransition to leader\b|\bpromoted self to leader\b"
-    r"|\bwon (?:the |an )?election\b|\bself is new .*\bleader\b)"
-    r"|\bLEADING\b|\bMASTER MODE enabled\b|\"newState\":\"PRIMARY\""
-)
-"""The wording of etcd, HashiCorp Raft, Kafka, Patroni, NATS, ZooKeeper, Redis and MongoDB."""
-
-_FOLLOWS = re.compile(
-    r"(?i:(?<!as )\bfollows\b(?!:)"
-    r"|\b(?:became|becom(?:es?|ing)|is now)(?: the| a)? (?:follower|candidate|replica|secondary)\b"
-    r"|\bentering (?:follower|candidate) state\b"
-    r"|\btransition to (?:follower|unattached|resigned|candidate|voted|prospective)"
-    r"|\bstep(?:s|ped|ping) down\b|\bdemot(?:ed|ing) self\b|\blost (?:its |the )?leadership\b"
-    r"|\bno (?:longer (?:the )?|\w+ )?leader\b|\bnew \w+ leader: )"
-    r"|\bFOLLOWING\b|\bLOOKING\b|^\d+:S |\"newState\":\"(?!PRIMARY)"
-)
-_TERM = re.compile(r"\bterm[ =:]+(\d+)", re.IGNORECASE)
 
 
 class Leadership(NamedTuple):
@@ -42,13 +22,15 @@ class Leadership(NamedTuple):
     term: str = ""
 
 
-def leaderships(node: str, lines: Iterable[LoggedLine], states: Sequence[Span]) -> list[Leadership]:
+def leaderships(
+    node: str, lines: Iterable[LoggedLine], states: Sequence[Span], peers: Collection[str] = ()
+) -> list[Leadership]:
     """Return the periods in which a node claimed to be the leader. Its exit ends such a period."""
     alive = (ProcessState.RUNNING, ProcessState.PAUSED)
     changes = [(state.since_ns, False, "") for state in states if state.what not in alive]
     logged = []
     for line in lines:
-        is_leader = None if line.is_continuation else claims_leadership(line)
+        is_leader = None if line.is_continuation else claims_leadership(line, peers)
         if is_leader is not None:
             logged.append((line.time_ns, is_leader, term_of(line)))
 
@@ -63,16 +45,14 @@ def leaderships(node: str, lines: Iterable[LoggedLine], states: Sequence[Span]) 
     return [*periods, current] if current else periods
 
 
-def claims_leadership(line: LoggedLine) -> bool | None:
+def claims_leadership(line: LoggedLine, peers: Collection[str] = ()) -> bool | None:
     """Return whether a node is the leader from this line of its log on, or None if the line does not say."""
     if line.fields:
         return line.fields.get("state") == "leader" if line.fields.get("event") == "raft_leader" else None
-    if _LEADS.search(line.text):
-        return True
-    return False if _FOLLOWS.search(line.text) else None
+    return leader_lines.claims_leadership(line.text, peers)
 
 
 def term_of(line: LoggedLine) -> str:
     """Return the term that a line names, as it appears in JSON: empty if there is none."""
-    match = _TERM.search(line.text)
-    return match[1] if match else ""
+    term = leader_lines.term_of(line.text)
+    return "" if term is None else str(term)

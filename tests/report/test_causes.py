@@ -171,3 +171,10 @@ def test_an_isolation_anomaly_is_described_in_plain_words_with_its_level(tmp_pat
     assert found["marks"] == [[0, "T1"], [1, "T2"]]
     assert [at for at, _ in found["moments"][-4:]] == [1000, 1100, 1200, 1300]
     assert page["operations"][0][4] == "append 1 to x, append 2 to y"
+
+
+def test_a_node_that_logs_the_election_of_a_peer_is_not_shown_as_the_leader(tmp_path: Path) -> None:
+    bundle = write_bundle(tmp_path, events=events(LOST))
+    log_of(bundle, "s1", (5.0, "s3 became leader at term 2"))
+    log_of(bundle, "s3", (5.0, "s3 became leader at term 2"))
+    assert [node for _, _, node, _ in build_document(bundle)["leaders"]] == ["s3"]

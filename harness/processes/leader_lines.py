@@ -1,0 +1,136 @@
+"""Recognizes the log lines in which a node says that it has become the leader, or no longer is.
+
+Only a node's statements about itself count. Most systems also log what they learn about their peers, often
+in the same words. A line in the format of a known system is therefore read by that system's rules alone, and
+any other line by rules for plain English that look at the subject of the sentence.
+"""
+
+import re
+from collections.abc import Collection
+from typing import NamedTuple
+
+
+class _LogFormat(NamedTuple):
+    """The patterns for one system's log. `leads` is tried before `follows`."""
+
+    identifies: re.Pattern[str]
+    leads: re.Pattern[str]
+    follows: re.Pattern[str]
+
+
+def _log_format(*, identifies: str, leads: str, follows: str) -> _LogFormat:
+    return _LogFormat(re.compile(identifies), re.compile(leads), re.compile(follows))
+
+
+# "Member is in new state" has the same attribute `newState`, but it is about a peer.
+_MONGODB_TRANSITION = r'"msg": ?"Replica set state transition".*"newState": ?"'
+_MONGODB = _log_format(
+    identifies=r'\{"t": ?\{"\$date"',
+    leads=_MONGODB_TRANSITION + 'PRIMARY"',
+    follows=_MONGODB_TRANSITION,
+)
+
+# A server logs its own state as a message of one word. "Notification: …" lines quote the states of peers.
+_ZOOKEEPER_MESSAGE = r'(?:^| - |"(?:msg|message)": ?")(?:%s)(?:\s*$|"| - LEADER ELECTION TOOK)'
+_ZOOKEEPER = _log_format(
+    identifies=r"\[myid[=:]|\borg\.apache\.zookeeper\.|\b(?:LEADING|FOLLOWING|LOOKING|OBSERVING)\b",
+    leads=_ZOOKEEPER_MESSAGE % "LEADING",
+    follows=_ZOOKEEPER_MESSAGE % "FOLLOWING|LOOKING|OBSERVING",
+)
+
+# The letter after the process ID is the role: M for a primary, S for a replica, and X for a Sentinel, whose
+# lines are all about other servers. The first primary never logs a promotion, so it counts as the leader once
+# it feeds a replica. The winner of a Redis Cluster election logs a few more lines as S.
+_REDIS = _log_format(
+    identifies=r"^\d+:[MSXC] ",
+    leads=r"^\d+:[MS] .*(?:\b(?:MASTER|PRIMARY) MODE enabled|\bFailover election won)"
+    r"|^\d+:M .*(?:\bSynchronization with (?:replica|slave) \S+ succeeded"
+    r"|\bPartial resynchronization request from \S+ accepted)",
+    follows=r"^\d+:S (?!.*\bafter (?:successful )?failover\b)",
+)
+
+# Each stream and consumer has a Raft group of its own. The leader is that of the metadata group.
+_NATS = _log_format(
+    identifies=r"\bJetStream cluster\b|\bRAFT \[",
+    leads=r"\bSelf is new JetStream cluster metadata leader",
+    follows=r"\bJetStream cluster (?:new (?:remote )?|no )metadata leader",
+)
+
+# Each partition has a leader of its own. The leader is that of the KRaft metadata quorum.
+_KAFKA = _log_format(
+    identifies=r"\[RaftManager |\((?:org\.apache\.)?kafka\.[\w.$]+\)$|\(state\.change\.logger\)$",
+    leads=r"\bCompleted transition to Leader",
+    follows=r"\bCompleted transition to ",
+)
+
+_LOG_FORMATS = (_MONGODB, _REDIS, _NATS, _KAFKA, _ZOOKEEPER)
+
+# These two also cover etcd, Patroni, and HashiCorp's Raft library, which Consul, Nomad and Vault use.
+_LEADS = re.compile(
+    r"\bleads(?: (?:in |the )?(?:term|epoch|cluster)\b|$)"
+    r"|\b(?:became|becomes|becoming|ha(?:s|ve) become|I am(?: \([^)]*\),?)?|I'm)"
+    r"(?: now)?(?: the| a)?(?: new| standby)? (?:leader|master|primary)\b"
+    r"|\bentering leader state\b|\btransition to leader\b|\bwon (?:the |an )?election\b"
+    r"|\bpromoted self to (?:a standby )?leader\b|\bacquired session lock as a leader\b"
+    r"|\binitialized a new cluster$",
+    re.IGNORECASE,
+)
+_FOLLOWS = re.compile(
+    r"(?<!as )\bfollows\b(?!:)"
+    r"|\b(?:became|becomes|becoming|ha(?:s|ve) become|is now|I am(?: \([^)]*\),?)?|I'm)"
+    r"(?: now)?(?: the| a)? (?:follower|(?:pre-)?candidate|replica|secondary)\b"
+    r"|\bentering (?:follower|candidate) state\b|\btransition to (?:follower|candidate)\b"
+    r"|\bstep(?:s|ped|ping) down\b|\blost (?:its |the )?leadership\b|\bno longer (?:the )?leader\b"
+    r"|\bdemot(?:ed|ing) (?:my)?self\b|\bfollowing (?:a different|new) leader\b|\bLeader key released\b",
+    re.IGNORECASE,
+)
+
+_HYPOTHETICAL = re.compile(
+    r"\b(?:not|never|if|whether|unless|until|before|without|to|from|of) $", re.IGNORECASE
+)
+"""Matches the text before a phrase that is not a statement of fact, as in "Not becoming primary"."""
+
+_SUBJECT = re.compile(
+    r"(?P<other>\b(?:peer|remote|another|other) )?"
+    r"""['"\[<]?(?P<name>[\w.:-]*\w)['"\]>]?"""
+    r"(?: \([^)]*\))?(?: (?:is|has|was|just|now))* $",
+    re.IGNORECASE,
+)
+"""Matches the end of the text before a verb, such as "peer s2 (10.0.0.2) has "."""
+
+_SUBJECT_LENGTH_MAX = 200
+_TERM = re.compile(
+    r'\bterm"?[ =:]+(\d{1,20})|\bCompleted transition to [^(]*\(.*?\bepoch=(\d{1,20})', re.IGNORECASE
+)
+
+
+def claims_leadership(text: str, peers: Collection[str] = ()) -> bool | None:
+    """Return whether a node is the leader from this line of its log on, or None if the line does not say.
+
+    Args:
+        text: The line.
+        peers: The names and addresses of the other nodes. A sentence about one of them does not count.
+    """
+    for log_format in _LOG_FORMATS:
+        if log_format.identifies.search(text):
+            if log_format.leads.search(text):
+                return True
+            return False if log_format.follows.search(text) else None
+    for phrases, is_leader in ((_LEADS, True), (_FOLLOWS, False)):
+        if any(_is_own_statement(text[: phrase.start()], peers) for phrase in phrases.finditer(text)):
+            return is_leader
+    return None
+
+
+def term_of(text: str) -> int | None:
+    """Return the Raft term or Kafka epoch that a line names, if any."""
+    match = _TERM.search(text)
+    return int(match[1] or match[2]) if match else None
+
+
+def _is_own_statement(text_before_phrase: str, peers: Collection[str]) -> bool:
+    context = text_before_phrase[-_SUBJECT_LENGTH_MAX:]
+    if _HYPOTHETICAL.search(context):
+        return False
+    subject = _SUBJECT.search(context)
+    return subject is None or not (subject["other"] or subject["name"] in peers)
