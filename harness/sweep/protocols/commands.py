@@ -1,0 +1,71 @@
+"""What the parsers report about a command and about a reply. Neither contains any payload."""
+
+from dataclasses import dataclass
+from enum import IntEnum, StrEnum
+
+
+class WireProtocol(StrEnum):
+    """The protocol of a connection. Requests in TLS and in unknown protocols are split by turn."""
+
+    REDIS = "Redis"
+    POSTGRESQL = "PostgreSQL"
+    MYSQL = "MySQL"
+    HTTP = "HTTP"
+    MEMCACHED = "memcached"
+    TLS = "TLS"
+    UNKNOWN = "unknown"
+
+
+class CommandEffect(IntEnum):
+    """What a command does to the server's data. A request has the highest effect among its commands."""
+
+    GOODBYE = 0
+    """It ends the connection."""
+    HANDSHAKE = 1
+    """It sets up the connection, for example by authenticating."""
+    CONTROL = 2
+    """It changes no data by itself: BEGIN, COMMIT, MULTI, EXEC, PING, or preparing a statement."""
+    READ = 3
+    IDEMPOTENT_WRITE = 4
+    UNKNOWN = 5
+    """It may do anything: a script, a stored procedure, or encrypted bytes."""
+    NON_IDEMPOTENT_WRITE = 6
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """One Redis or memcached command, SQL statement or HTTP request.
+
+    Attributes:
+        verb: For example "INCRBY", "INSERT", "COMMIT", "POST" or "TLS".
+        target: The table of an SQL statement, or an HTTP path with `{id}` in place of each identifier.
+        digest: Equal for two commands with the same verb and arguments. HTTP headers and the names of
+            prepared statements do not count. Digests are comparable only within one process.
+    """
+
+    verb: str
+    target: str | None
+    effect: CommandEffect
+    digest: bytes
+
+    @property
+    def label(self) -> str:
+        """The verb and the target, such as "INSERT orders"."""
+        return f"{self.verb} {self.target}" if self.target else self.verb
+
+
+@dataclass(slots=True)
+class Reply:
+    """The server's whole response to a request.
+
+    Attributes:
+        is_error: The server rejected a command, or returned an HTTP status of 400 or more.
+        is_empty: The last command found or changed nothing: nil, an aborted EXEC, or no affected rows.
+        is_in_transaction: A transaction is open after this reply.
+        status: The HTTP status code.
+    """
+
+    is_error: bool = False
+    is_empty: bool = False
+    is_in_transaction: bool = False
+    status: int | None = None
