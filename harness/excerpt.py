@@ -27,7 +27,7 @@ def excerpt(text: str, chars_max: int = TEXT_CHARS_MAX) -> str:
     return _printable_lines(text[:half]) + omission + _printable_lines(text[-half:])
 
 
-def counted(number: int, noun: str) -> str:
+def pluralize(number: int, noun: str) -> str:
     """Format a number with a singular or plural noun, such as "1 key" or "12,000 keys"."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 

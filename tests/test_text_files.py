@@ -52,7 +52,7 @@ def test_an_empty_file_has_no_lines(tmp_path: Path) -> None:
 
 
 def test_what_is_no_text_is_named(tmp_path: Path) -> None:
-    """A legacy code page with its byte, an archive by its kind, half a file, a folder, no file."""
+    """A legacy code page with its byte, an archive by its kind, half a file, a directory, no file."""
     zipped = tmp_path / "zipped"
     with zipfile.ZipFile(zipped, "w") as archive:
         archive.writestr("a", TEXT)

@@ -19,6 +19,7 @@ RENAMED_MEMBERS = {
     },
     "ClockFault": {"wrong": "skew"},
     "Cluster": {"doubt": "stall_warning"},
+    "ClusterReport": {"parties": "endpoints"},
     "Host": {"take": "_move_socket"},
     "Node": {
         "begin_again": "reset_for_reuse",
@@ -31,6 +32,7 @@ RENAMED_MEMBERS = {
         "started": "adopt_process",
         "with_disk": "share_disk",
     },
+    "Reading": {"judge": "evidence"},
     "Schedule": {"drawn": "generate"},
     "SchedulePlan": {"drawn": "generate"},
 }

@@ -20,7 +20,7 @@ from cutheal.harness.checkers.grouping import group_by_key, successful
 from cutheal.harness.checkers.models import value_written, why_invalid_cas
 from cutheal.harness.checkers.operation import BadOperation, Operation, Outcome, Value
 from cutheal.harness.checkers.verdict import Verdict
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 
 WRITES = ("write", "cas", "delete")
 
@@ -73,7 +73,7 @@ class AcknowledgedResult:
         elif self.unread:
             details = [f"no final read of {format_values(self.unread)}"]
         else:
-            details = [f"{counted(self.acknowledged, 'write')} acknowledged"]
+            details = [f"{pluralize(self.acknowledged, 'write')} acknowledged"]
         return one_line_summary(self.verdict, details)
 
     def __str__(self) -> str:

@@ -23,7 +23,7 @@ from cutheal.harness.checkers.linearization_search import LinearizationSearch, O
 from cutheal.harness.checkers.models import MapModel, Model, RegisterModel, State
 from cutheal.harness.checkers.operation import BadOperation, Operation, Outcome, Value
 from cutheal.harness.checkers.verdict import Verdict
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 
 STATES_MAX = 1_000_000
 """The default limit on search states per key. Each takes about 300 bytes."""
@@ -98,7 +98,7 @@ class LinearizabilityResult:
     undecided: tuple[Value, ...] = ()
 
     def __repr__(self) -> str:
-        size = f"{counted(self.operations, 'operation')} on {counted(self.keys, 'key')}"
+        size = f"{pluralize(self.operations, 'operation')} on {pluralize(self.keys, 'key')}"
         if self.counterexamples:
             details = [_summarize(counterexample) for counterexample in self.counterexamples]
         elif self.undecided:
@@ -175,8 +175,9 @@ def check_linearizable(
 def explain_counterexample(counterexample: Counterexample) -> str:
     """Show the end of the longest linearization, the operation that is illegal there, and its rivals."""
     lines = [
-        f"{format_key(counterexample.key)}: no linearization of {counted(counterexample.total, 'operation')} "
-        f"exists; the longest valid order has {counterexample.ordered}:"
+        f"{format_key(counterexample.key)}: no linearization of "
+        f"{pluralize(counterexample.total, 'operation')} exists; "
+        f"the longest valid order has {counterexample.ordered}:"
     ]
     omitted = len(counterexample.longest) - MAX_STEPS_SHOWN
     if omitted > 0:

@@ -57,9 +57,9 @@ class _SingleValueModel:
 
     begin: State = None
 
-    what: ClassVar[str]
+    object_name: ClassVar[str]
     """The name of the object in error messages."""
-    takes: ClassVar[tuple[str, ...]]
+    functions_with_argument: ClassVar[tuple[str, ...]]
     """The functions that need an argument."""
     returns: ClassVar[str] = "read"
     other: ClassVar[tuple[str, ...]] = ()
@@ -82,7 +82,12 @@ class _SingleValueModel:
         """See `Model.objection`."""
         if problem := why_invalid_cas(operation):
             return problem
-        return why_unsupported(self.what, operation, self.takes, (self.returns,), self.other) or ""
+        return (
+            why_unsupported(
+                self.object_name, operation, self.functions_with_argument, (self.returns,), self.other
+            )
+            or ""
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,8 +37,8 @@ def check_counter(operations: Iterable[Operation]) -> Conclusion:
             checked += 1
             # Many stores return null for a counter that does not exist yet.
             result = 0 if read.result is None else as_integer(read, read.result)
-            lowest = increments.certain(read) + decrements.possible(read)
-            highest = increments.possible(read) + decrements.certain(read)
+            lowest = increments.completed_before(read) + decrements.possible(read)
+            highest = increments.possible(read) + decrements.completed_before(read)
             if not lowest <= result <= highest:
                 expected = f"{lowest}" if lowest == highest else f"{lowest} to {highest}"
                 what = f"expected {expected}, got {result}"
@@ -57,7 +57,7 @@ class _PrefixSums:
         self._invoked_totals = list(accumulate((amount for _, amount in invoked), initial=0))
         self._completed_totals = list(accumulate((amount for _, amount in returned), initial=0))
 
-    def certain(self, read: Operation) -> int:
+    def completed_before(self, read: Operation) -> int:
         """Return the total of the additions that completed before the read began."""
         return self._completed_totals[bisect_left(self._completions, read.invoked)]
 

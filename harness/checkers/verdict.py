@@ -9,7 +9,7 @@ from cutheal._compat.result_fields import with_released_fields
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers.formatting import explain_first, format_key, format_operation, one_line_summary
 from cutheal.harness.checkers.operation import ABSENT, Operation, Value
-from cutheal.harness.excerpt import counted, printable
+from cutheal.harness.excerpt import pluralize, printable
 
 
 class Verdict(StrEnum):
@@ -152,7 +152,7 @@ class Conclusion:
 
     def __repr__(self) -> str:
         details = [summarize_finding(finding) for finding in self.findings]
-        return one_line_summary(self.verdict, details or [self.open or counted(self.checked, "operation")])
+        return one_line_summary(self.verdict, details or [self.open or pluralize(self.checked, "operation")])
 
     def __str__(self) -> str:
         return "\n".join(explain_first(self.findings, explain_finding)) or repr(self)

@@ -159,7 +159,7 @@ class Agent:
             instances=tuple(sorted(map(instance_from_json, detail["hosts"]))),
             how=detail["how"],
             node=detail["node"],
-            at_s=monotonic_s / self.log.patience.time_scale,
+            at_s=monotonic_s / self.log.timeouts.time_scale,
         )
 
 

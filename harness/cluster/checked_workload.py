@@ -21,7 +21,7 @@ from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.node import Node
 from cutheal.harness.cluster.recording import Recording
 from cutheal.harness.coroutines import ThreadedAsyncContext
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.failure_facts import with_facts
 from cutheal.harness.history import Call, History, Kind
 from cutheal.harness.model_registry import check_history
@@ -154,7 +154,7 @@ class CheckedWorkload(ThreadedAsyncContext):
         [(error, occurrences)] = errors.most_common(1)
         if occurrences <= min_fraction * len(operations):
             return None
-        return f"{counted(occurrences, 'operation')} ended with: {error}"
+        return f"{pluralize(occurrences, 'operation')} ended with: {error}"
 
     def _final_result(self) -> CheckerResult:
         """Read the final state and check the history. Writes that are only late get some time to appear."""
@@ -218,7 +218,7 @@ class CheckedWorkload(ThreadedAsyncContext):
                 description, try_next_node, bool, self._within_real_s, POLL_REAL_S, interrupt=check_alive
             )
         except WaitTimeout:
-            effort = f"within {self._within_real_s:.3g} s ({counted(len(errors), 'attempt')})"
+            effort = f"within {self._within_real_s:.3g} s ({pluralize(len(errors), 'attempt')})"
             raise Inconclusive(f"no node responded to {description} {effort}: {errors[-1]}") from None
 
 

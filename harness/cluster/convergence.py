@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct, field
 
-from cutheal.harness.excerpt import counted, excerpt_of_lines
+from cutheal.harness.excerpt import excerpt_of_lines, pluralize
 from cutheal.harness.programs.protocol import View
 
 NodeViews = Mapping[str, View | str]
@@ -32,7 +32,7 @@ def disagreements(views: NodeViews, members: Mapping[str, str]) -> list[str]:
     lines += [f"{name}: not ready" for name, view in available.items() if not view.ready]
     lines += _unhealthy_members(available, members)
     lines += [
-        f"{name}: {counted(view.pending, 'change')} still to be sent"
+        f"{name}: {pluralize(view.pending, 'change')} still to be sent"
         for name, view in available.items()
         if view.pending
     ]

@@ -212,7 +212,7 @@ class Deployment(Roster):
         obstacles = {
             "it is closed": self.is_closed,
             "nodes were added or removed": self._nodes_created != self.spec.nodes or bool(self.removed),
-            "a link is still cut": bool(self.links.cut_now()),
+            "a link is still cut": bool(self.links.describe_cut_links()),
         }
         if self._unreusable_because is not None:
             obstacles[self._unreusable_because] = True

@@ -76,7 +76,12 @@ class Host:
         if home and self._node:
             home, first = self._node.share_disk(home)
         launch = Launch(
-            name=Path(argv[0]).name, log_path=log, argv=command, home=home, first=first, is_service=False
+            name=Path(argv[0]).name,
+            log_path=log,
+            argv=command,
+            namespaces=home,
+            mount_setup=first,
+            is_service=False,
         )
         process = self._launcher.spawn(launch)
         try:

@@ -70,7 +70,7 @@ class Network(Protocol):
     def heal_all(self) -> None:
         """Heal every cut."""
 
-    def cut_now(self) -> tuple[str, ...]:
+    def describe_cut_links(self) -> tuple[str, ...]:
         """Return one line for each link that a fault currently affects."""
 
     def no_faults_active(self) -> bool:

@@ -396,7 +396,7 @@ class Node(NodeBase):
         check_refused(sorted(addresses - {""}))
 
     def _wait_ready(self) -> None:
-        timeouts = self.log.patience
+        timeouts = self.log.timeouts
         program = program_of(self._program, self.name)
 
         def is_ready(view: View | str) -> bool:

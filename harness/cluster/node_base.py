@@ -158,7 +158,7 @@ class NodeBase:
             env=start.env,
             cwd=start.cwd,
             preload=start.preload,
-            first=self._disk.mount_step if self._disk and not start.engine else (),
+            mount_setup=self._disk.mount_step if self._disk and not start.engine else (),
             container=ContainerRef(start.engine, self.plan.container) if start.engine else None,
         )
         return self._links.place(launch)

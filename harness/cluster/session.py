@@ -61,8 +61,9 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
     """The settings of a session.
 
     Args:
-        folder: This worker's directory. The launcher creates it, and it is removed at the end unless `keep`.
-        run_folder: The directory that all workers of a run share.
+        directory: This worker's directory. The launcher creates it, and it is removed at the end unless
+            `keep` is set.
+        run_directory: The directory that all workers of a run share.
         run_owner_pid: The process that removes the run's directory. If it dies first, a launcher does that.
             With None, the last session to end removes it.
         worker: The worker's name in messages.
@@ -75,8 +76,8 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
         strict: Whether a cut that affected no traffic, or a service that failed at start, is an error.
     """
 
-    folder: Path
-    run_folder: Path
+    directory: Path
+    run_directory: Path
     run_owner_pid: int | None = field(default_factory=os.getpid)
     worker: str = "master"
     links: str = "auto"
@@ -105,12 +106,12 @@ class Session:
         self._cluster_numbers = count(1)
         self._deployments: dict[str, Deployment] = {}
         self._ports = Reservations()
-        self._slots = Slots(options.run_folder / SLOTS_DIRECTORY, self.slots_capacity)
-        self.reuse = ClusterPool(self._slots, options.run_folder / FAST_START_MARKER)
+        self._slots = Slots(options.run_directory / SLOTS_DIRECTORY, self.slots_capacity)
+        self.reuse = ClusterPool(self._slots, options.run_directory / FAST_START_MARKER)
         self._canary = Canary()
         self._canary_lock = Lock()
         self._launcher, self._links = self._start_helpers()
-        run_directories.sweep(options.run_folder.parent)
+        run_directories.sweep(options.run_directory.parent)
 
     @property
     def link_server(self) -> ToxiproxyApi:
@@ -249,7 +250,7 @@ class Session:
         self._canary.stop()
         self._links.api.close()
         if self.options.keep:
-            run_directories.keep(self.options.run_folder)
+            run_directories.keep(self.options.run_directory)
         else:
             self._remove_directories()
         self._launcher.close()
@@ -259,14 +260,14 @@ class Session:
         """Start the launcher and the proxy backend."""
         options = self.options
         owner_pid = options.run_owner_pid
-        shared = RunDirectory(path=options.run_folder, owner_pid=owner_pid) if owner_pid else None
+        shared = RunDirectory(path=options.run_directory, owner_pid=owner_pid) if owner_pid else None
         backend = choose(options.links)
-        launcher = Launcher.start(options.folder, shared=shared)
+        launcher = Launcher.start(options.directory, shared=shared)
         raise_open_file_limit()  # Probes need many sockets. Nodes keep the user's limit.
         try:
-            run_directories.make_private(options.run_folder)
+            run_directories.make_private(options.run_directory)
             links = BackendProcess(
-                backend, options.folder, launcher, self._ports, options.seed, self._restore_links
+                backend, options.directory, launcher, self._ports, options.seed, self._restore_links
             )
         except BaseException:
             self._remove_directories()
@@ -313,7 +314,7 @@ class Session:
         """Create a cluster's network and start its nodes. Add the steps that close it to `undo`."""
         __tracebackhide__ = True
         name = f"k{next(self._cluster_numbers)}"
-        directory = self.options.folder / name
+        directory = self.options.directory / name
         slots = ExtraSlots(self._slots, nodes=spec.nodes_max, per_node=spec.slots_per_node, who=owner)
         undo.callback(slots.close)
         seed = self._next_seed(owner)
@@ -350,7 +351,7 @@ class Session:
         return LinkNetwork(
             self._links,
             spec.program,
-            folder=directory,
+            directory=directory,
             secret=cluster_secret(seed),
             cp=spec.cp,
             is_heard=self.options.node_log_level == "debug",
@@ -406,8 +407,8 @@ class Session:
 
     def _remove_directories(self) -> None:
         """Remove this worker's directory, and the run's too if no other worker has one in it."""
-        shutil.rmtree(self.options.folder, ignore_errors=True)
-        run_directory = self.options.run_folder
+        shutil.rmtree(self.options.directory, ignore_errors=True)
+        run_directory = self.options.run_directory
         shared_entries = {SLOTS_DIRECTORY, FAST_START_MARKER, run_directories.OWNER_FILE}
         if run_directory.exists() and {path.name for path in run_directory.iterdir()} <= shared_entries:
             shutil.rmtree(run_directory, ignore_errors=True)

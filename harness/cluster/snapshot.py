@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from cutheal._compat.members import with_released_members
 from cutheal.harness.client import NodeApi
 from cutheal.harness.cluster.agent import Agent
 from cutheal.harness.cluster.convergence import NodeViews, disagreements
@@ -56,6 +57,7 @@ class EndpointReport:
         return self.condition + (f", restarted {self.restarts}x" if self.restarts else "")
 
 
+@with_released_members
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterReport:
     """A snapshot of a cluster.
@@ -82,14 +84,14 @@ class ClusterReport:
     """Writes the most recent packets to a file. It is None outside namespace mode."""
 
     @property
-    def parties(self) -> tuple[EndpointReport, ...]:
+    def endpoints(self) -> tuple[EndpointReport, ...]:
         """All nodes, including removed ones, and all agents."""
         return (*self.nodes, *self.removed, *self.agents)
 
     def text(self) -> str:
         """Return the state of every node and the cuts, without the logs."""
         lines = []
-        for endpoint in self.parties:
+        for endpoint in self.endpoints:
             lines.append(f"{endpoint.name} {endpoint.address} pid {endpoint.pid} {endpoint.state}")
             lines += [f"    {line}" for line in (*endpoint.view, endpoint.misplaced) if line]
         return "\n".join([*lines, "links cut: " + ("; ".join(self.cuts) or "none")])
@@ -97,7 +99,7 @@ class ClusterReport:
     def summary(self) -> str:
         """Return the node states, the cuts and the first differences, in a bounded number of lines."""
         names_by_state: dict[str, list[str]] = {}
-        for endpoint in self.parties:
+        for endpoint in self.endpoints:
             names_by_state.setdefault(endpoint.state, []).append(endpoint.name)
         lines = ["; ".join(f"{', '.join(names)} {state}" for state, names in names_by_state.items())]
         if self.cuts:
@@ -119,7 +121,7 @@ def take_snapshot(roster: Roster, *, in_full: bool = False) -> ClusterReport:
     return ClusterReport(
         nodes=tuple(_node_report(node, views, roster, with_metrics=in_full) for node in roster.nodes),
         agents=tuple(_endpoint_report(agent, agent.instance, ()) for agent in roster.agents),
-        cuts=tuple(roster.links.cut_now()),
+        cuts=tuple(roster.links.describe_cut_links()),
         removed=tuple(_endpoint_report(node, node.address, ()) for node in roster.removed),
         differences=tuple(_with_node_names(line, roster) for line in differences),
         messages=roster.links.messages() if in_full else (),

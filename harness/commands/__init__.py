@@ -1,1 +1,1 @@
-"""The words of the command `cutheal`, a file or a folder each, and what they share."""
+"""The subcommands of `cutheal`, each in its own module or package, and the code that they share."""

@@ -26,7 +26,7 @@ from cutheal.harness.checkers.verdict import explain_finding
 from cutheal.harness.commands import output
 from cutheal.harness.commands.output import ExitCode
 from cutheal.harness.commands.search_arguments import parse_duration
-from cutheal.harness.excerpt import counted, printable
+from cutheal.harness.excerpt import pluralize, printable
 from cutheal.harness.history import BadHistory, History, reader
 from cutheal.harness.model_registry import (
     ACKNOWLEDGED,
@@ -137,7 +137,7 @@ def _check(arguments: argparse.Namespace) -> int:
 
     def is_out_of_time(activity: str = "checking") -> bool:
         elapsed_s = time.monotonic() - started
-        progress.tell(f"{activity}: {elapsed_s:.0f} s of {arguments.budget:g} s")
+        progress.update(f"{activity}: {elapsed_s:.0f} s of {arguments.budget:g} s")
         return bool(elapsed_s >= arguments.budget)
 
     def watch_reading(line_number: int) -> None:
@@ -213,7 +213,7 @@ def _linearizability_output(result: LinearizabilityResult, history: History) -> 
             for counterexample in result.counterexamples
         ],
     }
-    size = f"{counted(result.operations, 'operation')} on {counted(result.keys, 'key')}"
+    size = f"{pluralize(result.operations, 'operation')} on {pluralize(result.keys, 'key')}"
     if result.verdict is Verdict.YES:
         lines = [f"linearizable: {size}"]
     elif result.verdict is Verdict.NO:
@@ -223,7 +223,7 @@ def _linearizability_output(result: LinearizabilityResult, history: History) -> 
             lambda example: explain_counterexample(example) + _active_faults(history, example.stuck),
         )
         if result.undecided:
-            lines.append(f"{counted(len(result.undecided), 'key')} undecided")
+            lines.append(f"{pluralize(len(result.undecided), 'key')} undecided")
     elif result.undecided:
         lines = [f"{result}; try a larger --budget or --states"]
     else:
@@ -257,7 +257,7 @@ def _property_output(model: PropertyModel, result: Conclusion, history: History)
         ],
     }
     if result.verdict is Verdict.YES:
-        lines = [f"yes: {model.passed}: {counted(result.checked, 'operation')}"]
+        lines = [f"yes: {model.passed}: {pluralize(result.checked, 'operation')}"]
     elif result.verdict is Verdict.NO:
         lines = ["no:"]
         lines += explain_first(

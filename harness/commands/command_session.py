@@ -95,8 +95,8 @@ def command_session(arguments: argparse.Namespace) -> Iterator[Session]:
     exempt_loopback_from_proxy()
     directory = _temp_directory() / f"cutheal-{secrets.token_hex(6)}"
     options = SessionOptions(
-        folder=directory / "command",
-        run_folder=directory,
+        directory=directory / "command",
+        run_directory=directory,
         worker="command",
         links=arguments.links,
         time_scale=arguments.time_scale,
@@ -108,7 +108,7 @@ def command_session(arguments: argparse.Namespace) -> Iterator[Session]:
             try:
                 yield session
             except Exception as failure:
-                if hint := lack_of_files(options.folder):
+                if hint := lack_of_files(options.directory):
                     failure.add_note(hint)
                 raise
     finally:

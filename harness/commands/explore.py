@@ -22,7 +22,7 @@ from cutheal.harness.commands.output import (
 )
 from cutheal.harness.commands.search_arguments import add_deterministic, add_workers, parse_duration
 from cutheal.harness.deterministic.kernel import NoKernel
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.schedule import kinds_of
 from cutheal.harness.processes.cpu_quota import usable_cores
 from cutheal.harness.search.deterministic_runner import DeterministicRunner
@@ -139,7 +139,7 @@ def _search(arguments: argparse.Namespace, peers: PeerChannel | None) -> Failure
         is_deterministic=arguments.deterministic,
     )
     with _open_runner(arguments) as runner, Progress() as progress:
-        search = FailureSearch(runner, options, progress.tell, peers)
+        search = FailureSearch(runner, options, progress.update, peers)
 
         def announce(run: RunReport) -> None:
             """Report a failure at once, because the runs that follow can take minutes."""
@@ -249,4 +249,4 @@ def _severity(result: MachineResult) -> tuple[bool, bool]:
 
 
 def _machine_summary(result: MachineResult) -> str:
-    return f"{result.machine}, in {counted(result.document['schedules'], 'schedule')}"
+    return f"{result.machine}, in {pluralize(result.document['schedules'], 'schedule')}"

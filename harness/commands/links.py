@@ -18,6 +18,7 @@ from cutheal.harness.commands.output import (
     print_diagnostic,
     print_result,
 )
+from cutheal.harness.faults.cut import PORT_MAX
 from cutheal.harness.links.backends import EMBEDDED, TOXIPROXY, find_server, server_argv, title, wait_ready
 from cutheal.harness.links.embedded import API_VERSION
 from cutheal.harness.links.embedded import main as embedded
@@ -27,8 +28,6 @@ from cutheal.harness.processes.ports import HOST
 
 PORT_DEFAULT = 8474
 """Toxiproxy's default API port."""
-
-PORT_MAX = 65535
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGCHLD)
 """The signals that end the wait for Toxiproxy. They stay blocked until `sigwait`, so that none is missed."""

@@ -105,7 +105,7 @@ def _minimize(arguments: argparse.Namespace, case: ReplayCase) -> int:
             deadline=deadline,
             signature=case.signature,
             final_runs=arguments.runs,
-            on_progress=progress.tell,
+            on_progress=progress.update,
         )
         [location] = runner.run_all([RunRequest(locate_only=True)])
         oracle.startup_real_s = monotonic() - started

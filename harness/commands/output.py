@@ -187,7 +187,7 @@ class Progress:
         text = escape_on_github(text)
         sys.stderr.write(f"\r{CLEAR_TO_END_OF_LINE}{text}\n" if self._is_terminal else f"{text}\n")
 
-    def tell(self, text: str) -> None:
+    def update(self, text: str) -> None:
         """Update the status line, unless the last update was too recent."""
         if time.monotonic() - self._last_update < self._interval_s:
             return

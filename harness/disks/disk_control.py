@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from cutheal._compat.disks import OldDiskNames
 from cutheal.harness.disks.file_content import FileLoss
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults import fault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.fault import ActiveFault, DiskFaultKind, FaultCallback, record_instant_fault
@@ -95,12 +95,12 @@ class DiskFault(ActiveFault):
         fault_id = self._id
         if fault_id is None:
             return self._earlier_calls
-        return self._earlier_calls + int(self._control.ask(do="met", number=fault_id)["calls"])
+        return self._earlier_calls + int(self._control.request(do="met", number=fault_id)["calls"])
 
     def suspend(self) -> None:
         """Lift the fault temporarily, which releases the calls that it is delaying."""
         if self._id is not None:
-            self._earlier_calls += int(self._control.ask(do="heal", number=self._id)["calls"])
+            self._earlier_calls += int(self._control.request(do="heal", number=self._id)["calls"])
             self._id = None
 
     def resume(self) -> None:
@@ -109,12 +109,12 @@ class DiskFault(ActiveFault):
             self._id = self._inject()
 
     def _inject(self) -> int:
-        return int(self._control.ask(do="inject", kind=self.kind, slow_ms=self.ms)["number"])
+        return int(self._control.request(do="inject", kind=self.kind, slow_ms=self.ms)["number"])
 
     def _end(self, _: ActiveFault) -> None:
         if self.ended is None:
             self.suspend()
-            self.impact = f"affected {counted(self._earlier_calls, 'call')}"
+            self.impact = f"affected {pluralize(self._earlier_calls, 'call')}"
             self.had_no_effect = not self._earlier_calls
             self.record_end()
 
@@ -247,7 +247,7 @@ class DiskControl(OldDiskNames):
             node.disk.sync()
             assert not node.lose_power()
         """
-        self._control.ask(do="sync")
+        self._control.request(do="sync")
 
     def counts(self) -> DiskCounts:
         """Return how often the node has written and synced, and what a power loss would discard now.
@@ -255,12 +255,12 @@ class DiskControl(OldDiskNames):
         Example:
             assert node.disk.counts().syncs > 0
         """
-        return msgspec.convert(self._control.ask(do="status"), DiskCounts)
+        return msgspec.convert(self._control.request(do="status"), DiskCounts)
 
     def begin_to_lose_power(self) -> None:
         """Block all syncs, so that nothing more becomes durable while the node is being killed."""
         if self._sync_blocker_id is None:
-            response = self._control.ask(do="inject", kind=BLOCK_SYNCS, slow_ms=fault.SLOW_MAX_MS)
+            response = self._control.request(do="inject", kind=BLOCK_SYNCS, slow_ms=fault.SLOW_MAX_MS)
             self._sync_blocker_id = int(response["number"])
 
     def lose_power(self, seed: int | None = None) -> LostPower:
@@ -271,7 +271,7 @@ class DiskControl(OldDiskNames):
                 Overwritten blocks survive in any order, and the last one may be torn. Appended data and
                 directory changes survive up to some point. With None, nothing survives.
         """
-        lost = msgspec.convert(self._control.ask(do="lose_power", seed=seed), LostPower)
+        lost = msgspec.convert(self._control.request(do="lose_power", seed=seed), LostPower)
         had_no_effect = not lost and not self.counts().writes
         detail = "nothing was ever written to its disk" if had_no_effect else describe_loss(lost)
         facts = FaultFacts(FaultKind.POWER_LOSS, nodes=(self._node,), detail=detail, loses_data=bool(lost))
@@ -283,7 +283,7 @@ class DiskControl(OldDiskNames):
 
     def forget(self) -> None:
         """Drop all state about the disk's files, because the directory is about to be wiped."""
-        self._control.ask(do="empty")
+        self._control.request(do="empty")
         self._end_corruptions()
 
     @contextmanager
@@ -291,7 +291,7 @@ class DiskControl(OldDiskNames):
         """Suspend all delays, because a process that waits for FUSE can be neither stopped nor killed."""
         with suppress(OSError):  # a disk that has exited blocks no process
             if self._sync_blocker_id is not None:
-                self._control.ask(do="heal", number=self._sync_blocker_id)
+                self._control.request(do="heal", number=self._sync_blocker_id)
                 self._sync_blocker_id = None
             for slow_fault in self._slow_faults:
                 slow_fault.suspend()
@@ -310,7 +310,7 @@ class DiskControl(OldDiskNames):
     def _change_files(self, operation: str, **arguments: object) -> list[FilePosition]:
         if not self.is_down():
             raise ValueError(f"{self._node} is running; call kill() before you change its files")
-        response = self._control.ask(do="rot", how=operation, **arguments)
+        response = self._control.request(do="rot", how=operation, **arguments)
         return msgspec.convert(response["damages"], list[FilePosition])
 
     def _end_corruptions(self) -> None:
@@ -327,13 +327,13 @@ def describe_loss(lost: LostPower) -> str:
         return "nothing was lost, because all data had reached the disk"
     parts = []
     if lost.files:
-        writes = counted(sum(loss.writes for loss in lost.files.values()), "write")
+        writes = pluralize(sum(loss.writes for loss in lost.files.values()), "write")
         in_part = " in part" if any(loss.blocks_kept for loss in lost.files.values()) else ""
         files = _abbreviate([f"{loss.writes} in {path}" for path, loss in lost.files.items()])
         parts.append(f"{writes} lost{in_part} ({files})")
     if lost.names:
         changes = _abbreviate([" ".join(change) for change in lost.names])
-        parts.append(f"{counted(len(lost.names), 'directory change')} undone ({changes})")
+        parts.append(f"{pluralize(len(lost.names), 'directory change')} undone ({changes})")
     return "; ".join(parts)
 
 

@@ -101,7 +101,7 @@ def can_attach_for(engine: Engine) -> bool:
     all containers, which `podman unshare` enters. Docker and a remote Podman have no such command.
     """
     try:
-        return os.geteuid() == 0 or engine.ask("unshare", "echo", "here") == "here"
+        return os.geteuid() == 0 or engine.output_of("unshare", "echo", "here") == "here"
     except EngineRefused:
         return False
 
@@ -113,7 +113,7 @@ def attach_for(engine: Engine, mount_point: str, server_socket: str) -> None:
         attach(mount_point, server_socket)
     else:
         module = "cutheal.harness.disks.mount"
-        engine.ask("unshare", sys.executable, "-P", "-m", module, mount_point, server_socket)
+        engine.output_of("unshare", sys.executable, "-P", "-m", module, mount_point, server_socket)
 
 
 def detach(mount_point: str) -> None:

@@ -24,20 +24,20 @@ class MethodCall(NamedTuple):
 
     method: str
     arguments: tuple[Any, ...] = ()
-    named: Mapping[str, Any] = {}
+    keywords: Mapping[str, Any] = {}
     node: str = ""
 
     def on(self, cluster: Any) -> Any:
         """Make the call on a `Cluster`, and return its result."""
         receiver = cluster[self.node] if self.node else cluster
         method = attrgetter(self.method)(receiver)
-        return method(*self.arguments, **self.named)
+        return method(*self.arguments, **self.keywords)
 
     def text(self, cluster: str = "cluster") -> str:
         """Return the call as Python source code, given the name of the cluster's variable."""
         receiver = f"{cluster}[{self.node!r}]" if self.node else cluster
         positional = [repr(argument) for argument in self.arguments]
-        keywords = [f"{name}={value!r}" for name, value in self.named.items()]
+        keywords = [f"{name}={value!r}" for name, value in self.keywords.items()]
         return f"{receiver}.{self.method}({', '.join(positional + keywords)})"
 
 
@@ -137,7 +137,7 @@ class LosePower(ClusterCommand, frozen=True, kw_only=True, tag="lose_power"):
     @property
     def call(self) -> MethodCall:
         """The equivalent call in a test: of the node's method if one is named, or else of the cluster's."""
-        keywords = {name: value for name, value in super().call.named.items() if name != "node"}
+        keywords = {name: value for name, value in super().call.keywords.items() if name != "node"}
         return MethodCall(self.name, (), keywords, self.node)
 
 

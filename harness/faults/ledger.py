@@ -105,7 +105,7 @@ class Ledger:
         """The endpoints whose process has exited. Links that lead to them refuse connections."""
         self._loss_observers: list[LossObserver] = []
 
-    def wanted(self, links: Iterable[Link]) -> dict[str, Effects]:
+    def desired_effects(self, links: Iterable[Link]) -> dict[str, Effects]:
         """Return the effects that each of these links should have now."""
         requested = {link.name: {Effect.REFUSED} if link.target in self.dead else set() for link in links}
         for fault in self.faults:

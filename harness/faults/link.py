@@ -41,7 +41,8 @@ class Link:
         channel: The kind of traffic.
         listen: The proxy's address, "127.0.0.1:PORT", to which the source connects.
         upstream: The address on which the target listens.
-        asked: The address at which the target reports the probes that reached it. The default is `upstream`.
+        probe_report_address: The address at which the target reports the probes that reached it.
+            The default is `upstream`.
         port: The name of the target's port, if its program has several.
         sometimes_closed: Whether the target listens on that port only some of the time.
         table: The table of the connectivity matrix in which the link is shown.
@@ -56,7 +57,7 @@ class Link:
     channel: Channel
     listen: str
     upstream: str
-    asked: str = field(default="", compare=False)
+    probe_report_address: str = field(default="", compare=False)
     port: str = ""
     sometimes_closed: bool = field(default=False, compare=False)
     table: str = field(init=False, repr=False, compare=False)
@@ -71,7 +72,7 @@ class Link:
                 raise ValueError(f"invalid name {name!r}: use only letters, digits, '_', '.' and '-'")
         if self.source == self.target:
             raise ValueError(f"{self.source!r} needs no link to itself")
-        object.__setattr__(self, "asked", self.asked or self.upstream)
+        object.__setattr__(self, "probe_report_address", self.probe_report_address or self.upstream)
         object.__setattr__(self, "table", f"{self.channel}-{self.port}" if self.port else self.channel)
         object.__setattr__(self, "name", f"{self.table}-{self.source}-{self.target}")
 
@@ -79,7 +80,7 @@ class Link:
 class Target(Struct, frozen=True):
     """An address on which an endpoint listens, and the control proxy that leads to it."""
 
-    party: str
+    endpoint: str
     channel: Channel
     upstream: str
     control: str

@@ -74,15 +74,15 @@ class CommandClient:
     Each command uses a new connection, so that a late response cannot be mistaken for the next one.
 
     Example:
-        status = CommandClient("127.0.0.1:4711").ask(do="status")
+        status = CommandClient("127.0.0.1:4711").request(do="status")
     """
 
     def __init__(self, address: str, timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
         self.address = address
         self._timeout_s = timeout_s
-        self.ask(do="status")
+        self.request(do="status")
 
-    def ask(self, **command: object) -> dict[str, Any]:
+    def request(self, **command: object) -> dict[str, Any]:
         """Send one command and return the response.
 
         Raises:

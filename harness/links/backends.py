@@ -82,7 +82,7 @@ def search() -> ServerSearch:
     for path, origin in _candidates():
         version = VERSION if path == cached_server() else reported_version(path)
         problem = version_problem(version)
-        if version is not None and not problem:
+        if version is not None and problem is None:
             return ServerSearch(
                 ToxiproxyLocation(path=path, version=version, origin=origin), tuple(passed_over)
             )
@@ -123,15 +123,15 @@ def output_of(command: Sequence[str | Path]) -> str:
     return ""
 
 
-def version_problem(version: str | None) -> str:
-    """Return why this version is unusable, worded to follow the path of the server, or "" if it is fine."""
+def version_problem(version: str | None) -> str | None:
+    """Return why this version is unusable, worded to follow the path of the server, or None if it is fine."""
     minimum = ".".join(map(str, VERSION_MIN))
     if version is None:
         return f"does not report its version; expected Toxiproxy {minimum} or newer"
     numbers = tuple(int(number) for number in re.findall(r"\d+", version)[:2])
     if numbers and numbers < VERSION_MIN:
         return f"is Toxiproxy {version}; expected {minimum} or newer"
-    return ""
+    return None
 
 
 def _candidates() -> Iterator[tuple[Path, str]]:

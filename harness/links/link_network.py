@@ -67,14 +67,21 @@ class LinkNetwork(Links):
     """The links for pushes to agents. They are created when the first agent subscribes."""
 
     def __init__(
-        self, server: BackendProcess, program: Program, *, folder: Path, secret: str, cp: bool, is_heard: bool
+        self,
+        server: BackendProcess,
+        program: Program,
+        *,
+        directory: Path,
+        secret: str,
+        cp: bool,
+        is_heard: bool,
     ) -> None:
         targets = Targets(
             lambda name: protocol.probing_of(program_of(program, name)), secret, program.boot_real_s or 0.0
         )
-        super().__init__(Proxies(server.api, folder.name, server.replace_if_hung), targets)
+        super().__init__(Proxies(server.api, directory.name, server.replace_if_hung), targets)
         self._program = program
-        self._directory = folder
+        self._directory = directory
         self._launcher = server.launcher
         self._reservations = server.ports
         self._reserved_addresses: list[str] = []
@@ -330,7 +337,7 @@ class LinkNetwork(Links):
         upstream = ports.raft if channel is Channel.RAFT else ports.named.get(port, ports.peer)
         may_close = port in protocol.sometimes_closed(program_of(self._program, target))
         link = self._new_link(channel, source, target, upstream)
-        return replace(link, asked=ports.peer, port=port, sometimes_closed=may_close)
+        return replace(link, probe_report_address=ports.peer, port=port, sometimes_closed=may_close)
 
     def _new_link(self, channel: Channel, source: str, target: str, upstream: str) -> Link:
         """Return a link with a newly reserved listen address."""

@@ -103,7 +103,7 @@ class Links:
             CuthealError: a port is in use. None of the links is created.
         """
         with self._lock:
-            for target in self._proxies.add(links, self._ledger.wanted(links)):
+            for target in self._proxies.add(links, self._ledger.desired_effects(links)):
                 self._targets.add(target)
 
     def remove(self, endpoint: str) -> None:
@@ -174,7 +174,7 @@ class Links:
         with self._lock:
             self.heal(*self._ledger.faults)
 
-    def cut_now(self) -> tuple[str, ...]:
+    def describe_cut_links(self) -> tuple[str, ...]:
         """Return one line for each link that is cut, such as `peer-s1-s2: requests lost`."""
         with self._lock:
             wanted = self._wanted()
@@ -183,7 +183,7 @@ class Links:
 
     def no_faults_active(self) -> bool:
         """Return whether no link is cut and no endpoint is dead or paused."""
-        return not (self.cut_now() or self._targets.not_running)
+        return not (self.describe_cut_links() or self._targets.not_running)
 
     def observe_loss(self, observer: LossObserver) -> None:
         """Notify an observer of the edges that lose datagrams, now and after every cut and heal."""
@@ -271,7 +271,7 @@ class Links:
         return [self._proxies.links[name] for name in names]
 
     def _wanted(self) -> dict[str, Effects]:
-        return self._ledger.wanted(self.links)
+        return self._ledger.desired_effects(self.links)
 
     def _apply_cut(self, fault: ActiveCut) -> None:
         before = self._wanted()

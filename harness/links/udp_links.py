@@ -15,7 +15,7 @@ from cutheal.harness.faults.link import Channel, Link
 from cutheal.harness.forwarding.control_channel import CommandClient
 from cutheal.harness.links.toxiproxy_api import LinkServerDied
 from cutheal.harness.links.verification.comparison import VerificationResult, cells_of
-from cutheal.harness.links.verification.matrix import DELIVERED, Cell, Evidence, Reading, Trip
+from cutheal.harness.links.verification.matrix import DELIVERED, Cell, Evidence, Reading, RoundTrip
 from cutheal.harness.links.verification.probe_rounds import PROBE_TIMEOUT_S, SHORT_PROBE_TIMEOUT_S
 from cutheal.harness.links.verification.udp_prober import REPLY_LOST, REQUEST_LOST, UdpProber
 from cutheal.harness.processes import Launcher
@@ -29,10 +29,10 @@ RELAY_ENTRY = "cutheal.harness.links.udp_relay:main"
 class RelayControl(CommandClient):
     """The control channel of the UDP relay."""
 
-    def ask(self, **command: object) -> dict[str, Any]:
+    def request(self, **command: object) -> dict[str, Any]:
         """Send one command and return the response. Raises LinkServerDied if there is none."""
         try:
-            return super().ask(**command)
+            return super().request(**command)
         except OSError as error:
             raise LinkServerDied(f"the UDP relay at {self.address} does not respond: {error}") from error
 
@@ -55,7 +55,7 @@ class UdpLinks:
         """Create a link that has no upstream yet, and return the address to which the source must send."""
         name = f"{Channel.PUSH}-{source}-{target}"
         with self._lock:
-            listen = self._control.ask(do="open", link=name, listen=f"{HOST}:0")["listen"]
+            listen = self._control.request(do="open", link=name, listen=f"{HOST}:0")["listen"]
             self._can_respond[name] = lambda: False
             self._links[name] = Link(
                 source=source, target=target, channel=Channel.PUSH, listen=listen, upstream=listen
@@ -68,14 +68,14 @@ class UdpLinks:
         with self._lock:
             self._links[name] = replace(self._links[name], upstream=address)
             self._can_respond[name] = can_respond
-            self._control.ask(do="lead", link=name, to=address)
+            self._control.request(do="lead", link=name, to=address)
             self._send_drop_rules()
 
     def remove(self, endpoint: str) -> None:
         """Remove every link from or to an endpoint."""
         with self._lock:
             names = [name for name, link in self._links.items() if endpoint in (link.source, link.target)]
-            self._control.ask(do="close", links=names)
+            self._control.request(do="close", links=names)
             for name in names:
                 del self._links[name]
                 del self._can_respond[name]
@@ -85,8 +85,8 @@ class UdpLinks:
         with self._lock:
             self._control = control
             for link in self._links.values():
-                control.ask(do="open", link=link.name, listen=link.listen)
-                control.ask(do="lead", link=link.name, to=link.upstream)
+                control.request(do="open", link=link.name, listen=link.listen)
+                control.request(do="lead", link=link.name, to=link.upstream)
             self._send_drop_rules()
 
     def on_loss(self, edges_lost: frozenset[Edge]) -> None:
@@ -106,7 +106,7 @@ class UdpLinks:
                 link: _trip_for(self._drops_requests(link), self._drops_replies(link))
                 for link in self._links.values()
             }
-            drop_rules = self._control.ask(do="status")
+            drop_rules = self._control.request(do="status")
             configured = {link: _trip_for(*drop_rules[link.name]) for link in expected}
             to_probe = {link: trip for link, trip in expected.items() if self._can_respond[link.name]()}
             timeout_s = PROBE_TIMEOUT_S if configured == expected else SHORT_PROBE_TIMEOUT_S
@@ -126,7 +126,7 @@ class UdpLinks:
     def _send_drop_rules(self) -> None:
         requests = [name for name, link in self._links.items() if self._drops_requests(link)]
         replies = [name for name, link in self._links.items() if self._drops_replies(link)]
-        self._control.ask(do="lose", there=requests, back=replies)
+        self._control.request(do="lose", requests=requests, replies=replies)
 
     def _drops_requests(self, link: Link) -> bool:
         return (link.source, link.target) in self._lost_edges
@@ -159,15 +159,15 @@ class ManagedUdpLinks(UdpLinks):
         return wait_until_reachable(self.process, lambda: RelayControl(self._control_address), LinkServerDied)
 
 
-def _cells(trips: Mapping[Link, Trip], probed: Collection[Link]) -> tuple[Cell, ...]:
+def _cells(trips: Mapping[Link, RoundTrip], probed: Collection[Link]) -> tuple[Cell, ...]:
     readings = {
-        link: Reading(new=trip, judge=Evidence.PROBE if link in probed else Evidence.LINK_SERVER)
+        link: Reading(new=trip, evidence=Evidence.PROBE if link in probed else Evidence.LINK_SERVER)
         for link, trip in trips.items()
     }
     return cells_of(readings)
 
 
-def _trip_for(drops_requests: bool, drops_replies: bool) -> Trip:
+def _trip_for(drops_requests: bool, drops_replies: bool) -> RoundTrip:
     if drops_requests:
         return REQUEST_LOST
     return REPLY_LOST if drops_replies else DELIVERED

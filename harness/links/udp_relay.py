@@ -47,8 +47,8 @@ class UdpRelay:
                 self._links[command["link"]].set_upstream(socket_address(command["to"]))
             case "lose":  # set which links drop datagrams
                 for name, link in self._links.items():
-                    link.drops_requests = name in command["there"]
-                    link.drops_replies = name in command["back"]
+                    link.drops_requests = name in command["requests"]
+                    link.drops_replies = name in command["replies"]
             case "close":
                 for name in command["links"]:
                     self._links.pop(name).close()

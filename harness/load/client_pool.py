@@ -112,7 +112,7 @@ class ClientPool:
         kind = example = None
         try:
             resolve_awaitable(self._operation(client))
-        except client.counted as error:
+        except client.request_errors as error:
             kind = error_kind(error)
             example = _describe(error)[:EXAMPLE_CHARS_MAX]
         ended_at = monotonic()

@@ -28,14 +28,14 @@ class LoadClient:
         number: The client's index, which is unique across all processes of the load.
         node: The name of the node that it calls. Clients are assigned to nodes round-robin.
         random: A generator that is seeded from the load's seed and `number`.
-        counted: The exceptions that count as failed requests. Any other one ends the load.
+        request_errors: The exceptions that count as failed requests. Any other one ends the load.
     """
 
     def __init__(self, number: int, plans: Sequence[NodePlan], program: Program, seed: int) -> None:
         self.number = number
         self.node = plans[number % len(plans)].name
         self.random = Random(f"{seed} client {number}")
-        self.counted: tuple[type[Exception], ...] = (*program.no_answer, *ALWAYS_COUNTED)
+        self.request_errors: tuple[type[Exception], ...] = (*program.no_answer, *ALWAYS_COUNTED)
         self._plans: Mapping[str, NodePlan] = {plan.name: plan for plan in plans}
         self._program = program
         self._apis: dict[str, Any] = {}

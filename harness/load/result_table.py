@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from textwrap import shorten
 
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.load.latencies import PERCENTILES
 from cutheal.harness.load.load_result import LoadResult
 
@@ -64,7 +64,7 @@ def _details(result: LoadResult) -> list[str]:
     if result.unsent:
         details.append(f"{result.unsent} scheduled requests had not been sent when the load ended")
     if len(result.bands) > LISTED_FAULTS_MAX:
-        details.append(f"{counted(len(result.bands) - LISTED_FAULTS_MAX, 'earlier fault')}, then")
+        details.append(f"{pluralize(len(result.bands) - LISTED_FAULTS_MAX, 'earlier fault')}, then")
     for band in result.bands[-LISTED_FAULTS_MAX:]:
         from_s, to_s = band.from_real_s * result.speed, band.to_real_s * result.speed
         # A fault of a few milliseconds would otherwise seem to have lasted no time at all.

@@ -58,12 +58,12 @@ def holder_problem(engine: Engine) -> str | None:
     image = f"{HOLDER_IMAGE}:try-{os.getpid()}"
     try:
         engine.make_empty_image(image)
-        engine.ask(*_run_arguments(engine), image, _INTERPRETER, "-I", "-c", _TRIAL_PROGRAM)
+        engine.output_of(*_run_arguments(engine), image, _INTERPRETER, "-I", "-c", _TRIAL_PROGRAM)
     except EngineRefused as error:
         return str(holder_error(engine, str(error)))
     finally:
         with suppress(EngineRefused):
-            engine.ask("image", "rm", "-f", image)
+            engine.output_of("image", "rm", "-f", image)
     return None
 
 

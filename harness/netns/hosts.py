@@ -52,7 +52,7 @@ class Hosts:
 
     Example:
         hosts.add(["s1", "s2"])
-        launcher.spawn(Launch(..., home=hosts.home("s1")))
+        launcher.spawn(Launch(..., namespaces=hosts.namespaces_of("s1")))
     """
 
     def __init__(
@@ -127,7 +127,7 @@ class Hosts:
             raise self._namespace_error
         self._assign_addresses(names)
         for name in names:
-            response = self._forwarder.ask(do="host", host=name, addresses=self._addresses[name])
+            response = self._forwarder.request(do="host", host=name, addresses=self._addresses[name])
             if "refused" in response:
                 raise NamespacesUnavailable(f"cannot create a network namespace: {response['refused']}")
             self._namespace_fds[name] = response["network"]
@@ -171,7 +171,7 @@ class Hosts:
             self.add(names)
         for address, real_address in servers.items():
             name, _, port = address.rpartition(":")
-            self._forwarder.ask(do="lead", host=name, port=int(port), to=real_address)
+            self._forwarder.request(do="lead", host=name, port=int(port), to=real_address)
 
     def container(self, name: str) -> str:
         """Return the name of a node's container."""
@@ -203,18 +203,18 @@ class Hosts:
 
     def port_of(self, name: str, port: int) -> int:
         """Return a port on localhost that is forwarded to a host's port whenever a server listens there."""
-        return int(self._forwarder.ask(do="port", host=self._host_of(name), port=port)["port"])
+        return int(self._forwarder.request(do="port", host=self._host_of(name), port=port)["port"])
 
     def listening(self, name: str) -> dict[int, str]:
         """Return the IP address of each listening port of a host. All of them are forwarded on return."""
-        listening = self._forwarder.ask(do="status")["listening"][self._host_of(name)]
+        listening = self._forwarder.request(do="status")["listening"][self._host_of(name)]
         return {int(port): ip for port, ip in listening.items()}
 
     def socket(self, name: str, family: int, kind: int, protocol: int) -> int:
         """Return the descriptor of a new socket on a host. Raises OSError if the port forwarder is gone."""
         return socket_on(self._directory, self._host_of(name), family, kind, protocol)
 
-    def home(self, name: str) -> NamespaceSpec:
+    def namespaces_of(self, name: str) -> NamespaceSpec:
         """Return what the launcher needs to start a process on a host."""
         return NamespaceSpec(
             name=name,
@@ -225,10 +225,10 @@ class Hosts:
         )
 
     def command_on(self, name: str, argv: Sequence[str]) -> tuple[tuple[str, ...], NamespaceSpec | None]:
-        """Return the `argv` and `home` of a launch that runs a command on a host, or in its container."""
+        """Return the `argv` and the namespaces that run a command on a host, or in its container."""
         if name in self._namespace_fds:
             _, wrapped_argv = self.time.wrap(None, argv)
-            return wrapped_argv, self.home(name)
+            return wrapped_argv, self.namespaces_of(name)
         if self.time.speed > 1:
             argv = (SHIM_IN_CONTAINER, self.time.shim_config, *argv)
         return (find_engine().path, "exec", self.container(name), *argv), None
@@ -309,7 +309,7 @@ class Hosts:
                     set_rto_min(netlink, inet, address, rto_min_real_ms)
 
     def _is_registered(self, name: str) -> bool:
-        return name in self._forwarder.ask(do="status")["listening"]
+        return name in self._forwarder.request(do="status")["listening"]
 
     def _host_of(self, node: str) -> str:
         return self.guests.get(node, node)
@@ -321,7 +321,7 @@ class Hosts:
         return host if {host, *guests} <= self._powered_off_nodes else None
 
     def _forwarded_since(self, since: float) -> list[ForwardedConnection]:
-        rows = self._forwarder.ask(do="callers", since=since)["callers"]
+        rows = self._forwarder.request(do="callers", since=since)["callers"]
         return [ForwardedConnection(*row) for row in rows]
 
 

@@ -119,7 +119,9 @@ class NamespaceNetwork(SwitchFaults):
         if launch.container:  # its command line already takes care of both
             return launch
         entry, argv = self.time.wrap(launch.entry, launch.argv)
-        return structs.replace(launch, entry=entry, argv=argv, home=self.hosts.home(launch.name))
+        return structs.replace(
+            launch, entry=entry, argv=argv, namespaces=self.hosts.namespaces_of(launch.name)
+        )
 
     def listening(self, name: str) -> dict[int, str]:
         """Return the IP address of each listening port of a node's host."""

@@ -16,7 +16,7 @@ _RESPONSE_BYTES_MAX = 1 << 18
 
 def listening_ports(table: SocketTable, inodes: Collection[int] | None = None) -> dict[int, str]:
     """Return the IP address of each listening port. If `inodes` is given, only those sockets count."""
-    addresses = (entry.here for entry in table.listening() if inodes is None or entry.inode in inodes)
+    addresses = (entry.local for entry in table.listening() if inodes is None or entry.inode in inodes)
     return {port: ip for ip, port in addresses if ip != LOCALHOST_6}
 
 

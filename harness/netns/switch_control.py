@@ -97,7 +97,7 @@ class SwitchControl(CommandClient):
             return Capture.read(path)
 
     def _execute(self, command: str, **arguments: object) -> PacketCounts:
-        response = self.ask(do=command, **arguments)
+        response = self.request(do=command, **arguments)
         pairs = {(source, target): RouteCounts(*counts) for source, target, *counts in response["counts"]}
         rules = convert(response["rules"], list[tuple[Rule, int, int]])
         return PacketCounts(

@@ -12,7 +12,7 @@ from time import monotonic
 
 from msgspec import Struct
 
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.cut import STREAM_KINDS, Cut, CutKind
 from cutheal.harness.faults.fault import ActiveCut, no_explanation
 from cutheal.harness.links.toxiproxy_api import LinkServerDied
@@ -39,21 +39,24 @@ class SwitchCut(Struct, frozen=True):
     """The rules of an active cut, and the state in which it found the network."""
 
     rules: tuple[Rule, ...]
-    before: PacketCounts
+    initial_counts: PacketCounts
     """An overlapping cut may have counted packets for the same rules already."""
     open_bypasses: list[Bypass]
 
     def had_traffic(self, counts: PacketCounts) -> bool:
         """Whether any of its rules has applied to traffic since the cut began."""
-        return any(counts.traffic.get(rule, 0) > self.before.traffic.get(rule, 0) for rule in self.rules)
+        return any(
+            counts.traffic.get(rule, 0) > self.initial_counts.traffic.get(rule, 0) for rule in self.rules
+        )
 
     def summary(self, counts: PacketCounts) -> str:
         """Return a text such as "affected 12 packets; no traffic s2 -> s1"."""
         affected = {
-            rule: counts.affected.get(rule, 0) - self.before.affected.get(rule, 0) for rule in self.rules
+            rule: counts.affected.get(rule, 0) - self.initial_counts.affected.get(rule, 0)
+            for rule in self.rules
         }
         unit = "connection" if self.rules[0].kind is CutKind.HALF_OPEN else "packet"
-        summary = f"affected {counted(sum(affected.values()), unit)}"
+        summary = f"affected {pluralize(sum(affected.values()), unit)}"
         idle_routes = [f"{rule.source} -> {rule.target}" for rule, number in affected.items() if not number]
         if idle_routes:
             summary += f"; no traffic {', '.join(idle_routes)}"
@@ -153,13 +156,13 @@ class SwitchFaults:
             self.hosts.switch.reset_half_open()
             self._has_half_open = False
 
-    def cut_now(self) -> tuple[str, ...]:
+    def describe_cut_links(self) -> tuple[str, ...]:
         """Return one line for each pair that is cut, such as `s1 -> s2: blackhole (12 packets)`."""
         with self._lock:
             if not self._faults:
                 return ()
             return tuple(
-                f"{pair.source} -> {pair.target}: {cut} ({counted(packets, 'packet')})"
+                f"{pair.source} -> {pair.target}: {cut} ({pluralize(packets, 'packet')})"
                 for pair in self.matrix()
                 for cut, packets in pair.cuts.items()
             )

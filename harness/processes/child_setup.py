@@ -93,20 +93,20 @@ def _set_up_and_run(spec: ChildSpec, prepare: Callable[[], None]) -> int:
     _bind_to_launcher(spec)
     prepare()
     os.environ.update(spec.launch.env)
-    if spec.launch.home is not None:
-        init = enter_host(spec.launch.home, partial(_report_started, spec))
+    if spec.launch.namespaces is not None:
+        init = enter_host(spec.launch.namespaces, partial(_report_started, spec))
         os.close(spec.started_fd)
         _run_setup_hook(spec)
         _set_cwd_and_name(spec)
         init.exit(_supervise(spec, init.report_started))
-    if spec.launch.first:
+    if spec.launch.mount_setup:
         namespaces.gain_capabilities()
         namespaces.unshare_mounts()
         _run_setup_hook(spec)
     _set_cwd_and_name(spec)
     if spec.signal_pipe_fd is not None:
         exit_like(_supervise(spec, lambda pid: _report_started(spec, pid, os.getpid())))
-    if spec.launch.first:
+    if spec.launch.mount_setup:
         namespaces.drop_capabilities()
     _report_started(spec, os.getpid(), os.getpid())
     return _run_entry(spec)
@@ -128,8 +128,8 @@ def _exit_status_of(body: Callable[[], int]) -> int:
 
 def _run_setup_hook(spec: ChildSpec) -> None:
     """Run the hook that needs this process's private mount namespace, such as mounting the node's disk."""
-    if spec.launch.first:
-        function, *arguments = spec.launch.first
+    if spec.launch.mount_setup:
+        function, *arguments = spec.launch.mount_setup
         _resolve_function(function)(*arguments)
 
 

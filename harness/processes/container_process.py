@@ -43,20 +43,20 @@ class ContainerProcess(Process):
     def restarts(self) -> int:
         """How often the engine has restarted the container under its `restart:` policy."""
         try:
-            return int(self._engine.ask("inspect", "--format", "{{.RestartCount}}", self._container))
+            return int(self._engine.output_of("inspect", "--format", "{{.RestartCount}}", self._container))
         except EngineRefused:  # The container was never started.
             return 0
 
     def signal(self, number: int) -> None:
         """Send a signal to the container's PID 1."""
-        self._engine.ask("kill", "--signal", signal_name(number), self._container)
+        self._engine.output_of("kill", "--signal", signal_name(number), self._container)
 
     def kill(self) -> None:
         """Kill the container. If it has not started yet, kill the command that would start it."""
         if not self.is_alive:
             return
         try:
-            self._engine.ask("kill", self._container)
+            self._engine.output_of("kill", self._container)
         except EngineRefused:
             super().kill()
 
@@ -69,26 +69,28 @@ class ContainerProcess(Process):
 
         def stop() -> None:
             with suppress(EngineRefused):  # The container has exited, or ignores the signal.
-                self._engine.ask("stop", "--time", STOP_TIMEOUT_S, self._container)
+                self._engine.output_of("stop", "--time", STOP_TIMEOUT_S, self._container)
 
         Thread(target=stop, name=f"stop {self.name}", daemon=True).start()
 
     def pause(self) -> None:
         """Freeze the container. Raises EngineRefused if it is not running."""
-        self._engine.ask("pause", self._container)
+        self._engine.output_of("pause", self._container)
 
     def resume(self) -> None:
         """Unfreeze the container."""
-        self._engine.ask("unpause", self._container)
+        self._engine.output_of("unpause", self._container)
 
     def wipe(self) -> None:
         """Remove the stopped container with its files and private volumes."""
-        mounts = json.loads(self._engine.ask("inspect", "--format", "{{json .Mounts}}", self._container))
-        self._engine.ask("rm", "--force", "--volumes", self._container)
+        mounts = json.loads(
+            self._engine.output_of("inspect", "--format", "{{json .Mounts}}", self._container)
+        )
+        self._engine.output_of("rm", "--force", "--volumes", self._container)
         names = [mount.get("Name", "") for mount in mounts]
         # A shared volume has another prefix. It stays, because other containers are using it.
         if private := [name for name in names if name.startswith(f"{self._container}.")]:
-            self._engine.ask("volume", "rm", *private)
+            self._engine.output_of("volume", "rm", *private)
 
     def wake(self) -> None:
         """Unfreeze the container if it is frozen."""

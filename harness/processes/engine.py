@@ -93,7 +93,7 @@ class Engine(Struct, frozen=True):
     """The command line of a container engine.
 
     Example:
-        Engine("/usr/bin/docker").ask("ps", "-q")
+        Engine("/usr/bin/docker").output_of("ps", "-q")
     """
 
     path: str
@@ -109,7 +109,7 @@ class Engine(Struct, frozen=True):
         """The name of the executable."""
         return Path(self.path).name
 
-    def ask(self, *arguments: str, within_real_s: float = CALL_TIMEOUT_REAL_S) -> str:
+    def output_of(self, *arguments: str, within_real_s: float = CALL_TIMEOUT_REAL_S) -> str:
         """Run a subcommand and return its output. Raises EngineRefused if it fails."""
         try:
             # Less garbage collection saves a fifth of the CPU time of these short-lived Go programs.
@@ -156,13 +156,15 @@ class Engine(Struct, frozen=True):
 
     def state(self, container: str) -> dict[str, Any]:
         """Return a container's `State` object, with fields such as `Running`, `Status` and `ExitCode`."""
-        state: dict[str, Any] = json.loads(self.ask("inspect", "--format", "{{json .State}}", container))
+        state: dict[str, Any] = json.loads(
+            self.output_of("inspect", "--format", "{{json .State}}", container)
+        )
         return state
 
     def names_of(self, kind: str, prefix: str) -> list[str]:
         """Return the names that begin with a prefix, where `kind` is "container" or "volume"."""
         commands = {"container": ("ps", "-a", "--format", "{{.Names}}"), "volume": ("volume", "ls", "-q")}
-        return self.ask(*commands[kind], "--filter", f"name=^{prefix}").split()
+        return self.output_of(*commands[kind], "--filter", f"name=^{prefix}").split()
 
     def remove_all(self, prefix: str, image: str | None = None) -> None:
         """Remove the containers and volumes whose names begin with a prefix, and optionally an image.
@@ -199,7 +201,7 @@ class Engine(Struct, frozen=True):
             path = Path(directory, "empty.tar")
             with tarfile.open(path, "w") as archive:
                 archive.addfile(tmp)
-            self.ask("import", str(path), name)
+            self.output_of("import", str(path), name)
 
     def _remove_containers(self, prefix: str) -> bool:
         # DisagreementAges version 4.3, Podman can find and remove them in one call.
@@ -210,7 +212,7 @@ class Engine(Struct, frozen=True):
 
     def _succeeds(self, *arguments: str) -> bool:
         try:
-            self.ask(*arguments)
+            self.output_of(*arguments)
         except EngineRefused:
             return False
         return True
@@ -239,7 +241,7 @@ class Image(Struct, frozen=True, kw_only=True):
 @cache
 def image_of(engine: Engine, name: str) -> Image:
     """Inspect an image. Raises EngineRefused if it is not on this machine."""
-    (inspected,) = json.loads(engine.ask("image", "inspect", name))
+    (inspected,) = json.loads(engine.output_of("image", "inspect", name))
     config = inspected.get("Config") or {}
     exposed = [port.partition("/") for port in config.get("ExposedPorts") or {}]
     tcp_ports = [int(number) for number, _, protocol in exposed if protocol in ("", "tcp")]
@@ -289,7 +291,9 @@ def find_engine() -> Engine:
 
 
 def _identify(path: str) -> Engine:
-    info = json.loads(Engine(path).ask("info", "--format", "{{json .}}", within_real_s=INFO_TIMEOUT_REAL_S))
+    info = json.loads(
+        Engine(path).output_of("info", "--format", "{{json .}}", within_real_s=INFO_TIMEOUT_REAL_S)
+    )
     if errors := info.get("ServerErrors"):  # `docker info` can succeed without reaching its daemon
         raise EngineRefused(" ".join(errors))
     if "host" in info:

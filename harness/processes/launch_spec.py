@@ -45,10 +45,10 @@ class Launch(Struct, frozen=True, kw_only=True):
         cwd: The working directory. The default is the launcher's.
         preload: Slow modules that the launcher imports once, before it forks. It does the same for an `entry`
             inside cutheal.
-        home: The namespaces to join, in namespace mode.
+        namespaces: The namespaces to join, in namespace mode.
         container: The container that `argv` runs, if any.
-        first: A "module:function" and its arguments. It is called in a private mount namespace, before the
-            program starts.
+        mount_setup: A "module:function" and its arguments. It is called in a private mount namespace, before
+            the program starts.
         is_service: Whether the command may daemonize. The daemon's exit then counts as the exit of the
             process.
     """
@@ -60,15 +60,15 @@ class Launch(Struct, frozen=True, kw_only=True):
     env: tuple[tuple[str, str], ...] = ()
     cwd: str | None = None
     preload: tuple[str, ...] = ()
-    home: NamespaceSpec | None = None
+    namespaces: NamespaceSpec | None = None
     container: ContainerRef | None = None
-    first: tuple[str, ...] = ()
+    mount_setup: tuple[str, ...] = ()
     is_service: bool = True
 
     @property
     def is_supervised(self) -> bool:
         """Whether a supervisor is needed, as it is for every command and everything in namespace mode."""
-        return self.entry is None or self.home is not None
+        return self.entry is None or self.namespaces is not None
 
 
 class Exit(Struct, frozen=True, kw_only=True):

@@ -61,7 +61,7 @@ def main(argv: Sequence[str]) -> int:
 
 def _remove_directories(start: LauncherStart) -> None:
     """Remove the dead worker's directory, and the run's if its owner is dead too. Errors are ignored."""
-    shutil.rmtree(start.folder, ignore_errors=True)
+    shutil.rmtree(start.directory, ignore_errors=True)
     if start.shared is not None:
         pid = start.shared.owner_pid
         # If the controller was killed, it may still be exiting, because workers die at the same moment.
@@ -181,9 +181,9 @@ def _initialize(start: LauncherStart) -> None:
     """Create the worker's directory, open the launcher's log, and adopt the `sys.path` of pytest."""
     if start.shared is not None:
         run_directories.claim(start.shared.path, start.shared.owner_pid)
-    start.folder.mkdir(parents=True, exist_ok=True)
+    start.directory.mkdir(parents=True, exist_ok=True)
     log_fd = os.open(
-        start.folder / launcher_protocol.LAUNCHER_LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644
+        start.directory / launcher_protocol.LAUNCHER_LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644
     )
     os.dup2(log_fd, 1)
     os.dup2(log_fd, 2)

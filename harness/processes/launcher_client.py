@@ -78,10 +78,10 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
     """
 
     def __init__(
-        self, folder: Path, popen: "subprocess.Popen[bytes]", channel: socket.socket, *, portable: bool
+        self, directory: Path, popen: "subprocess.Popen[bytes]", channel: socket.socket, *, portable: bool
     ) -> None:
         """Use `Launcher.start`."""
-        self.folder = folder
+        self.directory = directory
         self._portable = portable
         self.pid = popen.pid
         self._popen = popen
@@ -99,7 +99,7 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
     @classmethod
     def start(
         cls,
-        folder: Path,
+        directory: Path,
         *,
         spawned_path: Path | None = None,
         shared: RunDirectory | None = None,
@@ -108,10 +108,10 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         """Start a launcher and wait until it is ready.
 
         Args:
-            folder: The launcher creates this directory, and removes it if this process dies without `close`.
+            directory: The launcher creates it, and removes it if this process dies without `close`.
                 Pass a path that does not exist yet, so that no crash can leave it behind.
             spawned_path: The file that gets a line "NAME PID" per process. The default is spawned.txt in
-                `folder`.
+                `directory`.
             shared: The directory of the whole run. The launcher removes it too if both this process and the
                 directory's owner die, because a killed xdist controller cannot.
             portable: Avoid all Linux-only features, as on other systems.
@@ -128,12 +128,12 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         portable = portable or not linux.LINUX
         ours, theirs = socket.socketpair()
         with theirs:
-            launcher = cls(folder, _execute(theirs.fileno()), ours, portable=portable)
+            launcher = cls(directory, _execute(theirs.fileno()), ours, portable=portable)
         launcher._reader.start()
         start = launcher_protocol.LauncherStart(
             number=next(launcher._numbers),
-            folder=folder,
-            spawned_path=spawned_path or folder / SPAWNED_FILE,
+            directory=directory,
+            spawned_path=spawned_path or directory / SPAWNED_FILE,
             sys_path=tuple(sys.path),
             portable=portable,
             shared=shared,
@@ -162,9 +162,9 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         """Start one process, as `spawn_all` does."""
         return self.spawn_all([launch])[0]
 
-    def fork(self, name: str, folder: Path, entry: str, *argv: str) -> Process:
-        """Run "module:function" in a new process that logs to NAME.log in `folder`."""
-        return self.spawn(Launch(name=name, log_path=folder / f"{name}.log", argv=argv, entry=entry))
+    def fork(self, name: str, directory: Path, entry: str, *argv: str) -> Process:
+        """Run "module:function" in a new process that logs to NAME.log in `directory`."""
+        return self.spawn(Launch(name=name, log_path=directory / f"{name}.log", argv=argv, entry=entry))
 
     def spawn_all(self, launches: Sequence[Launch]) -> list[Process]:
         """Start processes concurrently, and return once each of them is tied to the launcher's life.
@@ -292,7 +292,7 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
             return f"launcher (pid {self.pid}) is closed"
         if code < 0:
             return f"launcher (pid {self.pid}) was killed by {signal_name(-code)}"
-        log = last_lines(self.folder / launcher_protocol.LAUNCHER_LOG, 20)
+        log = last_lines(self.directory / launcher_protocol.LAUNCHER_LOG, 20)
         description = f"launcher (pid {self.pid}) exited with status {code}; its log ends with:"
         return "\n    ".join([description, *log])
 

@@ -32,7 +32,7 @@ class LauncherMessage(Struct, frozen=True, kw_only=True):
 class LauncherStart(LauncherMessage, frozen=True, kw_only=True):
     """The first request, which configures the launcher. The response is `LauncherReady`."""
 
-    folder: Path
+    directory: Path
     spawned_path: Path
     sys_path: tuple[str, ...]
     portable: bool

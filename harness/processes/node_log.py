@@ -30,7 +30,7 @@ class NodeLog(LogFile):
 
     def __init__(self, path: Path, patience: TimeoutPolicy) -> None:
         super().__init__(path)
-        self.patience = patience
+        self.timeouts = patience
         self.arrivals: list[tuple[int, int]] = []
         """Pairs of a CLOCK_MONOTONIC time in nanoseconds and the log's size then, recorded by `Arrivals`."""
 
@@ -55,7 +55,7 @@ class NodeLog(LogFile):
         Raises:
             WaitTimeout: No line matched within `within_s` scaled seconds. The message quotes the last line.
         """
-        return Log(self.path).wait_for(pattern, mark, within_real_s=self.patience.real_s(within_s))
+        return Log(self.path).wait_for(pattern, mark, within_real_s=self.timeouts.real_s(within_s))
 
 
 class Arrivals:

@@ -75,10 +75,10 @@ class Slots:
             start_three_nodes()
     """
 
-    def __init__(self, folder: Path, capacity: int) -> None:
+    def __init__(self, directory: Path, capacity: int) -> None:
         if capacity < 1:
             raise ValueError(f"a pool needs at least one slot, not {capacity}")
-        self.folder = folder
+        self.directory = directory
         self.capacity = capacity
         self._claims: set[_Claim] = set()
         self._lock = threading.Lock()
@@ -106,7 +106,7 @@ class Slots:
         Raises:
             WaitTimeout: The slots did not become free in time.
         """
-        claim = _Claim(self.folder, min(weight, self.capacity), who)
+        claim = _Claim(self.directory, min(weight, self.capacity), who)
         try:
             claim.open(self.capacity)  # This is inside `try`, because it is slow enough to be interrupted.
             with self._lock:
@@ -130,7 +130,7 @@ class Slots:
     @property
     def has_waiters(self) -> bool:
         """Whether any caller is currently waiting for slots."""
-        turnstile = _open(self.folder / TURNSTILE)
+        turnstile = _open(self.directory / TURNSTILE)
         try:
             return not _try_lock(turnstile)
         finally:
@@ -197,12 +197,12 @@ class ExtraSlots:
 class _Claim:
     """The slots of one call to `take`. Each slot is a locked file that contains the name of its holder."""
 
-    def __init__(self, folder: Path, wanted: int, who: str) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
+    def __init__(self, directory: Path, wanted: int, who: str) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
         self.wanted = wanted
         self.who = who
-        self._turnstile = _open(folder / TURNSTILE)
-        self._directory = folder
+        self._turnstile = _open(directory / TURNSTILE)
+        self._directory = directory
         self._unheld: list[int] = []
         self._held: list[int] = []
 

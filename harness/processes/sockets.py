@@ -57,8 +57,8 @@ _PROC_FILES = {socket.IPPROTO_TCP: ("tcp", "tcp6"), socket.IPPROTO_UDP: ("udp", 
 class Socket(Struct, frozen=True):
     """One end of a connection: its local and remote address, its inode (0 if it has none), and its uid."""
 
-    here: SocketAddress
-    there: SocketAddress
+    local: SocketAddress
+    remote: SocketAddress
     inode: int
     user: int
 
@@ -119,7 +119,7 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def listening(self, at: SocketAddress | None = None) -> list[Socket]:
         """Return all listening TCP sockets, or only those that would accept a connection to `at`."""
         found = self._dump(LISTENING)
-        return [sock for sock in found if at is None or sock.here in (at, (ANY, at[1]))]
+        return [sock for sock in found if at is None or sock.local in (at, (ANY, at[1]))]
 
     def close(self) -> None:
         """Close the netlink socket."""
@@ -174,7 +174,7 @@ def inodes_of(pids: Iterable[int]) -> set[int]:
 def listening_addresses(pids: Iterable[int]) -> list[SocketAddress]:
     """Return the addresses on which these processes listen. Outside Linux, the list is empty."""
     sockets, ours = listening_sockets(), inodes_of(pids)
-    return [sock.here for sock in sockets if sock.inode in ours]
+    return [sock.local for sock in sockets if sock.inode in ours]
 
 
 def listening_sockets(at: SocketAddress | None = None) -> list[Socket]:
@@ -192,7 +192,7 @@ def _inode_from_proc(here: SocketAddress, there: SocketAddress, protocol: int) -
     if protocol == socket.IPPROTO_UDP:
         candidates += [(here, (ANY, 0)), ((ANY, here[1]), (ANY, 0))]
     return next(
-        (sock.inode for sock in _sockets_from_proc(protocol) if (sock.here, sock.there) in candidates), 0
+        (sock.inode for sock in _sockets_from_proc(protocol) if (sock.local, sock.remote) in candidates), 0
     )
 
 

@@ -93,7 +93,7 @@ def _create_directory(engine: Engine, container: str, path: str) -> None:
     """Create a missing working directory. Docker does this itself, whereas Podman refuses to start."""
     with TemporaryDirectory() as root:
         Path(root, path.strip("/")).mkdir(parents=True)
-        engine.ask("cp", f"{root}/.", f"{container}:/")
+        engine.output_of("cp", f"{root}/.", f"{container}:/")
 
 
 def _run(engine: Engine, launch: ContainerLaunch, *, is_new: bool) -> int:

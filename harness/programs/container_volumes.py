@@ -57,12 +57,12 @@ def create_missing_volumes(engine: Engine, image: str, container: str, volumes: 
         return
     # The engine copies only from containers. This one is never started, and has the run's prefix.
     source = f"{container}-copy-{os.urandom(4).hex()}"
-    engine.ask("create", "--pull", "never", "--name", source, "--network", "none", image, "unused")
+    engine.output_of("create", "--pull", "never", "--name", source, "--network", "none", image, "unused")
     try:
         for volume in missing:
             _create_volume(engine, source, volume)
     finally:
-        engine.ask("rm", "--force", "--volumes", source)
+        engine.output_of("rm", "--force", "--volumes", source)
 
 
 def _create_volume(engine: Engine, source: str, volume: DiskVolume) -> None:

@@ -122,7 +122,7 @@ class ContainerWatch:
     def _evaluate(self, now: float) -> ContainerReport:
         ports: dict[int, str] = {}
         for listener in self._sockets.listening():
-            ip, port = listener.here
+            ip, port = listener.local
             if (
                 port not in ports or ip not in container_status.LOOPBACK
             ):  # prefer an address that others can reach
@@ -177,7 +177,7 @@ class ContainerWatch:
     def _run_health_check(self) -> None:
         launch = self._launch
         try:
-            self._engine.ask(
+            self._engine.output_of(
                 "exec", launch.name, *launch.expected.health_check, within_real_s=launch.check_timeout_real_s
             )
             self._check_result = CheckResult.PASSED

@@ -14,7 +14,7 @@ from cutheal.harness.checkers.linearizable import Counterexample, explain_counte
 from cutheal.harness.checkers.linearization_search import OrderStep
 from cutheal.harness.checkers.transactions import CYCLE_NAMES
 from cutheal.harness.checkers.verdict import explain_finding, summarize_finding
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.history import History
 
 BUDGET_REAL_S = 3.0
@@ -108,7 +108,7 @@ def _check(model: str, history: History, budget_real_s: float) -> Anomalies:
         for counterexample in result.counterexamples
     ]
     if result.undecided and monotonic() > deadline:
-        keys = f"{len(result.undecided)} of {counted(result.keys, 'key')}"
+        keys = f"{len(result.undecided)} of {pluralize(result.keys, 'key')}"
         return Anomalies(findings, f"{keys} could not be checked within {budget_real_s:g} s")
     return Anomalies(findings)
 

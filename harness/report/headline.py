@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from cutheal.harness.checkers.operation import Operation
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.failure_facts import FailureFacts
 from cutheal.harness.faults.facts import process_facts
 from cutheal.harness.processes.process import ProcessState
@@ -156,7 +156,7 @@ def _describe_anomaly(finding: ReportFinding, timeline: Timeline) -> str:
         return f"{finding.summary}, at {timeline.format_time(_end_ns(finding.culprit))}"
     subject, verb = describe_request(write), "was"
     if finding.lost_count > 1:
-        subject, verb = f"{subject} and {counted(finding.lost_count - 1, 'other write')}", "were"
+        subject, verb = f"{subject} and {pluralize(finding.lost_count - 1, 'other write')}", "were"
     by_node = f" by {write.node}" if write.node else ""
     return f"{subject}, acknowledged{by_node} at {timeline.format_time(_end_ns(write))}, {verb} lost"
 

@@ -36,7 +36,7 @@ class Failed(NamedTuple):
 
     test: str
     headline: str
-    drawn: str
+    svg: str
     page: Path
 
 
@@ -88,7 +88,7 @@ def github_summary(failures: Sequence[Failed]) -> str:
         section = (
             f"<h3>{escape(failure.headline)}</h3>\n"
             f"<p><code>{escape(failure.test)}</code></p>\n"
-            f"<pre>{escape(failure.drawn)}</pre>\n\n"
+            f"<pre>{escape(failure.svg)}</pre>\n\n"
         )
         size += len(section.encode("utf-8", errors="replace"))
         if size > MAX_SUMMARY_BYTES:

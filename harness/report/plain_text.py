@@ -1,6 +1,6 @@
 """Renders a failure as plain text: a list of faults for the terminal, and a bar chart for GitHub."""
 
-from cutheal.harness.excerpt import counted, printable
+from cutheal.harness.excerpt import pluralize, printable
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.report.document import Document
 from cutheal.harness.report.fault_timeline import active_at, describe_faults, with_downtimes
@@ -34,7 +34,7 @@ def summary(record: RunRecord) -> str:
     faults = with_downtimes(record.faults, record)
     lines = []
     if len(faults) > MAX_LISTED_FAULTS:
-        lines.append(f"{counted(len(faults) - MAX_LISTED_FAULTS, 'earlier fault')}, then")
+        lines.append(f"{pluralize(len(faults) - MAX_LISTED_FAULTS, 'earlier fault')}, then")
     lines += [f"{period(span)} s: {span.what}" for span in faults[-MAX_LISTED_FAULTS:]]
     failure = f"{seconds(record.failed_ns)} s: the test failed"
     active = describe_faults(active_at(faults, record.failed_ns))
@@ -52,7 +52,7 @@ def text_chart(document: Document) -> str:
         (begin, end, description) for begin, end, description, *_ in document["faults"] if begin <= end_ms
     ]
     if len(faults) > MAX_CHART_FAULTS:
-        rows.append(_row([], f"{counted(len(faults) - MAX_CHART_FAULTS, 'earlier fault')}, then", end_ms))
+        rows.append(_row([], f"{pluralize(len(faults) - MAX_CHART_FAULTS, 'earlier fault')}, then", end_ms))
     for begin, end, description in faults[-MAX_CHART_FAULTS:]:
         rows.append(_row([(begin, end, "█")], description, end_ms))
     for node in document["nodes"][:MAX_CHART_NODES]:

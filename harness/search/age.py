@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from msgspec import Struct
 
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.schedule import Schedule
 
 
@@ -34,7 +34,7 @@ class ClusterAge(Struct, frozen=True, kw_only=True):
     speed: float = 1.0
 
     def __str__(self) -> str:
-        reused = f"after {counted(len(self.earlier), 'earlier schedule')}" if self.earlier else ""
+        reused = f"after {pluralize(len(self.earlier), 'earlier schedule')}" if self.earlier else ""
         accelerated = f"at speed {self.speed:g}" if self.speed != 1 else ""
         return f"{reused} {accelerated}".strip()
 

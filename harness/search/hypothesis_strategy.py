@@ -25,7 +25,7 @@ def schedules(
 ) -> "SearchStrategy[Schedule]":
     """Return a Hypothesis strategy for fault schedules. A failing schedule shrinks to the fewest faults.
 
-    The arguments are those of `Schedule.drawn`.
+    The arguments are those of `Schedule.generate`.
 
     Example:
         @given(schedule=schedules(["s1", "s2", "s3"], for_s=30))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 
 BUNDLES_PER_CAUSE = 20
 """Later bundles with the same cause are deleted, so that a long search does not fill the disk."""
@@ -54,7 +54,7 @@ class SetAside:
 def set_aside_lines(causes: Iterable[Cause]) -> Iterator[str]:
     """Yield the lines in which a command lists the runs that it set aside."""
     for group in causes:
-        yield f"set aside {counted(group.runs, 'run')}: {group.cause}"
+        yield f"set aside {pluralize(group.runs, 'run')}: {group.cause}"
         yield from (f"  {bundle}" for bundle in group.bundles[:BUNDLES_SHOWN])
         if more := len(group.bundles[BUNDLES_SHOWN:]):
             yield f"  and {more} more, which --json lists"

@@ -4,7 +4,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from cutheal.clock import monotonic
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import SetAside
 
@@ -47,4 +47,4 @@ class Tally:
         faults = ", ".join(f"{number} x {kind}" for kind, number in self.faults_by_kind.most_common())
         speed = f"in {self.elapsed_real_s:.0f} s, {self.runs_per_minute:.0f} per minute"
         set_aside = f"; {self.set_aside_runs} set aside" if self.set_aside_runs else ""
-        return f"{counted(self.runs, 'schedule')} {speed}: {faults or 'no fault'}{set_aside}"
+        return f"{pluralize(self.runs, 'schedule')} {speed}: {faults or 'no fault'}{set_aside}"

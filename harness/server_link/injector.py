@@ -5,7 +5,7 @@ from contextlib import ExitStack
 from itertools import count
 
 from cutheal.clock import monotonic
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
@@ -127,7 +127,7 @@ def _record_outcome(fault: LinkFault, rule: Rule, outcome: Outcome) -> None:
     fault.hits = outcome.hits
     fault.had_no_effect = None if outcome.affected_traffic is None else not outcome.affected_traffic
     if rule.selector is not None:
-        fault.impact = f"affected {counted(outcome.hits, 'request')}"
+        fault.impact = f"affected {pluralize(outcome.hits, 'request')}"
     else:
         fault.impact = "affected no traffic" if fault.had_no_effect else ""
 
@@ -149,7 +149,7 @@ def _explain_no_hit(fault: LinkFault, rule: Rule, outcome: Outcome) -> str:
         start += "; TLS hides the content, so select requests with times= and after= in cut()"
     elif rule.response is not None:
         start += "; only plain HTTP/1.x requests can be answered"
-    lines = [f"{start}. {counted(outcome.requests_seen, 'request')} passed:"]
+    lines = [f"{start}. {pluralize(outcome.requests_seen, 'request')} passed:"]
     lines += [f"  {request}" for request in requests]
     if unlisted := outcome.requests_seen - len(requests):
         lines.append(f"  and {unlisted:,} more")

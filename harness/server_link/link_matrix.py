@@ -8,11 +8,11 @@ from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Effect, combine_effects
 from cutheal.harness.faults.link import Channel
 from cutheal.harness.links.verification.expectations import expected_reading
-from cutheal.harness.links.verification.matrix import Cell, Evidence, Matrix, StepOutcome, Trip
+from cutheal.harness.links.verification.matrix import Cell, Evidence, Matrix, RoundTrip, StepOutcome
 from cutheal.harness.server_link.address import format_address
 from cutheal.harness.server_link.shared_link import SharedLink
 
-_SILENT = Trip(StepOutcome.SILENT, StepOutcome.SILENT, StepOutcome.SILENT)
+_SILENT = RoundTrip(StepOutcome.SILENT, StepOutcome.SILENT, StepOutcome.SILENT)
 
 
 def matrix_of(link: SharedLink) -> Matrix:

@@ -6,7 +6,7 @@ because a binary protocol can carry a password anywhere.
 
 import re
 
-from cutheal.harness.excerpt import counted, printable
+from cutheal.harness.excerpt import pluralize, printable
 from cutheal.harness.server_link.proxy.commands import Message
 
 PREVIEW_CHARS_MAX = 80
@@ -29,7 +29,7 @@ _TLS_RECORD = re.compile(rb"[\x14-\x17]\x03[\x00-\x04]")
 
 def preview(message: Message) -> str:
     """Return a line such as `INCRBY visits 1`, `POST /orders` or `52 bytes of TLS`."""
-    size = counted(message.size_bytes, "byte")
+    size = pluralize(message.size_bytes, "byte")
     if is_tls(message):
         return f"{size} of TLS"
     content = _readable_start(message.head)

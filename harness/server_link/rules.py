@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Literal
 
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.cut import PACKET_KINDS, Cut, CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, Effect, EffectKind, Effects, Stream, effect_of
 from cutheal.harness.server_link.proxy.active_rule import DROPPING_KINDS
@@ -112,7 +112,7 @@ def describe_selector(selector: Selector, matching: Matching | None) -> str:
     elif selector.times == 1 and not selector.after:
         phrase = "the first request"
     else:
-        phrase = counted(selector.times, "request")
+        phrase = pluralize(selector.times, "request")
     if matching is not None:
         phrase += f" matching {getattr(matching, 'pattern', matching)!r}"
     return f"{phrase}, after the first {selector.after:,}" if selector.after else phrase

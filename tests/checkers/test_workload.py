@@ -165,9 +165,9 @@ ENOUGH_WORK = 200
 """Acknowledged operations: by then somebody has read a key that was deleted."""
 
 
-def database(folder: Path) -> sqlite3.Connection:
+def database(directory: Path) -> sqlite3.Connection:
     """Open a database that never syncs, since these tests do not cut its power."""
-    connection = sqlite3.connect(folder / "db", timeout=30, check_same_thread=False)
+    connection = sqlite3.connect(directory / "db", timeout=30, check_same_thread=False)
     connection.execute("PRAGMA synchronous = OFF")
     return connection
 

@@ -23,7 +23,7 @@ def session(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Session]
     directory = tmp_path / "run"
     backend = getattr(request, "param", settings_of(request.config).links)
     started = Session(
-        SessionOptions(folder=directory / "worker", run_folder=directory, links=backend, seed=7)
+        SessionOptions(directory=directory / "worker", run_directory=directory, links=backend, seed=7)
     )
     yield started
     started.close()

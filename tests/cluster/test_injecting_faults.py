@@ -82,7 +82,7 @@ def test_invalid_fault_is_rejected_and_cuts_nothing(cluster: Cluster) -> None:
         _ = cluster["s7"]
     with pytest.raises(Unsupported, match="disk=True"):
         s1.lose_power()
-    assert cluster.links.cut_now() == ()
+    assert cluster.links.describe_cut_links() == ()
 
 
 def test_concurrent_cuts_each_return_their_own_fault(cluster: Cluster) -> None:

@@ -14,7 +14,7 @@ from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waits import ConditionNotMet, NodeDied
 from cutheal.harness.faults.link import socket_address
-from cutheal.harness.links.verification.matrix import Evidence, StepOutcome, Trip
+from cutheal.harness.links.verification.matrix import Evidence, RoundTrip, StepOutcome
 from cutheal.harness.links.verification.targets import TargetNotAnswering
 from cutheal.harness.processes import LauncherDied
 from cutheal.harness.programs import ForeignProgram, Function
@@ -27,8 +27,8 @@ pytestmark = pytest.mark.usefixtures("warm_launchers")
 PROBED = 'path="/cutheal/probe"'
 """This appears in a node's metrics once a probe has reached it."""
 
-SILENT = Trip(StepOutcome.OK, StepOutcome.SILENT, StepOutcome.SILENT)
-WHOLE = Trip(StepOutcome.OK, StepOutcome.OK, StepOutcome.OK)
+SILENT = RoundTrip(StepOutcome.OK, StepOutcome.SILENT, StepOutcome.SILENT)
+WHOLE = RoundTrip(StepOutcome.OK, StepOutcome.OK, StepOutcome.OK)
 
 CYCLES_MAX = 200
 """Enough cuts and heals for the buffers of an unread stream to fill up."""
@@ -39,7 +39,7 @@ def test_concurrent_clusters_are_independent(session: Session) -> None:
     second = session.cluster(ClusterSpec(), owner="second")
     first.nodes[0].api.register("orders", lasting(1))
     with first.isolate(first.nodes[2]):
-        assert second.links.cut_now() == ()
+        assert second.links.describe_cut_links() == ()
         assert [node.api.instances("orders") for node in second.nodes] == [[], [], []]
     first.close()
     second.wait_converged(within_s=20)
@@ -56,7 +56,7 @@ def test_links_are_not_probed_at_start_if_the_nodes_have_reached_each_other(sess
     with cluster.isolate(s3):
         assert PROBED in s3.api.metrics()
         found = cluster.links.matrix().reading(s1.name, s3.name)
-        assert (found.judge, found.new, found.existing) == (Evidence.PROBE, SILENT, SILENT)
+        assert (found.evidence, found.new, found.existing) == (Evidence.PROBE, SILENT, SILENT)
         assert cluster.links.matrix().reading(s1.name, s2.name).new == WHOLE
 
 
@@ -69,7 +69,9 @@ def test_proxy_created_by_the_test_is_kept_and_is_not_a_leak(session: Session) -
 
 
 def test_nothing_is_left_after_close(tmp_path: Path) -> None:
-    session = Session(SessionOptions(folder=tmp_path / "run" / "worker", run_folder=tmp_path / "run", seed=7))
+    session = Session(
+        SessionOptions(directory=tmp_path / "run" / "worker", run_directory=tmp_path / "run", seed=7)
+    )
     cluster = session.cluster(ClusterSpec(), owner="test")
     cluster.agent("C1", ["orders"])
     cluster.nodes[1].pause()
@@ -104,7 +106,7 @@ def test_dead_proxy_backend_is_replaced_and_its_links_restored(session: Session)
     message = session.revive()
     assert "was killed by SIGKILL; it was replaced and the links of 1 cluster(s) restored" in message
     cluster.links.verify()
-    assert len(cluster.links.cut_now()) == 4
+    assert len(cluster.links.describe_cut_links()) == 4
     fault.heal()
     cluster.wait_converged(within_s=60)
     cluster.close()

@@ -23,7 +23,7 @@ def test_fault_that_cannot_be_healed_does_not_block_the_others(cluster: Cluster)
         cluster.heal()
     assert "clock" in raised.value.__notes__[0]
     assert cut.ended is not None
-    assert cluster.links.cut_now() == ()
+    assert cluster.links.describe_cut_links() == ()
     cluster.faults.clear()
 
 

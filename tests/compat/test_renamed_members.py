@@ -2,6 +2,7 @@
 
 from cutheal import Cluster, Node, Schedule
 from cutheal.harness.faults.fault import ActiveFault, ClockFault
+from cutheal.harness.links.verification.matrix import Evidence, Reading
 
 
 def test_old_attributes_of_a_fault_read_and_write_the_new_ones() -> None:
@@ -24,3 +25,7 @@ def test_old_methods_are_the_new_ones() -> None:
     assert Schedule.drawn(**arguments) == Schedule.generate(**arguments)
     assert Cluster.doubt is Cluster.stall_warning
     assert Node.crashed is Node.detect_crash
+
+
+def test_reading_of_a_link_keeps_the_old_name_of_its_evidence() -> None:
+    assert Reading(evidence=Evidence.CONNECT).judge is Evidence.CONNECT

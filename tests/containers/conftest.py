@@ -50,7 +50,7 @@ def several_users(engine):
 @pytest.fixture(scope="session")
 def can_pause(engine):
     is_podman = engine.is_podman and engine.is_rootless
-    if is_podman and engine.ask("info", "--format", "{{.Host.CgroupsVersion}}") == "v1":
+    if is_podman and engine.output_of("info", "--format", "{{.Host.CgroupsVersion}}") == "v1":
         pytest.skip("rootless Podman can pause containers only with cgroups v2")
 
 

@@ -120,7 +120,7 @@ def _make(engine: Engine, name, paths, changes, texts=MappingProxyType({}), link
     """Import an image that has these files at their original paths, with the libraries that they need."""
     image = f"{REGISTRY}/{name}"
     checksum = crc32(repr([sorted(paths), changes, dict(texts), dict(links)]).encode())
-    if engine.has_image(image) and f"MADE_OF={checksum}" in engine.ask("image", "inspect", image):
+    if engine.has_image(image) and f"MADE_OF={checksum}" in engine.output_of("image", "inspect", image):
         return image  # otherwise it is missing, or from an earlier version of these tests
     changes = [*changes, f"ENV MADE_OF={checksum}"]
     with TemporaryDirectory() as temporary:
@@ -142,7 +142,7 @@ def _make(engine: Engine, name, paths, changes, texts=MappingProxyType({}), link
             for path in files:
                 archive.add(path, filter=_filter_entry)
         options = [word for change in changes for word in ("--change", change)]
-        engine.ask("import", *options, str(packed), image, within_real_s=IMPORT_REAL_S)
+        engine.output_of("import", *options, str(packed), image, within_real_s=IMPORT_REAL_S)
     return image
 
 

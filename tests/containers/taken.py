@@ -9,7 +9,7 @@ from collections import Counter
 from pathlib import Path
 
 from cutheal import Compose, ProgramError
-from cutheal.harness.excerpt import counted
+from cutheal.harness.excerpt import pluralize
 
 SERVICES = "\nservices:"
 
@@ -23,7 +23,7 @@ def try_file(file: Path) -> tuple[str, str]:
         except ProgramError as refused:
             return "refused", str(refused).replace(str(file), "").strip(": ")
     notes = [str(warning.message).partition(": ")[2] for warning in warned]
-    return "accepted", "; ".join([counted(len(services), "service"), *notes])
+    return "accepted", "; ".join([pluralize(len(services), "service"), *notes])
 
 
 def main(directory: str) -> None:

@@ -66,7 +66,7 @@ def test_engine_errors_quote_the_output(tmp_path):
     with pytest.raises(NoContainers, match=r"no package flask\n +the command"):
         Engine(str(fails)).fetch_image("build", ".", on_progress=lambda _: None)
     with pytest.raises(EngineRefused, match="no package flask"):
-        Engine(str(fails)).ask("exec", "web", "curl")
+        Engine(str(fails)).output_of("exec", "web", "curl")
 
 
 def test_a_cluster_can_mix_containers_and_commands(cluster):
@@ -175,7 +175,7 @@ def test_ipv6_sysctls_are_omitted_on_a_kernel_without_ipv6(tmp_path):
 
 
 def test_doctor_lists_the_containers_of_a_dead_run(engine, redis_image):
-    engine.ask("create", "--name", LEFTOVER, redis_image)
+    engine.output_of("create", "--name", LEFTOVER, redis_image)
     try:
         found = tools.check_containers()
         assert found.state is FindingState.PROBLEM
@@ -200,6 +200,6 @@ def test_the_examples_of_the_compose_guide_pass(tmp_path, redis_image, warm_pyte
     for number, example in enumerate(EXAMPLES):
         (tmp_path / f"test_{number}.py").write_text(example.replace('"redis:7"', f'"{redis_image}"'))
     output = tmp_path / "output.txt"
-    with warm_pytest.start(["-q", "-n0"], folder=tmp_path, stdout=output, stderr=output) as run:
+    with warm_pytest.start(["-q", "-n0"], directory=tmp_path, stdout=output, stderr=output) as run:
         run.wait()
     assert f"{len(EXAMPLES)} passed" in output.read_text(), output.read_text()

@@ -37,7 +37,7 @@ def run_pytest(tmp_path, redis_image, warm_pytest):
 
     def run(*options):
         output = tmp_path / "output.txt"
-        with warm_pytest.start(["-q", *options], folder=tmp_path, stdout=output, stderr=output) as process:
+        with warm_pytest.start(["-q", *options], directory=tmp_path, stdout=output, stderr=output) as process:
             return process.wait(), output.read_text()
 
     return run

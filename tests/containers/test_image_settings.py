@@ -53,7 +53,7 @@ def cluster(cluster_factory_module, tmp_path_factory, engine, redis_image, sever
     (directory / "Dockerfile").write_text(DOCKERFILE.format(base=redis_image))
     image = "shop.example/seeded:1"
     docker_format = ["--format", "docker"] if engine.is_podman else []  # OCI images have no SHELL
-    engine.ask("build", *docker_format, "--tag", image, str(directory), within_real_s=300)
+    engine.output_of("build", *docker_format, "--tag", image, str(directory), within_real_s=300)
     (directory / "compose.yaml").write_text(SERVICES.format(image=image))
     return cluster_factory_module(nodes=Compose(directory / "compose.yaml"), disk=True)
 

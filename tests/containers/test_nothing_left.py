@@ -42,7 +42,7 @@ def run(tmp_path, redis_image, warm_pytest):
     output = tmp_path / "told.txt"
     environment = os.environ | {"TMPDIR": str(tmp_path)}  # a killed run leaves its directory behind
     with warm_pytest.start(
-        ["-n1"], folder=tmp_path, environment=environment, stdout=output, stderr=output
+        ["-n1"], directory=tmp_path, environment=environment, stdout=output, stderr=output
     ) as pytest_run:
 
         def is_still_there():

@@ -31,11 +31,11 @@ COMMAND = (sys.executable, "-I", "-S", "-c", RACE)
 
 def seeded_order(seed: int) -> str:
     """Return the order of the messages in a deterministic run."""
-    with temporary_directory("exact") as folder:
-        output = folder / "output"
+    with temporary_directory("exact") as directory:
+        output = directory / "output"
         job = Job(argv=COMMAND, cwd="/", environment={}, shared=(), needed=required_directories())
         with output.open("wb") as file:
-            run(job, seed, folder, file)
+            run(job, seed, directory, file)
         return output.read_text().split()[0]
 
 

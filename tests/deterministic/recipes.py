@@ -21,9 +21,9 @@ PYTEST_OPTIONS = ("-q", "-p", "no:cacheprovider", "--cutheal-deterministic=1")
 
 def run(recipe: Path) -> str:
     """Run an example, and return the fingerprints of its tests and the pytest summary."""
-    with tempfile.TemporaryDirectory() as folder:
-        command = [sys.executable, "-m", "pytest", *PYTEST_OPTIONS, shutil.copy(recipe, folder)]
-        output = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, text=True, check=False).stdout
+    with tempfile.TemporaryDirectory() as directory:
+        command = [sys.executable, "-m", "pytest", *PYTEST_OPTIONS, shutil.copy(recipe, directory)]
+        output = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, check=False).stdout
     return " ".join(found[1] or found[2] for found in FINGERPRINT_OR_SUMMARY.finditer(output)) or output
 
 

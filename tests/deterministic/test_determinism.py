@@ -52,15 +52,15 @@ def run(tmp_path):
     """Run a Python program in the guest, and return its lines of output."""
 
     def run(name, source, seed=1):
-        folder = tmp_path / name
-        folder.mkdir()
+        directory = tmp_path / name
+        directory.mkdir()
         program = tmp_path / f"{name}.py"
         program.write_text(source)
         argv = (sys.executable, "-X", "faulthandler", str(program))
         job = Job(argv=argv, cwd="/", environment={}, shared=(), needed=required_directories(tmp_path))
-        with (folder / "output").open("wb") as output:
-            kernel.run(job, seed, folder, output)
-        return (folder / "output").read_text().splitlines()
+        with (directory / "output").open("wb") as output:
+            kernel.run(job, seed, directory, output)
+        return (directory / "output").read_text().splitlines()
 
     return run
 

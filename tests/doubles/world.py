@@ -98,7 +98,7 @@ class LinkWorld:
         rafts = {name: raft.address for name, raft in self.rafts.items()}
         self._all_links = [
             *self._links_of(Channel.PEER, permutations(peers, 2), peers),
-            *self._links_of(Channel.RAFT, permutations(rafts, 2), rafts, asked=peers),
+            *self._links_of(Channel.RAFT, permutations(rafts, 2), rafts, probe_report_address=peers),
             *self._links_of(Channel.CLIENT, product(agents, clients), clients),
         ]
         self.links = self._linked()
@@ -155,11 +155,19 @@ class LinkWorld:
         return links
 
     def _links_of(
-        self, channel: Channel, pairs: Iterable[Edge], ends: Mapping[str, str], asked: Mapping[str, str] = {}
+        self,
+        channel: Channel,
+        pairs: Iterable[Edge],
+        ends: Mapping[str, str],
+        probe_report_address: Mapping[str, str] = {},
     ) -> Iterator[Link]:
         for source, target in pairs:
             (listen,) = self.ports.reserve(1)
-            where = {"listen": listen, "upstream": ends[target], "asked": asked.get(target, "")}
+            where = {
+                "listen": listen,
+                "upstream": ends[target],
+                "probe_report_address": probe_report_address.get(target, ""),
+            }
             yield Link(source=source, target=target, channel=channel, **where)
 
 

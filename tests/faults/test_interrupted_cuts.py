@@ -81,7 +81,7 @@ def test_no_fault_stays_active_wherever_the_interrupt_arrives(
         with suppress(KeyboardInterrupt), interruption.armed(), links.cut(groups(["s1"], ["s2"]).edges, cut):
             pass
         assert not links._lock._is_owned(), f"interrupted at {at}"
-        assert links.cut_now() == (), f"interrupted at {at}"
+        assert links.describe_cut_links() == (), f"interrupted at {at}"
         assert {cell.reading.code for cell in links.verify()} == {WHOLE}, f"interrupted at {at}"
         if interruption.passed < at:
             break

@@ -40,11 +40,13 @@ def test_effect_lasts_while_any_fault_requires_it_in_any_order_of_healing(
     live = [add_cut(ledger, cut, edge) for cut, edge in faults]
     shuffler.shuffle(live)
     while live:
-        assert ledger.wanted([AB, BA]) == {link.name: expected_effects(live, link) for link in (AB, BA)}
+        assert ledger.desired_effects([AB, BA]) == {
+            link.name: expected_effects(live, link) for link in (AB, BA)
+        }
         gone = live.pop()
         ledger.end([gone])
         ledger.end([gone])
-    assert ledger.wanted([AB, BA]) == {AB.name: NO_EFFECTS, BA.name: NO_EFFECTS}
+    assert ledger.desired_effects([AB, BA]) == {AB.name: NO_EFFECTS, BA.name: NO_EFFECTS}
 
 
 @pytest.mark.parametrize(
@@ -66,14 +68,14 @@ def test_strongest_effect_wins_and_blocking_effects_mask_degrading_ones(
         ledger = Ledger()
         for cut in order:
             add_cut(ledger, cut, ("a", "b"))
-        assert ledger.describe(AB, ledger.wanted([AB])[AB.name]) == f"peer-a-b: {expected}"
+        assert ledger.describe(AB, ledger.desired_effects([AB])[AB.name]) == f"peer-a-b: {expected}"
 
 
 def test_link_to_a_dead_endpoint_refuses_in_addition_to_other_effects() -> None:
     ledger = Ledger()
     add_cut(ledger, Cut.slow(5), ("a", "b"))
     ledger.dead.add("b")
-    wanted = ledger.wanted([AB, BA])
+    wanted = ledger.desired_effects([AB, BA])
     assert ledger.describe(AB, wanted[AB.name]) == "peer-a-b: requests slow(5,0), refused (b is dead)"
     assert ledger.describe(BA, wanted[BA.name]) == "peer-b-a: replies slow(5,0)"
 

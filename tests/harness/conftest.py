@@ -22,8 +22,10 @@ def warm_launchers(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def session(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Session]:
     """A session of our own, so that it may be hurt; on the link server of the parameter, or of the run."""
-    folder, links = tmp_path / "run", getattr(request, "param", settings_of(request.config).links)
-    started = Session(SessionOptions(folder=folder / "worker", run_folder=folder, links=links, seed=7))
+    directory, links = tmp_path / "run", getattr(request, "param", settings_of(request.config).links)
+    started = Session(
+        SessionOptions(directory=directory / "worker", run_directory=directory, links=links, seed=7)
+    )
     yield started
     started.close()
 

@@ -74,7 +74,7 @@ def pytest_output(warm_pytest: WarmPytest, directory: Path) -> str:
     """Run the saved test, and return pytest's output."""
     arguments = ["-q", "-p", "no:cacheprovider", "--tb=line", "test_found.py"]
     log = directory / "pytest.log"
-    warm_pytest.start(arguments, folder=directory, stdout=log, stderr=log).wait()
+    warm_pytest.start(arguments, directory=directory, stdout=log, stderr=log).wait()
     return log.read_text()
 
 

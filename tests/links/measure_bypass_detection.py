@@ -36,7 +36,7 @@ def main() -> None:
 def measure(control: CommandClient, target: str, roots: dict[str, list[int]], count: int) -> None:
     """Open the connections one after another, and print one line per duration."""
     defaults: dict[str, object] = {"launcher": 0, "refusing": [], "reject_unidentified": [], "lost": []}
-    control.ask(do="set_cuts", roots=roots, cut_pairs=[("source", "target")], **defaults)
+    control.request(do="set_cuts", roots=roots, cut_pairs=[("source", "target")], **defaults)
     for length_ms in LENGTHS_MS:
         for _ in range(count):
             Event().wait(PAUSE_S)
@@ -44,7 +44,7 @@ def measure(control: CommandClient, target: str, roots: dict[str, list[int]], co
                 connection.sendall(b"hello")
                 connection.recv(100)
                 Event().wait(length_ms / 1000)  # the length is what is measured
-        seen = len(control.ask(do="status")["bypasses"])
+        seen = len(control.request(do="status")["bypasses"])
         print(f"open for {length_ms:3} ms: {seen} of {count} seen")
 
 

@@ -66,7 +66,7 @@ class Setup:
     ) -> None:
         """Tell the process which cuts are active."""
         roots = {"s1": [self.s1.pid], "s2": [self.s2.pid]}
-        self.control.ask(
+        self.control.request(
             do="set_cuts",
             roots=roots,
             launcher=0,
@@ -100,7 +100,7 @@ def advertised(proxy_process: RunningProxy) -> Iterator[Setup]:
         node, link = (stack.enter_context(replying(reply)) for reply in (b"direct", b"via my link"))
         s1, s2 = (stack.enter_context(echo_process()) for _ in range(2))
         opened = {"do": "open", "party": "s3", "port": "", "caller": ""}
-        control.ask(**opened, listen=address, to=node, via={"s1": link, "s2": refusing})
+        control.request(**opened, listen=address, to=node, via={"s1": link, "s2": refusing})
         advertised = Setup(control, process, address, s1, s2)
         advertised.set_cuts()
         yield advertised
@@ -120,7 +120,8 @@ def test_proxied_messages_are_recorded(advertised: Setup) -> None:
     advertised.set_cuts(lost=[("s1", "s3")])
     advertised.s1.ask("call", advertised.address)
     reported = [
-        CapturedMessage(*fields) for fields in advertised.control.ask(do="messages", since_ns=0)["messages"]
+        CapturedMessage(*fields)
+        for fields in advertised.control.request(do="messages", since_ns=0)["messages"]
     ]
     assert [(message.source, message.target, message.text, message.is_lost) for message in reported] == [
         ("s1", "s3", "hello", False),
@@ -145,7 +146,7 @@ def test_an_unidentified_client_is_rejected_only_during_a_cut(advertised: Setup)
         advertised.process.send_signal(signal.SIGSTOP)
         socket.create_connection(socket_address(advertised.address)).close()
         advertised.process.send_signal(signal.SIGCONT)
-        assert advertised.control.ask(do="status")["rejected"] == {"s3": 1}
+        assert advertised.control.request(do="status")["rejected"] == {"s3": 1}
 
 
 def test_datagrams_are_dropped_only_between_cut_endpoints(advertised: Setup) -> None:
@@ -158,7 +159,7 @@ def test_datagrams_are_dropped_only_between_cut_endpoints(advertised: Setup) -> 
 def set_cuts(control: CommandClient, roots: Mapping[str, list[int]], *apart: Edge) -> object:
     """Set the pairs that are cut off from each other, and return the bypasses that were found."""
     defaults: dict[str, object] = {"launcher": 0, "refusing": [], "reject_unidentified": [], "lost": []}
-    return control.ask(do="set_cuts", roots=roots, cut_pairs=apart, **defaults)["bypasses"]
+    return control.request(do="set_cuts", roots=roots, cut_pairs=apart, **defaults)["bypasses"]
 
 
 def test_a_direct_connection_across_a_cut_is_reported(control: CommandClient) -> None:
@@ -168,7 +169,7 @@ def test_a_direct_connection_across_a_cut_is_reported(control: CommandClient) ->
         reported = set_cuts(control, roots, ("s1", "s2"), ("s1", "s3"))
         assert reported == [["s2", "s1", address]]
         assert s3.ask("hold", address) == "hello"
-        assert control.ask(do="status")["bypasses"] == [["s3", "s1", address]]
+        assert control.request(do="status")["bypasses"] == [["s3", "s1", address]]
 
 
 def test_connections_that_do_not_cross_the_cut_are_not_reported(control: CommandClient) -> None:

@@ -37,11 +37,11 @@ def test_connecting_verifies_only_the_connect_step_of_a_cut(
 ) -> None:
     fault = unprobed_links.cut(one_way(["s1"], ["s2"]).edges, cut)
     reading = unprobed_links.verify().reading("s1", "s2")
-    assert (reading.code, reading.judge) == (expected, Evidence.CONNECT)
-    assert unprobed_links.cut_now() != ()
+    assert (reading.code, reading.evidence) == (expected, Evidence.CONNECT)
+    assert unprobed_links.describe_cut_links() != ()
     unprobed_links.heal(fault)
     assert {cell.reading.code for cell in unprobed_links.verify()} == {CONNECTED}
-    assert unprobed_links.cut_now() == ()
+    assert unprobed_links.describe_cut_links() == ()
 
 
 def test_no_connection_is_kept_between_verifications(unprobed_links: Links) -> None:
@@ -72,4 +72,4 @@ def test_a_node_that_does_not_listen_is_named_in_the_error(unprobed_world: LinkW
     world.nodes["s2"][0].kill()
     with pytest.raises(TargetNotAnswering, match=in_order("s2 at", "refused")):
         world.links.cut([("s1", "s2")], Cut.BLACKHOLE)
-    assert world.links.cut_now() == ()
+    assert world.links.describe_cut_links() == ()

@@ -60,7 +60,7 @@ def test_each_kind_of_cut_has_its_documented_effect(
         for channel in (Channel.PEER, Channel.RAFT):
             forward, backward = (seen.reading(*pair, channel) for pair in (("s1", "s2"), ("s2", "s1")))
             assert f"{forward.code} {backward.code}" == codes
-            assert forward.judge is Evidence.PROBE
+            assert forward.evidence is Evidence.PROBE
         assert {cell.reading.code for cell in seen if {cell.source, cell.target} != {"s1", "s2"}} == {WORKING}
         assert toxics_on(links) == toxic
         assert call_outcome(old, existing) == existing

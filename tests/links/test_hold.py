@@ -182,4 +182,4 @@ def is_probe(call_id: str) -> bool:
 
 
 def all_links_work(links: Links) -> bool:
-    return {cell.reading.code for cell in links.verify()} == {WORKING} and links.cut_now() == ()
+    return {cell.reading.code for cell in links.verify()} == {WORKING} and links.describe_cut_links() == ()

@@ -35,16 +35,16 @@ def test_links_to_a_dead_node_refuse_and_are_checked_by_configuration(world: Lin
         port.kill()
     links.node_died("s2")
     reading = links.verify().reading("s3", "s2")
-    assert (reading.code, reading.judge) == ("(rrr/ccc)", Evidence.LINK_SERVER)
-    assert links.verify().reading("s2", "s1").judge is Evidence.PROBE
-    assert "peer-s3-s2: refused (s2 is dead)" in links.cut_now()
+    assert (reading.code, reading.evidence) == ("(rrr/ccc)", Evidence.LINK_SERVER)
+    assert links.verify().reading("s2", "s1").evidence is Evidence.PROBE
+    assert "peer-s3-s2: refused (s2 is dead)" in links.describe_cut_links()
     links.heal(fault)
     assert links.verify().reading("s1", "s2").code == "(rrr/ccc)"
     for port in world.nodes["s2"]:
         port.start()
     links.node_started("s2")
     assert {cell.reading.code for cell in links.verify()} == {WORKING}
-    assert {cell.reading.judge for cell in links.verify()} == {Evidence.PROBE}
+    assert {cell.reading.evidence for cell in links.verify()} == {Evidence.PROBE}
 
 
 def test_an_unresponsive_target_is_named_instead_of_a_link(world: LinkWorld) -> None:
@@ -53,7 +53,7 @@ def test_an_unresponsive_target_is_named_instead_of_a_link(world: LinkWorld) -> 
         port.kill()
     with pytest.raises(TargetNotAnswering, match="s2 at"):
         world.links.cut(groups(["s1", "s3", "C1"], ["s2"]).edges, Cut.BLACKHOLE)
-    assert world.links.cut_now() == ()
+    assert world.links.describe_cut_links() == ()
     assert world.server.api.proxies()["w1-peer-s1-s2"].toxics == ()
 
 
@@ -65,7 +65,7 @@ def test_a_heal_takes_effect_even_if_its_verification_fails(world: LinkWorld) ->
         port.kill()
     with pytest.raises(TargetNotAnswering, match="s2 at"):
         links.heal(fault)
-    assert links.cut_now() == ()
+    assert links.describe_cut_links() == ()
     for port in world.nodes["s2"]:
         port.start()
     links.node_started("s2")
@@ -101,7 +101,7 @@ def test_a_replaced_backend_has_the_same_links_and_cuts(world: LinkWorld) -> Non
     links = world.links
     fault = links.cut(groups(["s1"], ["s2"]).edges, Cut.BLACKHOLE)
     links.cut(one_way(["s2"], ["s3"]).edges, Cut.REFUSE)
-    before = links.cut_now()
+    before = links.describe_cut_links()
     healed = links.cut([("s3", "s1")], Cut.BLACKHOLE)
     world.server.process.kill()
     world.server.process.wait()
@@ -112,7 +112,7 @@ def test_a_replaced_backend_has_the_same_links_and_cuts(world: LinkWorld) -> Non
     with pytest.raises(LinkServerDied):
         links.heal(healed)
     links.restore(world.replace_server())
-    assert links.cut_now() == before
+    assert links.describe_cut_links() == before
     assert codes(links) == {"s1->s2": "oss", "s2->s1": "oss", "s2->s3": "rrr"}
     links.heal(fault)
     assert codes(links) == {"s2->s3": "rrr"}
@@ -187,4 +187,4 @@ def test_a_rejected_call_is_named_and_the_cut_rolled_back(world: LinkWorld) -> N
     world.server.api.call(ApiCall("POST", "/proxies/w1-peer-s1-s2/toxics", body))
     with pytest.raises(Exception, match="409 to POST /proxies/w1-peer-s1-s2/toxics: toxic already exists"):
         world.links.cut([("s1", "s2")], Cut.BLACKHOLE)
-    assert world.links.cut_now() == ()
+    assert world.links.describe_cut_links() == ()

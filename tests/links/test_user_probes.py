@@ -18,7 +18,7 @@ from cutheal.harness.topology import groups, one_way
 from tests.doubles.peer import serving
 from tests.doubles.world import DEAF, LinkWorld, world_fixture
 
-CONFIGURED = "o**"
+NOT_PROBED = "o**"
 
 
 def ping(address: tuple[str, int]) -> None:
@@ -37,14 +37,14 @@ used_world = world_fixture(nodes=2, probing=ping)
         (Cut.slow(100), "o*l"),
         (Cut.REFUSE, "rrr"),
         (Cut.RESET, "oxx"),
-        (Cut.rate(10), CONFIGURED),
+        (Cut.rate(10), NOT_PROBED),
     ],
     ids=str,
 )
 def test_each_cut_is_verified_by_the_replies_alone(links: Links, cut: Cut, expected: str) -> None:
     fault = links.cut(groups(["s1"], ["s2"]).edges, cut)
     reading = links.matrix().reading("s1", "s2")
-    assert (reading.code, reading.judge) == (expected, Evidence.ANSWER)
+    assert (reading.code, reading.evidence) == (expected, Evidence.ANSWER)
     links.heal(fault)
     assert {cell.reading.code for cell in links.verify()} == {"ooo"}
 

@@ -37,7 +37,7 @@ def test_cutting_a_node_from_an_agent_drops_only_replies(links: Links) -> None:
 def test_heal_all_ends_every_fault_and_healing_again_has_no_effect(links: Links) -> None:
     fault = links.cut(halves(["s1", "s2", "s3"]).edges, Cut.BLACKHOLE)
     links.cut(one_way(["s2"], ["s3"]).edges, Cut.REFUSE)
-    assert links.cut_now() == (
+    assert links.describe_cut_links() == (
         "peer-s1-s2: requests lost, replies lost",
         "peer-s1-s3: requests lost, replies lost",
         "peer-s2-s1: requests lost, replies lost",
@@ -46,7 +46,7 @@ def test_heal_all_ends_every_fault_and_healing_again_has_no_effect(links: Links)
     )
     links.heal_all()
     links.heal(fault)
-    assert links.cut_now() == ()
+    assert links.describe_cut_links() == ()
     assert codes(links) == {}
 
 
@@ -78,7 +78,7 @@ def test_toxics_changed_by_the_test_fail_the_next_verification(links: Links) -> 
     assert LEGEND not in str(caught.value)
     with pytest.raises(FaultNotApplied, match="mine"):
         links.cut([("s2", "s3")], Cut.BLACKHOLE)
-    assert links.cut_now() == ()
+    assert links.describe_cut_links() == ()
     proxy.destroy_toxic("mine")
     fault = links.cut([("s1", "s2")], Cut.rate(kb=7))
     proxy.destroy_toxic("cut_rate_downstream")
@@ -130,7 +130,7 @@ def test_a_backend_that_only_pretends_to_cut_is_detected(tmp_path: Path) -> None
             assert {"peer-s1-s2", "peer-s2-s1", "client-C1-s1"} == wrong
             assert caught.value.expected.reading("s1", "s2").code.startswith(expected)
             assert caught.value.seen.reading("s1", "s2").code.startswith("ooo")
-            assert world.links.cut_now() == ()
+            assert world.links.describe_cut_links() == ()
             world.links.verify()
 
 
@@ -203,7 +203,7 @@ def test_a_reply_that_leaks_during_a_cut_is_seen_as_late() -> None:
         slow, quick = ports.reserve(2)
         with StandIn(slow) as link_end, StandIn(quick) as target:
             targets = Targets()
-            targets.add(Target(party="s2", channel=Channel.PEER, upstream=quick, control=quick))
+            targets.add(Target(endpoint="s2", channel=Channel.PEER, upstream=quick, control=quick))
             prober = Prober(targets)
             link = Link(source="s1", target="s2", channel=Channel.PEER, listen=slow, upstream=quick)
             check = LinkCheck(link=link, effects=frozenset({Effect.REQUESTS_LOST}), needs_new_connection=True)

@@ -128,14 +128,14 @@ def test_a_cut_of_one_port_is_replayed_from_its_schedule(cluster_factory):
 def test_an_invalid_port_is_refused(shared, port):
     with pytest.raises(ValueError, match="port"):
         shared.isolate("s1", port=port)
-    assert shared.links.cut_now() == ()
+    assert shared.links.describe_cut_links() == ()
 
 
 @pytest.mark.parametrize("options", [{"cut": "drop"}, {"cut": "half_open"}, {"port": PORT}], ids=str)
 def test_proxies_between_nodes_refuse_what_needs_packets(cluster, options):
     with pytest.raises(ValueError, match="netns=True"):
         cluster.isolate("s1", **options)
-    assert cluster.links.cut_now() == ()
+    assert cluster.links.describe_cut_links() == ()
 
 
 def test_an_overlapping_cut_does_not_inherit_the_traffic_of_another(shared):
@@ -177,7 +177,7 @@ def test_a_c_client_that_bypasses_a_cut_is_reported(shared, by_name):
         connect_from_c(shared, address).close()
     with pytest.raises(FaultNotApplied, match="s1:7000"):
         fault.heal()
-    assert shared.links.cut_now() == ()
+    assert shared.links.describe_cut_links() == ()
 
 
 def test_a_c_connection_from_before_a_cut_is_reported_while_it_is_open(shared):

@@ -157,7 +157,8 @@ with Reservations() as ports, Launcher.start(work) as launcher:
     hosts = Hosts(launcher, ports, work, seed=1)
     hosts.add(["s1"])
     argv = ("cat", "/etc/resolv.conf")
-    launcher.spawn(Launch(name="cat", log_path=work / "log", argv=argv, home=hosts.home("s1"))).wait(20)
+    launch = Launch(name="cat", log_path=work / "log", argv=argv, namespaces=hosts.namespaces_of("s1"))
+    launcher.spawn(launch).wait(20)
     hosts.close()
 print((work / "log").read_text())
 """

@@ -93,7 +93,7 @@ from fixtures.orders import ORDERS
 from harness.browser import BROWSER
 from tests.fixtures.shop import SHOP
 
-def test_own_folders():
+def test_own_directories():
     assert (ORDERS, BROWSER, SHOP) == (["tea"], "firefox", "corner")
 
 @pytest.mark.cluster("staging")

@@ -33,7 +33,7 @@ class InnerRun:
         self._warm = warm
         self._outputs = [pytester.path / name for name in ("stdout", "stderr")]
         self.has_own_process = True
-        self.may_leave_folders = False
+        self.may_leave_directories = False
         self.temporary = temporary
         self._notes = notes
 
@@ -57,8 +57,8 @@ class InnerRun:
         """Start pytest in a separate process that the test can signal, optionally on a terminal."""
         words = [f"--basetemp={self.pytester.path / 'runpytest'}", *arguments]
         stdout, stderr = [terminal, terminal] if terminal else self._outputs
-        stdin, folder = terminal or NOTHING, self.pytester.path
-        return self._warm.start(words, folder=folder, stdin=stdin, stdout=stdout, stderr=stderr)
+        stdin, directory = terminal or NOTHING, self.pytester.path
+        return self._warm.start(words, directory=directory, stdin=stdin, stdout=stdout, stderr=stderr)
 
     def _run_here(self, arguments: Sequence[str]) -> pytest.RunResult:
         """Run pytest in this process, which avoids the cost of starting another."""
@@ -77,12 +77,12 @@ class InnerRun:
     @property
     def notes(self) -> list[str]:
         """The events that the fake session recorded, except its directories."""
-        return [line for line in self._lines() if not line.startswith("folder ")]
+        return [line for line in self._lines() if not line.startswith("directory ")]
 
     @property
-    def folders(self) -> list[str]:
+    def directories(self) -> list[str]:
         """The directories that the fake sessions were given."""
-        return [line.removeprefix("folder ") for line in self._lines() if line.startswith("folder ")]
+        return [line.removeprefix("directory ") for line in self._lines() if line.startswith("directory ")]
 
     @property
     def left_behind(self) -> list[str]:
@@ -117,7 +117,7 @@ def inner(
         monkeypatch.delenv(name, raising=False)
     run = InnerRun(pytester, warm_pytest, temporary, notes)
     yield run
-    assert run.may_leave_folders or run.left_behind == []
+    assert run.may_leave_directories or run.left_behind == []
 
 
 @pytest.fixture

@@ -85,7 +85,7 @@ def read_once(name: str) -> None:
     setattr(metadata.PathDistribution, name, property(kept))
 
 
-def become(folder: str, environment: dict[str, str], arguments: list[str], *files: str) -> None:
+def become(directory: str, environment: dict[str, str], arguments: list[str], *files: str) -> None:
     """Take on what a new process would have been given; the files are stdin, stdout and stderr."""
     os.setsid()
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -95,11 +95,11 @@ def become(folder: str, environment: dict[str, str], arguments: list[str], *file
     if files[1] == files[2]:
         os.dup2(1, 2)  # or each would write over the other
     sys.stdin = sys.__stdin__ = os.fdopen(0, closefd=False)  # the old one may hold the next order
-    os.chdir(folder)
+    os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
     tempfile.tempdir = None  # that of the parent
-    sys.path[:0] = [folder, *filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))]
+    sys.path[:0] = [directory, *filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))]
     sys.argv = ["pytest", *arguments]
     if any(word.startswith("-n") for word in arguments):
         have_workers_forked()
@@ -208,7 +208,7 @@ class Launcher(Fork):
 
 
 def launch(parent: socket.socket) -> None:
-    """Run the launcher with the folder, the environment and the channel that come; never returns."""
+    """Run the launcher with the directory, the environment and the channel that come; never returns."""
     os.setsid()
     with Path(os.devnull).open("r+") as null:
         os.dup2(null.fileno(), 0)
@@ -217,8 +217,8 @@ def launch(parent: socket.socket) -> None:
         given, channel, *_ = socket.recv_fds(parent, GIVEN_BYTES_MAX, 1)
     if not given:
         os._exit(0)  # nobody needed it
-    folder, environment = json.loads(given)
-    os.chdir(folder)
+    directory, environment = json.loads(given)
+    os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
     del sys.path[0]  # an interpreter would be started with -P

@@ -34,10 +34,10 @@ class Session:
 
     def __init__(self, options):
         self.options = options
-        options.folder.mkdir(parents=True, exist_ok=True)
+        options.directory.mkdir(parents=True, exist_ok=True)
         names = ("worker", "links", "time_scale", "seed", "node_log_level", "keep")
         note("session " + " ".join(f"{name}={getattr(options, name)}" for name in names))
-        note(f"folder {options.folder}")
+        note(f"directory {options.directory}")
 
     def cluster(self, spec, *, owner, on_wait, on_made, on_took, on_progress):
         on_progress("nothing has to be got")
@@ -45,7 +45,7 @@ class Session:
         if WORLD.waits:
             on_wait(WORLD.waits)
         note(f"cluster of {owner}: nodes={spec.nodes} profile={spec.profile} config={dict(spec.config)}")
-        cluster = Cluster(self.options.folder, spec, owner, spec.time_scale or self.options.time_scale)
+        cluster = Cluster(self.options.directory, spec, owner, spec.time_scale or self.options.time_scale)
         on_made(cluster)
         return cluster
 
@@ -91,15 +91,17 @@ class Cluster:
     pace = REAL_PACE
     own_time = None
 
-    def __init__(self, folder, spec, owner, time_scale):
+    def __init__(self, directory, spec, owner, time_scale):
         self.time_scale = time_scale
         self.nodes = [Node(f"s{number}") for number in range(1, spec.nodes + 1)]
-        self.folder = folder
+        self.directory = directory
         self.owner = owner
-        self.histories = [folder / "history.jsonl"]
+        self.histories = [directory / "history.jsonl"]
         self.histories[0].touch()
         for name in self.nodes:
-            (folder / f"{name}.log").write_text(f"{name} says hello\n{name} says goodbye\n", encoding="utf-8")
+            (directory / f"{name}.log").write_text(
+                f"{name} says hello\n{name} says goodbye\n", encoding="utf-8"
+            )
 
     def check_alive(self):
         pass
@@ -110,12 +112,12 @@ class Cluster:
     def describe(self):
         if WORLD.cannot_be_asked:
             raise ConnectionError("nobody answers")
-        parties = [
+        endpoints = [
             SimpleNamespace(
                 name=name,
                 address=name.address,
                 pid=7,
-                log_path=self.folder / f"{name}.log",
+                log_path=self.directory / f"{name}.log",
                 last_lines=(f"{name} says goodbye",),
                 metrics="nodecore_records 7.0\n" if name == "s1" else "",
                 ended_by_itself=name == WORLD.crashed,
@@ -124,8 +126,8 @@ class Cluster:
         ]
         cut = "links cut: peer-s1-s3"
         return SimpleNamespace(
-            nodes=parties,
-            parties=parties,
+            nodes=endpoints,
+            endpoints=endpoints,
             messages=(),
             capture=None,
             text=lambda: "\n".join([*(f"{name} 127.0.0.1:1 pid 7 running" for name in self.nodes), cut]),

@@ -89,9 +89,9 @@ def test_xdist_group_suffix_is_removed_from_test_ids(nodeid: str, name: str) -> 
 
 def test_rerun_command_finds_a_test_in_a_directory_with_an_at_sign(imagined: InnerRun) -> None:
     """pytest reads an argument that begins with `@` as a file, and xdist uses `@` for groups."""
-    folder = imagined.pytester.mkdir("@shop")
+    directory = imagined.pytester.mkdir("@shop")
     marks = "import pytest\npytestmark = [pytest.mark.xdist_group('slow'), pytest.mark.requirement('R9')]"
-    (folder / "test_orders.py").write_text(f"{marks}\ndef test_fails(cluster): assert False")
+    (directory / "test_orders.py").write_text(f"{marks}\ndef test_fails(cluster): assert False")
     result = imagined("-n1", "--dist=loadgroup", "--requirements=R9", "./@shop/test_orders.py")
     again = "./@shop/test_orders.py::test_fails"
     result.stdout.fnmatch_lines([f"run it again: * pytest {again} *"])

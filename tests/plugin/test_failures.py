@@ -161,12 +161,12 @@ def test_process_that_hit_the_open_file_limit_is_named(imagined: InnerRun) -> No
     result = imagined(
         test="""
         def test_lacks(cluster):
-            (cluster.folder / "toxiproxy-1.log").write_text("accept: too many open files")
+            (cluster.directory / "toxiproxy-1.log").write_text("accept: too many open files")
             assert False
 
         def test_fails_for_another_reason(cluster):
-            (cluster.folder / "toxiproxy-1.log").write_text("accept: too many open files")
-            os.utime(cluster.folder / "toxiproxy-1.log", (1, 1))
+            (cluster.directory / "toxiproxy-1.log").write_text("accept: too many open files")
+            os.utime(cluster.directory / "toxiproxy-1.log", (1, 1))
             assert False
         """,
     )

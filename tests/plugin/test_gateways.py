@@ -32,13 +32,13 @@ exit $?
 """What a far host would run is run here, by a process that is not the controller."""
 
 
-def make_second_python(folder: Path) -> Path:
+def make_second_python(directory: Path) -> Path:
     """Create a virtual environment that has the same packages as this one."""
-    venv.create(folder, symlinks=True)
-    [packages] = folder.glob("lib/python*/site-packages")
+    venv.create(directory, symlinks=True)
+    [packages] = directory.glob("lib/python*/site-packages")
     ours = [path for path in sys.path if path.endswith("site-packages")]
     (packages / "ours.pth").write_text("".join(f"import site; site.addsitedir({p!r})\n" for p in ours))
-    return folder / "bin" / "python"
+    return directory / "bin" / "python"
 
 
 def test_a_suite_runs_in_two_interpreters_and_over_ssh(
@@ -59,9 +59,9 @@ def test_a_suite_runs_in_two_interpreters_and_over_ssh(
     result.assert_outcomes(passed=6)
     ran_in = {note.removeprefix("ran in ") for note in imagined.notes if note.startswith("ran in ")}
     assert ran_in == {sys.executable, str(second_python)}
-    folders = [Path(folder) for folder in imagined.folders]
-    assert {folder.name for folder in folders} == {"one", "two", "three"}
-    assert len({folder.parent for folder in folders}) == 1
+    directories = [Path(directory) for directory in imagined.directories]
+    assert {directory.name for directory in directories} == {"one", "two", "three"}
+    assert len({directory.parent for directory in directories}) == 1
 
 
 def test_remote_worker_uses_a_directory_on_its_own_machine(
@@ -69,18 +69,18 @@ def test_remote_worker_uses_a_directory_on_its_own_machine(
 ) -> None:
     """The controller's directory and pid are invalid there, so the last worker removes the directory."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    told = {"seed": 5, "run_folder": "/elsewhere/cutheal-77", "controller_pid": 1, "machine": "another"}
+    told = {"seed": 5, "run_directory": "/elsewhere/cutheal-77", "controller_pid": 1, "machine": "another"}
     assert told["machine"] != machine()
     worker = _Worker(pytestconfig, {"workerid": "gw3", WORKER_INPUT: told})
     set_up_run(worker)  # type: ignore[arg-type]
     run = worker.stash[RUN]
-    assert (run.worker_folder, run.owner_pid) == (tmp_path / "cutheal-77" / "gw3", None)
+    assert (run.worker_directory, run.owner_pid) == (tmp_path / "cutheal-77" / "gw3", None)
     assert worker.stash[SETTINGS].seed == 5
     other = tmp_path / "cutheal-77" / "gw4"
     other.mkdir(parents=True)
-    assert not run.removes_folder
+    assert not run.removes_directory
     other.rmdir()
-    assert run.removes_folder
+    assert run.removes_directory
 
 
 class _Worker:

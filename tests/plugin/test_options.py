@@ -339,9 +339,9 @@ def test_path_after_a_project_flag_is_still_a_test_path(pytester: pytest.Pyteste
     assert (config.args, config.getoption("--links")) == (["docs"], True)
 
 
-def installed(folder: Path, module: str) -> None:
+def installed(directory: Path, module: str) -> None:
     """Register a module of this directory as the pytest plugin of an installed distribution."""
-    metadata = folder / f"{module}-1.0.dist-info"
+    metadata = directory / f"{module}-1.0.dist-info"
     metadata.mkdir()
     (metadata / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {module}\nVersion: 1.0\n")
     (metadata / "entry_points.txt").write_text(f"[pytest11]\n{module} = {module}\n")

@@ -128,7 +128,7 @@ def test_killed_pytest_leaves_no_process_or_directory(inner: InnerRun) -> None:
     with inner.start() as run:
         assert run.wait(PLENTY_REAL_S) == -signal.SIGKILL
     wait_until_gone([int(pid) for pid in inner.notes[0].split()])
-    wait_for("the folder to go", lambda: inner.left_behind, lambda left: left == [], GONE_REAL_S)
+    wait_for("the directory to go", lambda: inner.left_behind, lambda left: left == [], GONE_REAL_S)
 
 
 def wait_until_gone(pids: list[int]) -> None:

@@ -65,7 +65,7 @@ def test_passes(cluster): pass
 
 def test_keep_cluster_keeps_a_failed_cluster_until_pytest_exits(imagined: InnerRun) -> None:
     """Its directory is preserved afterward, and the output mentions both."""
-    imagined.may_leave_folders = True
+    imagined.may_leave_directories = True
     result = imagined("--keep-cluster", test=FAILS)
     result.stdout.fnmatch_lines(
         [
@@ -78,9 +78,9 @@ def test_keep_cluster_keeps_a_failed_cluster_until_pytest_exits(imagined: InnerR
         "closed cluster of test_inner.py::test_passes",
         "session closed",
     ]
-    [folder] = imagined.left_behind
+    [directory] = imagined.left_behind
     assert (
-        f"kept the directory {imagined.temporary / folder} (clusters of test_inner.py::test_fails)"
+        f"kept the directory {imagined.temporary / directory} (clusters of test_inner.py::test_fails)"
         in result.stdout.lines
     )
 
@@ -89,7 +89,7 @@ CLAIMS_AND_FAILS = """
 def test_fails(cluster, request):
     from cutheal.fixtures.runs import RUN
     from cutheal.harness.processes import run_directories
-    run_directories.claim(request.config.stash[RUN].folder, os.getpid())
+    run_directories.claim(request.config.stash[RUN].directory, os.getpid())
     assert False
 def test_passes(cluster): pass
 """
@@ -97,13 +97,13 @@ def test_passes(cluster): pass
 
 def test_keep_cluster_under_xdist_keeps_only_the_directory(imagined: InnerRun) -> None:
     """A worker cannot wait for input. The directory loses its owner, so later runs do not delete it."""
-    imagined.may_leave_folders = True
+    imagined.may_leave_directories = True
     imagined("--keep-cluster", "-n1", test=CLAIMS_AND_FAILS).assert_outcomes(passed=1, failed=1)
     assert sum("closed cluster" in note for note in imagined.notes) == 2
-    [folder] = imagined.left_behind
-    assert (imagined.temporary / folder / "gw0" / "s1.log").exists()
+    [directory] = imagined.left_behind
+    assert (imagined.temporary / directory / "gw0" / "s1.log").exists()
     assert run_directories.sweep(imagined.temporary) == []
-    assert run_directories.owner_of(imagined.temporary / folder) is Owner.UNKNOWN
+    assert run_directories.owner_of(imagined.temporary / directory) is Owner.UNKNOWN
 
 
 def test_nothing_is_kept_when_nothing_failed(imagined: InnerRun) -> None:
@@ -112,7 +112,7 @@ def test_nothing_is_kept_when_nothing_failed(imagined: InnerRun) -> None:
 
 def test_pytest_waits_for_enter_on_a_terminal(imagined: InnerRun) -> None:
     """The cluster keeps running until the user presses Enter."""
-    imagined.may_leave_folders = True
+    imagined.may_leave_directories = True
     imagined.prepare(test=FAILS)
     terminal, ours = pty.openpty()
     with imagined.start("--keep-cluster", terminal=Path(os.ttyname(ours))) as run:

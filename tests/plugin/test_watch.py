@@ -1,6 +1,6 @@
 """Leak checks, dead helper processes, waits that are not awaited, and trials."""
 
-from cutheal.fixtures.outcomes import without_trial
+from cutheal.fixtures.trials import without_trial
 from tests.plugin.conftest import InnerRun
 
 
@@ -26,7 +26,7 @@ def test_leak_or_dead_helper_is_an_error_of_one_test(imagined: InnerRun) -> None
         @pytest.fixture(scope="session")
         def last(cluster_factory_session):
             yield
-            WORLD.leaks.append("folder /tmp/x")
+            WORLD.leaks.append("directory /tmp/x")
         def test_last(last): pass
         """
     )
@@ -41,7 +41,7 @@ def test_leak_or_dead_helper_is_an_error_of_one_test(imagined: InnerRun) -> None
             "the link server died",
             "*OSError: disk full",
             "*test_both: left behind: port 127.0.0.1:4000",
-            "test_inner.py::test_last: left behind: folder /tmp/x",
+            "test_inner.py::test_last: left behind: directory /tmp/x",
         ]
     )
 

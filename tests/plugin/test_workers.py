@@ -53,14 +53,14 @@ def test_workers_share_a_run_directory_and_a_seed(imagined: InnerRun) -> None:
     assert workers == ["gw0", "gw1"]
     [seed] = re.findall(r"^cutheal: .*seed (\d+)", result.stdout.str(), re.MULTILINE)
     assert all(f"time_scale=0.1 seed={seed}" in session for session in sessions)
-    folders = [Path(folder) for folder in imagined.folders]
-    assert [folder.name for folder in folders] == workers
-    assert len({folder.parent for folder in folders}) == 1
+    directories = [Path(directory) for directory in imagined.directories]
+    assert [directory.name for directory in directories] == workers
+    assert len({directory.parent for directory in directories}) == 1
 
 
 def test_workers_die_with_a_killed_controller(imagined: InnerRun) -> None:
     """After SIGKILL, the workers exit at once instead of when xdist notices."""
-    imagined.may_leave_folders = True
+    imagined.may_leave_directories = True
     imagined.prepare(test=STAYS)
     with imagined.start("-n2") as run:
         pids = wait_for("two workers", lambda: pids_of(imagined), lambda pids: len(pids) == 2, PLENTY_REAL_S)

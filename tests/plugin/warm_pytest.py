@@ -1,8 +1,8 @@
 """Inner runs of pytest that are forked from a process which has imported everything: `forks.py`.
 
 A new interpreter would take most of an inner run's processor time to import pytest and the harness. The fork
-has nothing else of its parent: folder, environment, arguments, output and workers are its own, and it ends as
-any interpreter does. How an interpreter starts is tested where `subprocess` is used.
+has nothing else of its parent: directory, environment, arguments, output and workers are its own, and it
+ends as any interpreter does. How an interpreter starts is tested where `subprocess` is used.
 """
 
 import json
@@ -83,18 +83,18 @@ class WarmPytest:
         self,
         arguments: Sequence[str],
         *,
-        folder: Path,
+        directory: Path,
         environment: Mapping[str, str] = os.environ,
         stdin: Path = NOTHING,
         stdout: Path,
         stderr: Path,
     ) -> Run:
-        """Run pytest in a folder as `python -m pytest` would, in a session of its own.
+        """Run pytest in a directory as `python -m pytest` would, in a session of its own.
 
         It has to end before the next one is started.
         """
         self._server = self._server or self._start()
-        order = [str(folder), dict(environment), list(arguments), *map(str, [stdin, stdout, stderr])]
+        order = [str(directory), dict(environment), list(arguments), *map(str, [stdin, stdout, stderr])]
         return Run(self._ask(self._server, json.dumps(order)))
 
     def _start(self) -> "subprocess.Popen[bytes]":

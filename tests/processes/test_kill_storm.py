@@ -33,7 +33,7 @@ DEATH_MESSAGE = re.compile(
 """The failure message of the test that was hit must match this."""
 
 
-def wait_for_cleanup(folder: Path) -> list[str]:
+def wait_for_cleanup(directory: Path) -> list[str]:
     """Wait until nothing of the run in this directory is left. Return the leftovers if the wait times out.
 
     The deadline is extended by stalls, because nothing can exit while the machine stands still.
@@ -42,16 +42,16 @@ def wait_for_cleanup(folder: Path) -> list[str]:
         try:
             return wait_for(
                 "nothing to be left",
-                lambda: leftovers_of(folder),
+                lambda: leftovers_of(directory),
                 lambda left: not left,
                 GONE_REAL_S,
                 stretch=canary.stretch,
             )
         except WaitTimeout:
-            return leftovers_of(folder)
+            return leftovers_of(directory)
 
 
-def leftovers_of(folder: Path) -> list[str]:
+def leftovers_of(directory: Path) -> list[str]:
     """Return the run's temporary files, except pytest's own, and its running processes.
 
     A process belongs to the run if its environment, command line or working directory names the directory.
@@ -59,8 +59,8 @@ def leftovers_of(folder: Path) -> list[str]:
     """
     processes = psutil.process_iter(["pid", "name", "status", "environ", "cmdline", "cwd"])
     living = [process.info for process in processes if process.info["status"] != psutil.STATUS_ZOMBIE]
-    files = [path.name for path in (folder / "tmp").glob("*") if not path.name.startswith("pytest-of-")]
-    return files + [str(info) for info in living if str(folder) in str(info)]
+    files = [path.name for path in (directory / "tmp").glob("*") if not path.name.startswith("pytest-of-")]
+    return files + [str(info) for info in living if str(directory) in str(info)]
 
 
 def assert_run_continued(exit_code: int, output_text: str) -> None:
@@ -88,7 +88,7 @@ def test_kill_at_any_moment_leaves_nothing(
         arguments.append(f"-n{workers}")
     output = tmp_path / "output.txt"
     with warm_pytest.start(
-        arguments, folder=tmp_path, environment=environment, stdout=output, stderr=output
+        arguments, directory=tmp_path, environment=environment, stdout=output, stderr=output
     ) as run:
         exit_code = run.wait()
     output_text = output.read_text(errors="replace")
@@ -106,8 +106,8 @@ def test_a_leftover_is_found_by_its_environment_command_line_or_cwd(tmp_path: Pa
         ([*idle, str(tmp_path / "a")], {}, None),
         (idle, {}, str(tmp_path)),
     ]
-    for command, environment, folder in cases:
-        with subprocess.Popen(command, env=environment, cwd=folder, stdin=subprocess.PIPE) as left:
+    for command, environment, directory in cases:
+        with subprocess.Popen(command, env=environment, cwd=directory, stdin=subprocess.PIPE) as left:
             (found,) = leftovers_of(tmp_path)
             assert str(left.pid) in found
             left.communicate()

@@ -42,8 +42,8 @@ def start(tmp_path):
     launchers = []
 
     def start_launcher(**options):
-        folder = tmp_path / f"worker-{len(launchers)}"
-        launchers.append(Launcher.start(folder, **options))
+        directory = tmp_path / f"worker-{len(launchers)}"
+        launchers.append(Launcher.start(directory, **options))
         return launchers[-1]
 
     yield start_launcher
@@ -59,7 +59,7 @@ def launcher(request, start):
 
 def _spawn(launcher, program, *argv, name="s1", preload=()):
     entry = program if ":" in program else f"node_programs:{program}"
-    log_path = launcher.folder / f"{name}.log"
+    log_path = launcher.directory / f"{name}.log"
     return launcher.spawn(Launch(name=name, log_path=log_path, argv=argv, entry=entry, preload=preload))
 
 
@@ -138,7 +138,7 @@ def test_close_kills_all_processes_including_paused_ones(start):
     os.kill(launcher.pid, signal.SIGSTOP)
     launcher.close()
     assert not [pid for pid in (launcher.pid, paused.pid) if linux.is_running(pid)]
-    assert (launcher.folder / "launcher.log").read_text() == ""
+    assert (launcher.directory / "launcher.log").read_text() == ""
     assert set(threading.enumerate()) <= before
     launcher.close()
     with pytest.raises(LauncherDied):
@@ -246,8 +246,10 @@ def session(
     """A session in which the launcher and every interpreter that it starts first run the parameter's code."""
     (tmp_path / "sitecustomize.py").write_text(request.param)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    folder = tmp_path / "run"
-    options = SessionOptions(folder=folder / "worker", run_folder=folder, links="embedded", seed=7)
+    directory = tmp_path / "run"
+    options = SessionOptions(
+        directory=directory / "worker", run_directory=directory, links="embedded", seed=7
+    )
     with closing(Session(options)) as started:
         yield started
 
@@ -256,6 +258,6 @@ def test_a_cluster_starts_is_cut_and_heals(session: Session) -> None:
     with closing(session.cluster(ClusterSpec(nodes=2), owner="test")) as cluster:
         s1, s2 = cluster.nodes
         with cluster.partition([s1], [s2]):
-            assert cluster.links.cut_now()
+            assert cluster.links.describe_cut_links()
         s1.restart()
         cluster.wait_converged(within_s=60)

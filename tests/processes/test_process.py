@@ -59,7 +59,7 @@ def test_a_node_is_listed_under_its_name_and_reports_the_signal_that_killed_it(s
     assert node.is_alive
     assert node in launcher.processes
     assert Path(f"/proc/{node.pid}/comm").read_text() == "s1\n"
-    lines = (launcher.folder / "spawned.txt").read_text().splitlines()
+    lines = (launcher.directory / "spawned.txt").read_text().splitlines()
     assert lines[0] == f"launcher {launcher.pid}"
     assert f"s1 {node.pid}" in lines
     with pytest.raises(WaitTimeout) as caught:

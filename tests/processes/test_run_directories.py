@@ -29,10 +29,10 @@ def dead_pid() -> int:
 
 def make_run_directory(parent: Path, name: str, pid: int) -> Path:
     """Create a non-empty run directory that is owned by `pid`."""
-    folder = parent / f"cutheal-{name}"
-    (folder / "gw0").mkdir(parents=True)
-    run_directories.claim(folder, pid)
-    return folder
+    directory = parent / f"cutheal-{name}"
+    (directory / "gw0").mkdir(parents=True)
+    run_directories.claim(directory, pid)
+    return directory
 
 
 def test_only_directories_of_dead_owners_are_swept(tmp_path: Path, dead_pid: int) -> None:
@@ -42,7 +42,7 @@ def test_only_directories_of_dead_owners_are_swept(tmp_path: Path, dead_pid: int
     run_directories.keep(kept)
     foreign = make_run_directory(tmp_path, "foreign", dead_pid)
     (foreign / run_directories.OWNER_FILE).write_text(f"{dead_pid} 1 another-boot/4026531836")
-    assert [run_directories.owner_of(folder) for folder in (dead, living, kept, foreign)] == [
+    assert [run_directories.owner_of(directory) for directory in (dead, living, kept, foreign)] == [
         Owner.DEAD,
         Owner.ALIVE,
         Owner.UNKNOWN,
@@ -54,22 +54,22 @@ def test_only_directories_of_dead_owners_are_swept(tmp_path: Path, dead_pid: int
 
 def test_a_reused_pid_is_dead_and_a_malformed_owner_file_is_unknown(tmp_path: Path) -> None:
     """The start time exposes a reused pid. The file can be malformed while another process writes it."""
-    folder = make_run_directory(tmp_path, "old", os.getpid())
-    (folder / run_directories.OWNER_FILE).write_text(f"{os.getpid()} 1 {linux.pid_namespace_id()}")
-    assert run_directories.owner_of(folder) is Owner.DEAD
+    directory = make_run_directory(tmp_path, "old", os.getpid())
+    (directory / run_directories.OWNER_FILE).write_text(f"{os.getpid()} 1 {linux.pid_namespace_id()}")
+    assert run_directories.owner_of(directory) is Owner.DEAD
     for text in ("", "12", "many more words than three"):
-        (folder / run_directories.OWNER_FILE).write_text(text)
-        assert run_directories.owner_of(folder) is Owner.UNKNOWN
+        (directory / run_directories.OWNER_FILE).write_text(text)
+        assert run_directories.owner_of(directory) is Owner.UNKNOWN
 
 
 def test_a_zombie_is_dead(tmp_path: Path) -> None:
     """An orphan can remain a zombie for a long time, until PID 1 reaps it."""
     process = subprocess.Popen(IDLE)
-    folder = make_run_directory(tmp_path, "zombie", process.pid)
-    assert run_directories.owner_of(folder) is Owner.ALIVE
+    directory = make_run_directory(tmp_path, "zombie", process.pid)
+    assert run_directories.owner_of(directory) is Owner.ALIVE
     process.kill()
     os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
-    assert run_directories.owner_of(folder) is Owner.DEAD
+    assert run_directories.owner_of(directory) is Owner.DEAD
     process.wait()
 
 
@@ -88,14 +88,14 @@ from cutheal.harness.processes import linux, run_directories
 
 HIDDEN = "import ctypes, sys; ctypes.CDLL(None).prctl(4, 0); print(flush=True); sys.stdin.read()"
 with (
-    TemporaryDirectory() as folder,
+    TemporaryDirectory() as directory,
     subprocess.Popen([sys.executable, "-c", HIDDEN], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other,
 ):
-    folder = Path(folder)
-    (folder / run_directories.OWNER_FILE).write_text(f"{other.pid} 1 {linux.pid_namespace_id()}")
+    directory = Path(directory)
+    (directory / run_directories.OWNER_FILE).write_text(f"{other.pid} 1 {linux.pid_namespace_id()}")
     other.stdout.readline()
     states = linux.is_running(other.pid), linux.is_stopped(other.pid), linux.children(other.pid)
-    print(*states, run_directories.owner_of(folder))
+    print(*states, run_directories.owner_of(directory))
 """
 
 
@@ -123,7 +123,7 @@ import os, signal, sys
 from pathlib import Path
 from cutheal.harness.cluster.session import Session, SessionOptions
 run = Path(sys.argv[1]) / "cutheal-run"
-session = Session(SessionOptions(folder=run / "main", run_folder=run))
+session = Session(SessionOptions(directory=run / "main", run_directory=run))
 launcher = int((run / "main" / "spawned.txt").read_text().split()[1])
 os.kill(launcher, signal.SIGSTOP)
 os.kill(launcher, signal.SIGKILL)
@@ -139,7 +139,7 @@ def test_the_next_session_sweeps_what_a_double_kill_left(keep: bool, tmp_path: P
     left = tmp_path / "cutheal-run"
     assert run_directories.owner_of(left) is Owner.DEAD
     next_run = tmp_path / "cutheal-next"
-    session = Session(SessionOptions(folder=next_run / "main", run_folder=next_run, keep=keep))
+    session = Session(SessionOptions(directory=next_run / "main", run_directory=next_run, keep=keep))
     try:
         assert not left.exists()
         assert run_directories.owner_of(next_run) is Owner.ALIVE
@@ -152,14 +152,14 @@ def test_the_next_session_sweeps_what_a_double_kill_left(keep: bool, tmp_path: P
 def test_a_temporary_directory_is_removed_when_its_process_is_killed() -> None:
     program = """
 from cutheal.harness.processes.run_directories import temporary_directory
-with temporary_directory("test") as folder:
-    print(folder, flush=True)
+with temporary_directory("test") as directory:
+    print(directory, flush=True)
     input()
 """
     with subprocess.Popen(
         [sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as killed:
-        folder = Path(killed.stdout.readline().strip())
-        assert run_directories.owner_of(folder) is Owner.ALIVE
+        directory = Path(killed.stdout.readline().strip())
+        assert run_directories.owner_of(directory) is Owner.ALIVE
         killed.kill()
-    wait_for("the folder to go", folder.exists, lambda is_there: not is_there, TIMEOUT_REAL_S)
+    wait_for("the directory to go", directory.exists, lambda is_there: not is_there, TIMEOUT_REAL_S)

@@ -33,19 +33,19 @@ def test_both_ends_of_a_connection_are_found(table: SocketTable) -> None:
     for family, host in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET, ""), (socket.AF_INET6, "::")):
         dual = family == socket.AF_INET6
         with socket.create_server((host, 0), family=family, dualstack_ipv6=dual) as server:
-            there = ("127.0.0.1", server.getsockname()[1])
-            assert [sock.inode for sock in table.listening(there)] == [inode(server)]
-            assert there[1] in {sock.here[1] for sock in table.listening()}
+            remote = ("127.0.0.1", server.getsockname()[1])
+            assert [sock.inode for sock in table.listening(remote)] == [inode(server)]
+            assert remote[1] in {sock.local[1] for sock in table.listening()}
     assert table.listening(("127.0.0.1", 1)) == []
     with socket.create_server(("127.0.0.1", 0)) as server:
         with socket.create_connection(server.getsockname()) as client, server.accept()[0] as accepted:
-            here, there = client.getsockname(), server.getsockname()
-            assert table.inode(here, there) == inode(client)
+            local, remote = client.getsockname(), server.getsockname()
+            assert table.inode(local, remote) == inode(client)
             ends = {sock.inode: sock for sock in table.connected()}
-            assert (ends[inode(client)].here, ends[inode(client)].there) == (here, there)
-            assert (ends[inode(accepted)].here, ends[inode(accepted)].there) == (there, here)
+            assert (ends[inode(client)].local, ends[inode(client)].remote) == (local, remote)
+            assert (ends[inode(accepted)].local, ends[inode(accepted)].remote) == (remote, local)
             assert ends[inode(accepted)].user == os.geteuid()
-        assert table.inode(here, ("127.0.0.1", 1)) == 0
+        assert table.inode(local, ("127.0.0.1", 1)) == 0
 
 
 def test_the_sender_of_a_datagram_is_found(table: SocketTable) -> None:

@@ -33,10 +33,10 @@ class Worker:
     """A subprocess that imitates a pytest worker."""
 
     def __init__(self, tmp_path: Path, *options: str, owner_pid: int) -> None:
-        self.folder = tmp_path / "run" / "worker"
+        self.directory = tmp_path / "run" / "worker"
         self.spawned_path = tmp_path / "spawned.txt"
         self.process = subprocess.Popen(
-            [sys.executable, PROGRAM, self.folder, self.spawned_path, str(owner_pid), *options],
+            [sys.executable, PROGRAM, self.directory, self.spawned_path, str(owner_pid), *options],
             stdout=subprocess.PIPE,
             text=True,
         )
@@ -60,7 +60,7 @@ class Worker:
         """Return the worker's processes and files that still exist."""
         alive = [f"{name} {pid}" for pid, name in self.spawned().items() if linux.is_running(pid)]
         try:
-            files = [*map(str, self.folder.iterdir()), str(self.folder)]
+            files = [*map(str, self.directory.iterdir()), str(self.directory)]
         except FileNotFoundError:  # The directory is gone, or is being removed right now.
             files = []
         return [*alive, *files]
@@ -72,9 +72,9 @@ def start(tmp_path):
     workers = []
 
     def start_worker(*options, owner_pid=OWNER_PID):
-        folder = tmp_path / str(len(workers))
-        folder.mkdir()
-        workers.append(Worker(folder, *options, owner_pid=owner_pid))
+        directory = tmp_path / str(len(workers))
+        directory.mkdir()
+        workers.append(Worker(directory, *options, owner_pid=owner_pid))
         return workers[-1]
 
     yield start_worker
@@ -106,7 +106,7 @@ def test_nothing_outlives_a_worker(start, canary, option, end):
     launcher_pid = worker.wait_until_up()
     assert len(worker.spawned()) == 6, "launcher, three nodes, a command and its supervisor"
     assert all(linux.is_running(pid) for pid in worker.spawned())
-    assert str(worker.folder / "launcher.log") in worker.leftovers()
+    assert str(worker.directory / "launcher.log") in worker.leftovers()
     if option == "linux":
         os.kill(launcher_pid, signal.SIGSTOP)
         wait_for("the launcher to stop", lambda: linux.is_stopped(launcher_pid), bool, TIMEOUT_REAL_S)
@@ -130,14 +130,14 @@ def test_the_run_directory_is_removed_once_its_owner_is_dead_too(start, canary):
     """A killed controller cannot remove the directory, so the launchers of its workers do."""
     controller = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
     workers = [start(owner_pid=controller.pid) for _ in range(2)]
-    runs = [worker.folder.parent for worker in workers]
+    runs = [worker.directory.parent for worker in workers]
     for worker in workers:
         worker.wait_until_up()
-        (worker.folder.parent / "slot-0").touch()
+        (worker.directory.parent / "slot-0").touch()
     workers[0].kill()
     _wait_until_nothing_remains(workers[0], canary)
     controller.kill()
     controller.wait()
     workers[1].kill()
-    wait_for("its folder to be gone", runs[1].exists, lambda there: not there, GONE_WITHIN_REAL_S)
+    wait_for("its directory to be gone", runs[1].exists, lambda there: not there, GONE_WITHIN_REAL_S)
     assert (runs[0] / "slot-0").exists(), "its owner lived: the run goes on"

@@ -44,7 +44,7 @@ def test_a_program_without_a_port_is_advised_to_use_netns(monkeypatch):
     targets = Targets()
     with Reservations() as ports:
         (closed,) = ports.reserve(1)
-        targets.add(Target(party="worker", channel=Channel.PEER, upstream=closed, control=closed))
+        targets.add(Target(endpoint="worker", channel=Channel.PEER, upstream=closed, control=closed))
         with pytest.raises(TargetNotAnswering, match="netns=True"):
             targets.await_started([closed])
 

@@ -76,7 +76,7 @@ def test_an_unsupported_call_names_the_missing_capability(mute, call, lacking):
 def test_an_unsupported_call_leaves_the_cluster_intact(mute):
     with pytest.raises(Unsupported):
         mute.isolate("s1")
-    assert mute.links.cut_now() == ()
+    assert mute.links.describe_cut_links() == ()
     assert [node.api.get("/").json() for node in mute.nodes] == [{}, {}]
 
 

@@ -22,7 +22,7 @@ Call = tuple[float, float | None, str, str]
 
 
 def write_bundle(
-    folder: Path,
+    directory: Path,
     *,
     nodes: Sequence[str] = ("s1", "s2", "s3"),
     calls: Iterable[Call] = (),
@@ -43,8 +43,8 @@ def write_bundle(
         else:
             logs[source].append(f"{stamp(sent + 0.5, source)} event=call_failed {fields} failure=timeout")
     for name, lines in logs.items():
-        (folder / f"{name}.log").write_text("\n".join(lines) + "\n")
-    (folder / "history.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
+        (directory / f"{name}.log").write_text("\n".join(lines) + "\n")
+    (directory / "history.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
     states = {name: (Span("running", BEGIN),) for name in nodes}
     states["s2"] = (Span("running", BEGIN, BEGIN + S), Span("paused", BEGIN + S))
     record = RunRecord(
@@ -56,8 +56,8 @@ def write_bundle(
         code=code,
         faults=tuple(faults),
     )
-    write_record(folder, record)
-    return folder
+    write_record(directory, record)
+    return directory
 
 
 def stamp(at_s: float, node: str) -> str:
@@ -88,8 +88,8 @@ def stale_read(clients: int = 1, rounds: int = 1) -> list[dict[str, object]]:
 # ---- opening a report, and waiting for it to render ----
 
 
-def opened(page: "Page", folder: Path) -> None:
-    page.goto(write_page(build_document(folder), folder).as_uri())
+def opened(page: "Page", directory: Path) -> None:
+    page.goto(write_page(build_document(directory), directory).as_uri())
     page.wait_for_selector("#timeline[data-arrows]")
 
 

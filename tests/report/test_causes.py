@@ -39,18 +39,18 @@ def events(requests: list[Request]) -> list[dict[str, object]]:
     ]
 
 
-def log_of(folder: Path, node: str, *lines: tuple[float, str]) -> None:
+def log_of(directory: Path, node: str, *lines: tuple[float, str]) -> None:
     """Write a node's log, with timestamps as times of day."""
     data = [f"1970-01-01T00:00:{BEGIN / S + at_s:06.3f}Z {text}\n" for at_s, text in lines]
-    (folder / f"{node}.log").write_text("".join(data))
+    (directory / f"{node}.log").write_text("".join(data))
 
 
 def test_the_headline_names_the_lost_write_the_new_leader_and_the_fault(tmp_path: Path) -> None:
     """This is a store that elects a leader that lacks an acknowledged write."""
-    folder = write_bundle(tmp_path, events=events(LOST), faults=())
-    log_of(folder, "s1", (0.2, "s1 leads term 1 with 0 entries"))
-    log_of(folder, "s3", (2.8, "s3 leads term 2 with 4 entries"))
-    data = build_document(folder)
+    directory = write_bundle(tmp_path, events=events(LOST), faults=())
+    log_of(directory, "s1", (0.2, "s1 leads term 1 with 0 entries"))
+    log_of(directory, "s3", (2.8, "s3 leads term 2 with 4 entries"))
+    data = build_document(directory)
     assert data["headline"] == (
         "write k8 = 0.9, acknowledged by s1 at 4.1 s, was lost; "
         "s3 became leader at 2.8 s, after s2 was paused"
@@ -74,9 +74,9 @@ def test_the_headline_says_why_the_new_leader_missed_the_write(
     """The first leader never logged that it led."""
     data = [*LOST[:1], (5.4, leader, "read", "k8", None)]
     fault = Span("cut s1 -> s3 (hold)", BEGIN + 3 * S, BEGIN + 5 * S, cut="hold", edges=tuple(cut))
-    folder = write_bundle(tmp_path, events=events(data), faults=[fault])
-    log_of(folder, leader, (5.0, f"{leader} leads term 2 with 4 entries"))
-    page = build_document(folder)
+    directory = write_bundle(tmp_path, events=events(data), faults=[fault])
+    log_of(directory, leader, (5.0, f"{leader} leads term 2 with 4 entries"))
+    page = build_document(directory)
     assert page["headline"].endswith(f"; {text} at the time, and became leader at 5.0 s")
     assert page["findings"][0]["marks"] == [[0, "write 0.9: lost"], [1, "read null instead"]]
 
@@ -162,9 +162,9 @@ def test_an_isolation_anomaly_is_described_in_plain_words_with_its_level(tmp_pat
         | {"time_ns": BEGIN + round(at_s * S)}
         for at_s, client, kind, steps in data
     ]
-    folder = write_bundle(tmp_path, events=lines, faults=(), nodes=("s1", "s3"))
-    (folder / "history.jsonl").rename(folder / "history-snapshot-isolation.jsonl")
-    page = build_document(folder)
+    directory = write_bundle(tmp_path, events=lines, faults=(), nodes=("s1", "s3"))
+    (directory / "history.jsonl").rename(directory / "history-snapshot-isolation.jsonl")
+    page = build_document(directory)
     assert "which snapshot isolation forbids (G-single, read skew), on s1 and s2" in page["headline"]
     assert page["headline"].endswith("; no fault was active")
     (found,) = page["findings"]

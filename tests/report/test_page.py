@@ -128,7 +128,7 @@ def test_load_results_are_rendered_with_charts_and_faults(page: "Page", tmp_path
 
 # ---- the initial view ----
 
-CODE = CodeExcerpt(file="test_a.py", first=7, failed=8, lines=("with cut:", "    assert s1 == s2", ""))
+CODE = CodeExcerpt(file="test_a.py", first_line=7, failed=8, lines=("with cut:", "    assert s1 == s2", ""))
 
 
 def test_the_report_opens_at_the_failure_with_its_fault_and_source_line(page: "Page", tmp_path: Path) -> None:

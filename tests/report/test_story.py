@@ -45,14 +45,14 @@ def test_without_a_run_record_each_log_is_a_node(tmp_path: Path) -> None:
 
 def test_captured_messages_between_nodes_are_included(tmp_path: Path) -> None:
     """Messages from the test itself have no lane and are skipped."""
-    folder = write_bundle(tmp_path)
+    directory = write_bundle(tmp_path)
     text = [
         CapturedMessage(BEGIN + S, BEGIN + 2 * S, "s1", "s2", "*1 $4 PING", 14, is_lost=False),
         CapturedMessage(BEGIN + 3 * S, BEGIN + 3 * S, "s2", "s1", "+PONG", 7, is_lost=True),
         CapturedMessage(BEGIN, BEGIN, "outside", "s1", "*1 $4 PING", 14, is_lost=False),
     ]
-    (folder / "messages.jsonl").write_text("\n".join(json.dumps(asdict(entry)) for entry in text))
-    assert build_document(folder)["messages"] == [
+    (directory / "messages.jsonl").write_text("\n".join(json.dumps(asdict(entry)) for entry in text))
+    assert build_document(directory)["messages"] == [
         [1000, 2000, "s1", "s2", "*1 $4 PING (14 bytes)", "", 0],
         [3000, None, "s2", "s1", "+PONG (7 bytes)", "sent while the link was cut", 0],
     ]
@@ -75,18 +75,18 @@ def test_untimed_lines_get_their_arrival_time_and_indented_lines_continue(tmp_pa
 
 
 def test_a_100_mb_log_gives_a_report_below_10_mb(tmp_path: Path) -> None:
-    folder = write_bundle(tmp_path)
-    (folder / "s1.log").write_bytes(
+    directory = write_bundle(tmp_path)
+    (directory / "s1.log").write_bytes(
         b"an order was taken by the shop, and will be sent tomorrow\n" * 1_750_000
     )
-    document = build_document(folder)
-    assert 0 < write_page(document, folder).stat().st_size < 10_000_000
+    document = build_document(directory)
+    assert 0 < write_page(document, directory).stat().st_size < 10_000_000
     assert [sentence for sentence in document["leftOut"] if "s1.log" in sentence]
 
 
 def test_a_history_that_exceeds_the_time_limit_is_listed_as_unchecked(tmp_path: Path) -> None:
-    folder = write_bundle(tmp_path, events=stale_read(rounds=2))
-    hasty, patient = build_document(folder, budget_real_s=0), build_document(folder, budget_real_s=60)
+    directory = write_bundle(tmp_path, events=stale_read(rounds=2))
+    hasty, patient = build_document(directory, budget_real_s=0), build_document(directory, budget_real_s=60)
     assert [len(hasty["open"]), len(hasty["findings"])] == [1, 0]
     assert [len(patient["open"]), len(patient["findings"])] == [0, 1]
 

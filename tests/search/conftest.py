@@ -43,7 +43,7 @@ def _forked(warm_pytest: WarmPytest, monkeypatch: pytest.MonkeyPatch) -> None:
     ) -> Run:
         path = Path(f"/proc/{os.getpid()}/fd/{output.fileno()}")
         return warm_pytest.start(
-            arguments, folder=directory, environment=environment, stdout=path, stderr=path
+            arguments, directory=directory, environment=environment, stdout=path, stderr=path
         )
 
     if sys.platform == "linux":  # Only Linux has a path for an unnamed file.

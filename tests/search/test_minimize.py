@@ -127,9 +127,9 @@ def test_a_failure_that_no_longer_reproduces_is_reported_and_leaves_no_file(
     assert cli.main(["minimize", str(failed), "-n", "1"]) == ExitCode.INCONCLUSIVE
     assert "no failure" in capsys.readouterr().err
     assert not list(examples.glob("*minimized*"))
-    for taken in ("test_board.py", "no folder/test_small.py"):
+    for taken in ("test_board.py", "no directory/test_small.py"):
         assert cli.main(["minimize", str(failed), "--out", str(examples / taken)]) == ExitCode.USAGE_ERROR
-    assert "no folder" in capsys.readouterr().err
+    assert "no directory" in capsys.readouterr().err
 
 
 def test_a_budget_too_small_for_one_run_still_produces_a_failing_test(

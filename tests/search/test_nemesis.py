@@ -32,7 +32,7 @@ def test_a_nemesis_that_is_never_entered_fails_the_test(inner: InnerRun) -> None
 
         @pytest.mark.nemesis(faults=["partition"], for_s=12)
         def test_is_marked(cluster):
-            cluster.wait_until(cluster.links.cut_now, bool, within_s=20)
+            cluster.wait_until(cluster.links.describe_cut_links, bool, within_s=20)
         """
     )
     result.assert_outcomes(failed=1, passed=1)
@@ -50,7 +50,7 @@ def schedule(*faults: Fault, for_s: float = 20) -> Schedule:
 
 
 def cut(cluster: Cluster) -> tuple[str, ...]:
-    return cluster.links.cut_now()
+    return cluster.links.describe_cut_links()
 
 
 @pytest.mark.cluster(nodes=3, grow_to=4)

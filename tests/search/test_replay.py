@@ -23,7 +23,7 @@ CUT_OFF = """
         with cluster.nemesis(seed=3, faults=["partition"], for_s=12) as rounds:
             for _ in rounds:
                 cluster.run_for(1)
-                assert not cluster.links.cut_now()
+                assert not cluster.links.describe_cut_links()
     """
 
 
@@ -37,7 +37,7 @@ def test_a_replay_injects_the_faults_in_the_bundle_including_edits(
     assert cli.main(["replay", str(bundle), "--runs", "2", "-n", "2", "--json"]) == ExitCode.FAILED
     result = json.loads(capsys.readouterr().out.splitlines()[-1])
     assert (result["failed"], result["runs"]) == (2, 2)
-    assert list(result["reasons"]) == ["AssertionError: assert not cluster.links.cut_now()"]
+    assert list(result["reasons"]) == ["AssertionError: assert not cluster.links.describe_cut_links()"]
 
     written = bundle / "schedule.json"
     case = json.loads(written.read_text())
@@ -142,13 +142,13 @@ def test_a_failure_is_recognized_by_the_exception_name_of_an_earlier_release(
 ) -> None:
     wait = "cluster.wait_until(lambda: False, bool, within_s=1)"
     inner.prepare(test=f"@pytest.mark.cluster(nodes=1)\ndef test_it(cluster):\n    {wait}")
-    folder = inner.pytester.path
+    directory = inner.pytester.path
     for old_name, same in (("NotReached", 1), ("Unsure", 0)):
         case = ReplayCase(
-            test="it", arguments=("test_inner.py",), directory=str(folder), reason=f"{old_name}: {wait}"
+            test="it", arguments=("test_inner.py",), directory=str(directory), reason=f"{old_name}: {wait}"
         )
-        (folder / "schedule.json").write_text(case.to_json())
-        assert cli.main(["replay", str(folder), "--runs=1", "--json"]) == ExitCode.FAILED
+        (directory / "schedule.json").write_text(case.to_json())
+        assert cli.main(["replay", str(directory), "--runs=1", "--json"]) == ExitCode.FAILED
         assert json.loads(capsys.readouterr().out)["same_failure"] == same
 
 
@@ -157,9 +157,9 @@ def test_a_missing_test_or_directory_is_reported(tmp_path: Path, capsys: pytest.
     (tmp_path / "schedule.json").write_text(case.to_json())
     assert cli.main(["replay", str(tmp_path), "--runs", "1"]) == ExitCode.USAGE_ERROR
     assert "test_gone.py" in capsys.readouterr().err
-    (tmp_path / "schedule.json").write_text(case.to_json().replace(str(tmp_path), "/no folder"))
+    (tmp_path / "schedule.json").write_text(case.to_json().replace(str(tmp_path), "/no directory"))
     assert cli.main(["replay", str(tmp_path), "--runs", "1"]) == ExitCode.USAGE_ERROR
-    assert "/no folder" in capsys.readouterr().err
+    assert "/no directory" in capsys.readouterr().err
 
 
 def test_a_bundle_from_another_machine_is_replayed_in_the_current_directory(

@@ -27,13 +27,13 @@ def take_census() -> Counter[str]:
     """Return the count of each resource, such as `{"thread: cutheal-stall-canary": 1}`."""
     this_process = psutil.Process()
     descendants = this_process.children(recursive=True)
-    folder = Path(tempfile.gettempdir())
+    directory = Path(tempfile.gettempdir())
     found = {
         "process": map(_name, descendants),
         "thread": _threads(this_process.pid),
         "descriptor": _descriptors(),
         "listening port of": _listening([this_process, *descendants]),
-        "folder": (_without_numbers(p.relative_to(folder)) for p in folder.rglob("*") if p.is_dir()),
+        "directory": (_without_numbers(p.relative_to(directory)) for p in directory.rglob("*") if p.is_dir()),
     }
     return Counter(f"{kind}: {name}" for kind, names in found.items() for name in names)
 

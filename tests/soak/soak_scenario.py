@@ -84,6 +84,6 @@ def test_cluster(cluster: Cluster, request: pytest.FixtureRequest) -> None:
         ),
     ):
         pass
-    assert cluster.links.cut_now() == ()
+    assert cluster.links.describe_cut_links() == ()
     cluster.wait_converged(within_s=CONVERGED_WITHIN_S)
     wait_listed(cluster, CONTROL, instances)

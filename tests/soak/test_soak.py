@@ -32,7 +32,7 @@ def test_sigterm_ends_it_as_ctrl_c_does(tmp_path: Path) -> None:
     """`timeout` and most nightly job runners send SIGTERM."""
     environment = {**os.environ, "TMPDIR": str(tmp_path)}
     with subprocess.Popen(SOAK, env=environment, stdout=subprocess.PIPE, text=True) as soak:
-        wait_for("the first file in its folder", lambda: [*tmp_path.glob("soak-*/*")], bool, 60.0)
+        wait_for("the first file in its directory", lambda: [*tmp_path.glob("soak-*/*")], bool, 60.0)
         soak.send_signal(signal.SIGTERM)
         printed, _ = soak.communicate()
     assert soak.returncode == pytest.ExitCode.INTERRUPTED
@@ -61,8 +61,8 @@ def test_the_census_names_each_leaked_resource(tmp_path: Path, monkeypatch: pyte
         "thread: straggler": 1,
         "descriptor: pipe": 1,
         "descriptor: tcp socket that listens": 1,
-        "folder: cutheal-*": 1,
-        "folder: cutheal-*/k*": 1,
+        "directory: cutheal-*": 1,
+        "directory: cutheal-*/k*": 1,
     }
     assert leaked.total() == 7
     assert take_census() - before == Counter()

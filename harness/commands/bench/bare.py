@@ -27,7 +27,7 @@ def bare_servers(launcher: Launcher, number: int) -> Iterator[list[str]]:
         launches = [
             Launch(
                 name=f"bare-{address}",
-                log_path=launcher.folder / "bare.log",
+                log_path=launcher.directory / "bare.log",
                 argv=(address.rpartition(":")[2],),
                 entry="cutheal.harness.commands.bench.bare:main",
             )

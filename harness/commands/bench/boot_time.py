@@ -22,7 +22,7 @@ def boot(run: BenchRun) -> None:
     sizes = [(nodes, False) for nodes in run.sizes.nodes or BOOT_NODES]
     if not run.sizes.nodes:
         sizes.append((NODES_WITH_CP, True))
-    with Launcher.start(run.folder / "bare") as launcher:
+    with Launcher.start(run.directory / "bare") as launcher:
         for nodes, cp in sizes:
             # The clocks run slowly enough that the nodes' background traffic does not dominate the result.
             scale = max(spec.TIME_SCALE_DEFAULT, 2 * spec.min_time_scale(nodes, usable_cores()))

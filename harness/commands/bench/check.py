@@ -41,7 +41,7 @@ _READ = "import json, sys\nfor line in open(sys.argv[1]): json.loads(line)"
 
 def check(run: BenchRun) -> None:
     """Check a history with many keys for each length, and one with many clients on a single key."""
-    baseline, against = _baseline(run.folder / "porcupine")
+    baseline, against = _baseline(run.directory / "porcupine")
     for total in run.sizes.operations or OPERATIONS:
         keys = max(1, total // PER_KEY)
         _compare_on_history(run, baseline, f"{against}: {total:,} operations", (total, keys, CLIENTS))
@@ -77,7 +77,7 @@ def _compare_on_history(
     run: BenchRun, baseline: Sequence[str], what: str, size: tuple[int, int, int]
 ) -> None:
     """Write a history of so many operations, keys and clients; measure processor time and memory."""
-    path = run.folder / "history.jsonl"
+    path = run.directory / "history.jsonl"
     _write(path, size)
     checker = [sys.executable, "-c", _CHECK, "check", str(path), "--model", "register", "--budget", "3600"]
     goal = Goal.at_most(GOAL_S, f"under {GOAL_S:g} s") if size[0] == OPERATIONS[0] else None

@@ -37,7 +37,7 @@ def api(run: BenchRun) -> None:
     """Compare one node's client API, without proxies or peers, with a bare server on the same requests."""
     with (
         run.cluster(nodes=1, time_scale=1.0) as cluster,
-        Launcher.start(run.folder / "bare") as launcher,
+        Launcher.start(run.directory / "bare") as launcher,
         bare_servers(launcher, 1) as (bare,),
     ):
         node = cluster.nodes[0].address

@@ -51,7 +51,7 @@ BENCHES: Mapping[str, tuple[str, Callable[[BenchRun], None], int]] = {
     "check": ("checking histories, against Porcupine on the same files", check, 10),
     "convergence": ("from a heal until all agree, against the protocol's own timers", convergence, PAIRS),
     "cut": ("a cut and a heal, verified, against the bare calls", cut, PAIRS),
-    "disk": ("synced writes on a node's disk, against folders in memory and on this machine", disk, 10),
+    "disk": ("synced writes on a node's disk, against directories in memory and on this machine", disk, 10),
     "hosts": ("latency and throughput in namespace mode, against the kernel", hosts, PAIRS),
     "large": ("operations with many instances, against few", large, 5),
     "libraries": ("CPU time of our HTTP clients and event loop, against libraries", libraries, PAIRS),
@@ -156,9 +156,9 @@ def _cases(
             )
             failures.append(failure)
         else:
-            measured += run.found
+            measured += run.results
             if not arguments.json:
-                show(name, run.found)
+                show(name, run.results)
     return measured, failures
 
 

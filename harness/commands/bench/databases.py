@@ -44,7 +44,7 @@ class DiskWorkload(NamedTuple):
 
 def disk(run: BenchRun) -> None:
     """Run several fsync-heavy workloads from one process in all three locations."""
-    with TemporaryDirectory(dir="/dev/shm") as memory, TemporaryDirectory(dir=run.folder) as machine:
+    with TemporaryDirectory(dir="/dev/shm") as memory, TemporaryDirectory(dir=run.directory) as machine:
         for directory in (memory, machine):
             Path(directory).chmod(0o755)  # PostgreSQL may run as another user.
         program = ExternalProgram(

@@ -45,7 +45,7 @@ CUT_PROXIES = 12
 
 def links(run: BenchRun) -> None:
     """Compare each of cutheal's proxies with Toxiproxy. They all run at once and are measured in turn."""
-    directory = run.folder / "links"
+    directory = run.directory / "links"
     seed = run.session.options.seed
     with (
         Reservations() as ports,
@@ -134,7 +134,7 @@ def _compare_address_proxy(
     """Measure the latency and throughput cost of an advertised address's proxy in front of Toxiproxy."""
     control_address, advertised_echo, advertised_sink = ports.reserve(3)
     routes = [(advertised_echo, echo_proxy), (advertised_sink, sink_proxy)]
-    directory = run.folder / "address-proxies"
+    directory = run.directory / "address-proxies"
     process = AddressProxyProcess(launcher, control_address, directory, lambda: {"bench": [os.getpid()]})
     with closing(process):
         process.open(

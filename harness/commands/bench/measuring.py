@@ -29,7 +29,7 @@ T = TypeVar("T")
 class Goal(NamedTuple):
     """A performance goal: its description, and a predicate that checks it."""
 
-    words: str
+    description: str
     is_met: Callable[[Medians], bool]
 
     @classmethod
@@ -62,20 +62,20 @@ class BenchCase:
     """Higher is better for units that end in "/s", and lower is better for all others."""
     goal: Goal | None = None
     measured: list[float] = field(default_factory=list)
-    floor: list[float] = field(default_factory=list)
+    baseline: list[float] = field(default_factory=list)
     stall_real_s: float = 0.0
     """The longest scheduling stall during the measurement."""
 
     def as_json(self, bench: str) -> dict[str, Any]:
         """Return medians and quartiles. Noise that affects both samples of a pair cancels in the ratio."""
-        ratios = [measured / floor for measured, floor in zip(self.measured, self.floor, strict=True)]
+        ratios = [measured / floor for measured, floor in zip(self.measured, self.baseline, strict=True)]
         medians = {
             "bench": bench,
             "case": self.name,
             "measured": round(statistics.median(self.measured), 4),
             "quartiles": _quartiles(self.measured),
-            "floor": round(statistics.median(self.floor), 4),
-            "floor_quartiles": _quartiles(self.floor),
+            "floor": round(statistics.median(self.baseline), 4),
+            "floor_quartiles": _quartiles(self.baseline),
             "ratio": round(statistics.median(ratios), 4),
             "ratio_quartiles": _quartiles(ratios),
             "unit": self.unit,
@@ -84,7 +84,10 @@ class BenchCase:
             "stall_ms": round(self.stall_real_s * 1000, 1),
         }
         goal = self.goal
-        return medians | {"goal": goal.words if goal else None, "met": goal.is_met(medians) if goal else None}
+        return medians | {
+            "goal": goal.description if goal else None,
+            "met": goal.is_met(medians) if goal else None,
+        }
 
 
 def _quartiles(samples: Sequence[float]) -> list[float]:
@@ -101,7 +104,7 @@ SamplePair = tuple[float, float]
 
 @dataclass(frozen=True, slots=True)
 class BenchRun:
-    """The settings and resources of one benchmark, and its results so far in `found`."""
+    """The settings and resources of one benchmark, and its results so far in `results`."""
 
     bench: str
     pairs: int
@@ -109,12 +112,12 @@ class BenchRun:
     canary: Canary
     sizes: Namespace
     """The options --nodes, --instances and so on. None selects the benchmark's default."""
-    found: list[dict[str, Any]] = field(default_factory=list)
+    results: list[dict[str, Any]] = field(default_factory=list)
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """The directory for the benchmark's files, which is removed with the session."""
-        return self.session.options.folder
+        return self.session.options.directory
 
     def cluster(self, **shape: Any) -> AbstractContextManager[Cluster]:
         """Return a context manager for a new cluster. The keywords are those of `ClusterSpec`."""
@@ -142,13 +145,13 @@ class BenchRun:
         with Progress() as progress:  # It is updated only between samples.
             progress.log(f"{self.bench}: {what or cases[0].name}, {self.pairs} pairs")
             for number in range(self.pairs):
-                progress.tell(f"{number} pairs done")
+                progress.update(f"{number} pairs done")
                 for case, (measured, floor) in zip(cases, take(), strict=True):
                     case.measured.append(measured)
-                    case.floor.append(floor)
+                    case.baseline.append(floor)
         for case in cases:
             case.stall_real_s = self.canary.worst_since(started_at)
-            self.found.append(case.as_json(self.bench))
+            self.results.append(case.as_json(self.bench))
 
 
 def took_ms(action: Callable[[], object]) -> float:

@@ -27,7 +27,7 @@ from cutheal.harness.processes.ports import Reservations
 
 def hosts(run: BenchRun) -> None:
     """Measure latency and throughput between network namespaces, and the time to apply a partition."""
-    directory = run.folder / "hosts"
+    directory = run.directory / "hosts"
     with (
         Reservations() as ports,
         Launcher.start(directory) as launcher,

@@ -37,7 +37,7 @@ def suite(run: BenchRun) -> None:
     """Compare the tests per second of a real pytest with -n, including worker startup, and with -n 0."""
     tests = run.sizes.tests or TESTS
     worker_counts = run.sizes.workers or WORKERS
-    directory = run.folder / "suite"
+    directory = run.directory / "suite"
     directory.mkdir()
     (directory / "test_suite.py").write_text(SUITE.format(tests=tests))
     (directory / "pytest.ini").write_text("[pytest]\n")

@@ -26,7 +26,7 @@ def plugin_overhead(run: BenchRun) -> None:
     Without `-q`, pytest parses the package metadata of each plugin twice, to list it in the header.
     """
     for count, arguments in ((0, ()), (0, ("-q",)), (run.sizes.tests or TESTS, ())):
-        project = run.folder / f"project-{count}"
+        project = run.directory / f"project-{count}"
         project.mkdir(exist_ok=True)
         (project / "pytest.ini").write_text(f"[pytest]\naddopts = {' '.join(_disable_other_plugins())}\n")
         if count:

@@ -121,7 +121,7 @@ class AddressProxyProcess:
     def _send(self, **command: object) -> dict[str, Any]:
         description = f"the proxy for advertised addresses at {self._control_address}"
         try:
-            return self._control.ask(**command)
+            return self._control.request(**command)
         except TimeoutError as error:
             raise LinkServerDied(
                 f"inconclusive: {description} is running but did not respond for {RESPONSE_TIMEOUT_S:g} s, "

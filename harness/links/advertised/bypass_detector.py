@@ -78,11 +78,11 @@ class BypassDetector:
         }
 
     def _check(self, unchecked: Sequence[Socket], all_sockets: Collection[Socket]) -> None:
-        by_addresses = {(sock.here, sock.there): sock for sock in all_sockets}
+        by_addresses = {(sock.local, sock.remote): sock for sock in all_sockets}
         owners = {**self._owners, **self._find_owners()}  # sockets may have come or gone during the listing
-        listening_ports = {sock.here[1] for sock in self._table.listening()}
+        listening_ports = {sock.local[1] for sock in self._table.listening()}
         for sock in unchecked:
-            peer = by_addresses.get((sock.there, sock.here))
+            peer = by_addresses.get((sock.remote, sock.local))
             if peer is None or not (sock.inode and peer.inode):
                 continue  # one end is closed or not accepted yet, so leave it to the next poll
             self._checked.add(sock)
@@ -90,6 +90,6 @@ class BypassDetector:
             target = owners.get(peer.inode)
             if source is None or target is None:
                 continue
-            host, port = sock.there
+            host, port = sock.remote
             if frozenset((source, target)) in self.cut_pairs and port in listening_ports:
                 self._bypasses[sock] = Bypass(source, target, f"{host}:{port}")

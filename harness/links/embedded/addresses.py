@@ -9,11 +9,11 @@ import socket
 from contextlib import suppress
 from typing import NamedTuple
 
+from cutheal.harness.faults.cut import PORT_MAX
 from cutheal.harness.faults.link import address_text
 from cutheal.harness.links.embedded import ApiRefused
 from cutheal.harness.processes.ports import HOST
 
-PORT_MAX = 65535
 WILDCARD_HOSTS = ("", "0.0.0.0", "::")
 
 

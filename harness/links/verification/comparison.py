@@ -53,7 +53,7 @@ def compare(
     seen, expected, mismatches = {}, {}, []
     for link in links:
         reading = seen[link] = _combine(probed.get(link.name), configured[link.name])
-        expected[link] = expected_reading(wanted[link.name], reading.judge)
+        expected[link] = expected_reading(wanted[link.name], reading.evidence)
         config_mismatch = config_mismatches.get(link.name)
         probe_mismatch = reading.describe_mismatch(expected[link])
         if details := [text for text in (config_mismatch, probe_mismatch) if text is not None]:
@@ -72,4 +72,4 @@ def _combine(probed: Reading | None, configured: Effects | None) -> Reading:
         return probed or Reading()
     if probed is None:
         return expected_reading(configured, Evidence.LINK_SERVER)
-    return structs.replace(probed, configured=configured_trip(configured, probed.judge))
+    return structs.replace(probed, configured=configured_trip(configured, probed.evidence))

@@ -1,14 +1,14 @@
 """Predicts what probes should observe on a link, given its effects and the kind of evidence available.
 
 A *trip* is the outcome of one probe in three steps: connect, request and reply. A *reading* is the trips over
-a new and an existing connection. A step that no probe can observe is `CONFIGURED`: only the proxy backend's
+a new and an existing connection. A step that no probe can observe is `NOT_PROBED`: only the proxy backend's
 own state vouches for it.
 """
 
 from functools import cache
 
 from cutheal.harness.faults.effects import Effect, EffectKind, Effects, Stream, on_stream
-from cutheal.harness.links.verification.matrix import Evidence, Reading, StepOutcome, Trip
+from cutheal.harness.links.verification.matrix import Evidence, Reading, RoundTrip, StepOutcome
 
 OBSERVABLE_DELAY_MIN_MS = 20
 """A shorter delay cannot be distinguished from a busy machine."""
@@ -21,14 +21,14 @@ _UNOBSERVABLE = {EffectKind.RATE, EffectKind.SLOW_CLOSE, EffectKind.SLICE, Effec
 
 
 @cache
-def expected_trips(effects: Effects, evidence: Evidence = Evidence.PROBE) -> tuple[Trip, Trip]:
+def expected_trips(effects: Effects, evidence: Evidence = Evidence.PROBE) -> tuple[RoundTrip, RoundTrip]:
     """Return the expected trips over a new connection and over an existing one."""
     if Effect.REFUSED in effects:
         return _all_steps(StepOutcome.REFUSED), _all_steps(StepOutcome.CLOSED)
     upstream = on_stream(effects, Stream.UPSTREAM)
     request = _expected_step(upstream)
     if EffectKind.SLOW in upstream and not _is_short_enough(upstream[EffectKind.SLOW]):
-        reply = StepOutcome.CONFIGURED
+        reply = StepOutcome.NOT_PROBED
     elif request in (StepOutcome.SILENT, StepOutcome.RESET):
         reply = request  # a request that never arrives gets no reply either
     else:
@@ -42,15 +42,17 @@ def expected_trips(effects: Effects, evidence: Evidence = Evidence.PROBE) -> tup
 def expected_reading(effects: Effects, evidence: Evidence = Evidence.PROBE) -> Reading:
     """Return the reading that a link with these effects should give."""
     new, existing = expected_trips(effects, evidence)
-    return Reading(new=new, existing=existing, judge=evidence, configured=configured_trip(effects, evidence))
+    return Reading(
+        new=new, existing=existing, evidence=evidence, configured=configured_trip(effects, evidence)
+    )
 
 
-def configured_trip(effects: Effects, evidence: Evidence) -> Trip | None:
+def configured_trip(effects: Effects, evidence: Evidence) -> RoundTrip | None:
     """Return what messages would meet on a cut link that is checked only by connecting. Otherwise None."""
     if not effects or evidence is not Evidence.CONNECT:
         return None
     observable, _ = expected_trips(effects, evidence)
-    if observable.request is not StepOutcome.CONFIGURED:
+    if observable.request is not StepOutcome.NOT_PROBED:
         return None
     configured, _ = expected_trips(effects)
     return configured
@@ -84,26 +86,26 @@ def _expected_step(stream_effects: dict[EffectKind, Effect]) -> StepOutcome:
     if EffectKind.RESET in stream_effects:
         return StepOutcome.RESET
     if stream_effects.keys() & _UNOBSERVABLE:
-        return StepOutcome.CONFIGURED
+        return StepOutcome.NOT_PROBED
     if EffectKind.SLOW in stream_effects:
         slow = stream_effects[EffectKind.SLOW]
         delay_ms, jitter_ms = slow.amounts
         is_observable = _is_short_enough(slow) and delay_ms - jitter_ms >= OBSERVABLE_DELAY_MIN_MS
-        return StepOutcome.LATE if is_observable else StepOutcome.CONFIGURED
+        return StepOutcome.LATE if is_observable else StepOutcome.NOT_PROBED
     return StepOutcome.OK
 
 
-def _observable_trip(request: StepOutcome, reply: StepOutcome, evidence: Evidence) -> Trip:
+def _observable_trip(request: StepOutcome, reply: StepOutcome, evidence: Evidence) -> RoundTrip:
     """Reduce a trip to the part that this kind of evidence can show."""
     if evidence is Evidence.CONNECT:
-        return Trip(StepOutcome.OK, StepOutcome.CONFIGURED, StepOutcome.CONFIGURED)
+        return RoundTrip(StepOutcome.OK, StepOutcome.NOT_PROBED, StepOutcome.NOT_PROBED)
     is_unambiguous = request is reply and reply in (StepOutcome.OK, StepOutcome.RESET)
     if evidence is Evidence.ANSWER and not is_unambiguous:
         # The reply alone does not show which direction is affected, only the stronger of the two effects.
-        by_strength = (StepOutcome.SILENT, StepOutcome.CONFIGURED, StepOutcome.LATE)
+        by_strength = (StepOutcome.SILENT, StepOutcome.NOT_PROBED, StepOutcome.LATE)
         strongest = next(outcome for outcome in by_strength if outcome in (request, reply))
-        return Trip(StepOutcome.OK, StepOutcome.CONFIGURED, strongest)
-    return Trip(StepOutcome.OK, request, reply)
+        return RoundTrip(StepOutcome.OK, StepOutcome.NOT_PROBED, strongest)
+    return RoundTrip(StepOutcome.OK, request, reply)
 
 
 def _is_short_enough(slow: Effect) -> bool:
@@ -111,5 +113,5 @@ def _is_short_enough(slow: Effect) -> bool:
     return sum(slow.amounts) <= OBSERVABLE_DELAY_MAX_MS
 
 
-def _all_steps(outcome: StepOutcome) -> Trip:
-    return Trip(outcome, outcome, outcome)
+def _all_steps(outcome: StepOutcome) -> RoundTrip:
+    return RoundTrip(outcome, outcome, outcome)

@@ -8,8 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, Self
 
-from msgspec import Struct, to_builtins
+from msgspec import Struct, field, to_builtins
 
+from cutheal._compat.members import with_released_members
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.link import Channel
 from cutheal.harness.topology import Edge
@@ -30,7 +31,7 @@ class StepOutcome(StrEnum):
     CLOSED = "closed"
     RESET = "reset"
     LATE = "late"
-    CONFIGURED = "configured"
+    NOT_PROBED = "configured"
     """No probe can observe this step. All that is known is that the backend is configured for it."""
 
 
@@ -41,7 +42,7 @@ _LETTERS = {
     StepOutcome.CLOSED: "c",
     StepOutcome.RESET: "x",
     StepOutcome.LATE: "l",
-    StepOutcome.CONFIGURED: "*",
+    StepOutcome.NOT_PROBED: "*",
 }
 
 
@@ -58,7 +59,7 @@ class Evidence(StrEnum):
     """Only the configuration of the proxy backend was checked."""
 
 
-class Trip(Struct, frozen=True):
+class RoundTrip(Struct, frozen=True):
     """The outcomes of the three steps of a round trip over a link."""
 
     connect: StepOutcome
@@ -78,24 +79,25 @@ class Trip(Struct, frozen=True):
         """The outcomes of connect, request and reply, in that order."""
         return self.connect, self.request, self.reply
 
-    def masked_by(self, expected: "Trip") -> "Trip":
-        """Return a copy in which each step is CONFIGURED if it is so in `expected`."""
-        if StepOutcome.CONFIGURED not in expected.steps:
+    def masked_by(self, expected: "RoundTrip") -> "RoundTrip":
+        """Return a copy in which each step is NOT_PROBED if it is so in `expected`."""
+        if StepOutcome.NOT_PROBED not in expected.steps:
             return self
         pairs = zip(self.steps, expected.steps, strict=True)
-        return Trip(*(wanted if wanted is StepOutcome.CONFIGURED else seen for seen, wanted in pairs))
+        return RoundTrip(*(wanted if wanted is StepOutcome.NOT_PROBED else seen for seen, wanted in pairs))
 
-    def matches(self, expected: "Trip") -> bool:
+    def matches(self, expected: "RoundTrip") -> bool:
         """Return whether every step that was observed has the expected outcome."""
         if self == expected:
             return True
         pairs = zip(self.steps, expected.steps, strict=True)
-        return all(seen in (wanted, StepOutcome.CONFIGURED) for seen, wanted in pairs)
+        return all(seen in (wanted, StepOutcome.NOT_PROBED) for seen, wanted in pairs)
 
 
-DELIVERED = Trip(StepOutcome.OK, StepOutcome.OK, StepOutcome.OK)
+DELIVERED = RoundTrip(StepOutcome.OK, StepOutcome.OK, StepOutcome.OK)
 
 
+@with_released_members
 class Reading(Struct, frozen=True, kw_only=True):
     """What was observed on one link.
 
@@ -103,13 +105,13 @@ class Reading(Struct, frozen=True, kw_only=True):
         new: the trip over a new connection, or None if none was tried.
         existing: the trip over a connection that was already open, or None if none was tried.
         configured: the trip that the backend is configured for, if the link is cut and nothing was sent.
-        judge: the kind of evidence.
+        evidence: the kind of evidence.
     """
 
-    new: Trip | None = None
-    existing: Trip | None = None
-    configured: Trip | None = None
-    judge: Evidence = Evidence.PROBE
+    new: RoundTrip | None = None
+    existing: RoundTrip | None = None
+    configured: RoundTrip | None = None
+    evidence: Evidence = field(default=Evidence.PROBE, name="judge")  # The name in JSON is released.
 
     @property
     def code(self) -> str:
@@ -118,7 +120,7 @@ class Reading(Struct, frozen=True, kw_only=True):
         text = "/".join(codes) or "-"
         if self.configured:
             text += f"({self.configured.code})"
-        return f"({text})" if self.judge is Evidence.LINK_SERVER else text
+        return f"({text})" if self.evidence is Evidence.LINK_SERVER else text
 
     def describe_mismatch(self, expected: "Reading") -> str | None:
         """Return how this reading differs from the expected one, or None if it does not."""
@@ -134,7 +136,7 @@ class Reading(Struct, frozen=True, kw_only=True):
         return "; ".join(parts)
 
 
-def _describe_mismatch(seen: Trip | None, expected: Trip | None) -> str | None:
+def _describe_mismatch(seen: RoundTrip | None, expected: RoundTrip | None) -> str | None:
     if seen is None or expected is None or seen.matches(expected):
         return None
     return f"expected {expected}, seen {seen}"

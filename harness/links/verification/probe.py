@@ -10,7 +10,7 @@ from enum import Enum, auto
 from cutheal.harness.faults.effects import Effects, Stream
 from cutheal.harness.faults.link import Link
 from cutheal.harness.links.verification.expectations import keeps_connections, min_delay_s
-from cutheal.harness.links.verification.matrix import DELIVERED, Evidence, Reading, StepOutcome, Trip
+from cutheal.harness.links.verification.matrix import DELIVERED, Evidence, Reading, RoundTrip, StepOutcome
 from cutheal.harness.links.verification.probe_rounds import ProbeExchange
 
 TIMER_TOLERANCE_S = 0.001
@@ -47,7 +47,7 @@ class Probe:
     link: Link
     effects: Effects
     probe_id: str
-    expected: Trip
+    expected: RoundTrip
     exchange: ProbeExchange
     existing: bool
     arrived_at: float | None = None
@@ -55,14 +55,14 @@ class Probe:
     baseline_s: float = 0.0
     expects_delay: bool = field(init=False)
     timing: Timing = field(init=False)
-    trip: Trip = field(init=False)
+    trip: RoundTrip = field(init=False)
 
     def __post_init__(self) -> None:
         self.expects_delay = StepOutcome.LATE in self.expected.steps
         expects_close = (
             self.expected.connect is StepOutcome.CLOSED and not self.exchange.protocol.sends_request
         )
-        expects_no_reply = self.expected.reply in (StepOutcome.SILENT, StepOutcome.CONFIGURED)
+        expects_no_reply = self.expected.reply in (StepOutcome.SILENT, StepOutcome.NOT_PROBED)
         if (expects_no_reply or not self.exchange.request) and not expects_close:
             self.timing = Timing.SILENT
         else:
@@ -93,7 +93,7 @@ class Probe:
         if self.arrived_at is not None or self._closed_during_delay:
             return False
         may_be_truncated = (
-            self.expected.reply is StepOutcome.CONFIGURED and self.exchange.outcome is not StepOutcome.OK
+            self.expected.reply is StepOutcome.NOT_PROBED and self.exchange.outcome is not StepOutcome.OK
         )
         return self.is_unanswered or self.expects_delay or may_be_truncated
 
@@ -105,7 +105,7 @@ class Probe:
     @property
     def has_unexpected_reply(self) -> bool:
         """Whether data came back although the link should let none through."""
-        allowing_reply = (StepOutcome.OK, StepOutcome.LATE, StepOutcome.CONFIGURED)
+        allowing_reply = (StepOutcome.OK, StepOutcome.LATE, StepOutcome.NOT_PROBED)
         return self.exchange.outcome is StepOutcome.OK and self.expected.reply not in allowing_reply
 
     def evaluate(self) -> None:
@@ -132,15 +132,15 @@ class Probe:
         expects_reply = self.expected.reply in (StepOutcome.OK, StepOutcome.LATE)
         return may_idle and expects_reply and self._is_closed and not self._closed_during_delay
 
-    def _observed_trip(self) -> Trip:
+    def _observed_trip(self) -> RoundTrip:
         connect = self.exchange.connect or StepOutcome.SILENT
         if connect is not StepOutcome.OK:
-            return Trip(connect, connect, connect)
+            return RoundTrip(connect, connect, connect)
         if self.expected.connect is StepOutcome.CLOSED and self._is_closed:
             return self.expected
         if self._closed_during_delay:
-            return Trip(connect, StepOutcome.CONFIGURED, StepOutcome.CONFIGURED)
-        trip = Trip(connect, self._request_outcome, self._reply_outcome)
+            return RoundTrip(connect, StepOutcome.NOT_PROBED, StepOutcome.NOT_PROBED)
+        trip = RoundTrip(connect, self._request_outcome, self._reply_outcome)
         return trip.masked_by(self._observable_expectation)
 
     @property
@@ -166,12 +166,12 @@ class Probe:
         return StepOutcome.LATE if self.was_silent or is_late else StepOutcome.OK
 
     @property
-    def _observable_expectation(self) -> Trip:
-        """The expected trip, with delays that could not be measured marked as CONFIGURED."""
+    def _observable_expectation(self) -> RoundTrip:
+        """The expected trip, with delays that could not be measured marked as NOT_PROBED."""
         if not self._is_delay_hidden:
             return self.expected
-        steps = (StepOutcome.CONFIGURED if step is StepOutcome.LATE else step for step in self.expected.steps)
-        return Trip(*steps)
+        steps = (StepOutcome.NOT_PROBED if step is StepOutcome.LATE else step for step in self.expected.steps)
+        return RoundTrip(*steps)
 
     def _was_delayed(self, took_s: float, *streams: Stream) -> bool:
         """Return whether a duration covers the injected delays on these streams."""
@@ -186,7 +186,7 @@ def reading_of_probes(probes: list[Probe], evidence: Evidence) -> Reading:
     # A new connection that is kept serves as the existing one from now on.
     if existing is None and new is not None and any(can_keep_connection(probe) for probe in probes):
         existing = new
-    return Reading(new=new, existing=existing, judge=evidence)
+    return Reading(new=new, existing=existing, evidence=evidence)
 
 
 def can_keep_connection(probe: Probe) -> bool:
@@ -200,7 +200,7 @@ def can_keep_connection(probe: Probe) -> bool:
     return probe.trip == DELIVERED
 
 
-def _representative_trip(probes: list[Probe]) -> Trip | None:
+def _representative_trip(probes: list[Probe]) -> RoundTrip | None:
     """Return the trip of the newest probe, unless an older one has leaked through late."""
     late = [probe for probe in probes if probe.is_late]
     trips = [probe.trip for probe in (late or probes)]

@@ -22,7 +22,7 @@ from cutheal.harness.links.verification.expectations import (
     expected_trips,
     keeps_connections,
 )
-from cutheal.harness.links.verification.matrix import Reading, StepOutcome, Trip
+from cutheal.harness.links.verification.matrix import Reading, RoundTrip, StepOutcome
 from cutheal.harness.links.verification.probe import Probe, Timing, can_keep_connection, reading_of_probes
 from cutheal.harness.links.verification.probe_rounds import (
     PROBE_TIMEOUT_S,
@@ -196,7 +196,7 @@ class Prober:
             probes.append(self._new_probe(check, new, None))
         return probes
 
-    def _new_probe(self, check: LinkCheck, expected: Trip, sock: socket | None) -> Probe:
+    def _new_probe(self, check: LinkCheck, expected: RoundTrip, sock: socket | None) -> Probe:
         link = check.link
         protocol = self._targets.protocol_of(link)
         probe_id = protocol.make_id(f"{self._prefix}-{next(self._numbers)}")
@@ -284,7 +284,7 @@ class Prober:
         """Update `arrived_at` from the targets, and return the number of probes that are overdue."""
         ids_by_address: dict[str, list[str]] = {}
         for probe in probes:
-            ids_by_address.setdefault(probe.link.asked, []).append(probe.probe_id)
+            ids_by_address.setdefault(probe.link.probe_report_address, []).append(probe.probe_id)
         arrival_times = self._targets.arrival_times(ids_by_address)
         for probe in probes:
             probe.arrived_at = arrival_times.get(probe.probe_id, probe.arrived_at)

@@ -81,7 +81,7 @@ class Targets:
         """Add or replace a target. The next round waits until it responds."""
         self._targets[target.upstream] = target
         self.starting.add(target.upstream)
-        self._protocol(target.party, target.channel)  # set up now, so that the first cut is not delayed
+        self._protocol(target.endpoint, target.channel)  # set up now, so that the first cut is not delayed
 
     def remove(self, upstream: str) -> None:
         """Forget a target."""
@@ -90,7 +90,7 @@ class Targets:
 
     def mark_starting(self, endpoint: str) -> None:
         """Record that an endpoint was restarted. The next round waits until it responds."""
-        self.starting |= {target.upstream for target in self._targets.values() if target.party == endpoint}
+        self.starting |= {target.upstream for target in self._targets.values() if target.endpoint == endpoint}
 
     def protocol_of(self, link: Link) -> ProbeProtocol:
         """Return the format of the probes over a link."""
@@ -164,7 +164,7 @@ class Targets:
         """Ask targets which of these probes they have received. Return the CLOCK_MONOTONIC times by ID."""
         queries = []
         for address, probe_ids in ids_by_address.items():
-            path = self._probe_path(self._targets[address].party) or ""
+            path = self._probe_path(self._targets[address].endpoint) or ""
             request = http_request("GET", f"{path}?id={','.join(probe_ids)}")
             queries.append(ProbeExchange(address=address, request=request, protocol=HttpProbe(path)))
         run_round(queries, (), CONTROL_TIMEOUT_S)
@@ -191,15 +191,15 @@ class Targets:
 
     def _record_user_probe(self, target: Target) -> None:
         """Record the request of the target's `probe=` function, if it has one that is not yet recorded."""
-        function = self._probing(target.party)
+        function = self._probing(target.endpoint)
         if not callable(function) or target.channel not in (Channel.PEER, Channel.CLIENT):
             return
-        if self._protocol(target.party, target.channel).sends_request:
+        if self._protocol(target.endpoint, target.channel).sends_request:
             return
         record = partial(record_probe, function, target.upstream, self._greeting_bytes.get(id(function)))
-        recorded = self._retry_while_starting(f"{target.party} to respond to probe=", record, ProbeFailed)
+        recorded = self._retry_while_starting(f"{target.endpoint} to respond to probe=", record, ProbeFailed)
         self._greeting_bytes[id(function)] = recorded.greeting_bytes
-        self._protocols[target.party][target.channel] = recorded
+        self._protocols[target.endpoint][target.channel] = recorded
 
     def _retry_while_starting(
         self, description: str, attempt: Callable[[], T], retry_on: type[Exception] = TargetNotAnswering
@@ -210,7 +210,7 @@ class Targets:
             raise TargetNotAnswering(str(timeout)) from None
 
     def _control_exchange(self, target: Target) -> ProbeExchange:
-        protocol = self._protocol(target.party, target.channel)
+        protocol = self._protocol(target.endpoint, target.channel)
         if not protocol.sends_request:
             # The control proxy would accept a connection even if the target did not.
             return ProbeExchange(address=target.upstream, request=b"", protocol=protocol, connect_only=True)
@@ -231,7 +231,7 @@ def _is_listening(address: str) -> bool:
 
 def _describe_target(target: Target) -> str:
     placeholder = f"{{listen[{target.port}]}} " if target.port else ""
-    return f"{target.party} at {placeholder}{target.upstream}"
+    return f"{target.endpoint} at {placeholder}{target.upstream}"
 
 
 def _describe_outcome(exchange: ProbeExchange) -> str:

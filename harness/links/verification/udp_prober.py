@@ -15,7 +15,7 @@ from typing import NamedTuple
 from cutheal.clock import monotonic
 from cutheal.harness.faults.link import Link, socket_address
 from cutheal.harness.forwarding.udp_sockets import DATAGRAM_BYTES_MAX
-from cutheal.harness.links.verification.matrix import DELIVERED, StepOutcome, Trip
+from cutheal.harness.links.verification.matrix import DELIVERED, RoundTrip, StepOutcome
 from cutheal.harness.links.verification.probe_rounds import silence_window_s
 from cutheal.harness.links.verification.targets import TargetNotAnswering
 from cutheal.harness.processes.ports import HOST
@@ -25,8 +25,8 @@ PROBE = "cutheal-probe"
 
 RECEIPT = "cutheal-seen"
 
-REQUEST_LOST = Trip(StepOutcome.OK, StepOutcome.SILENT, StepOutcome.SILENT)
-REPLY_LOST = Trip(StepOutcome.OK, StepOutcome.OK, StepOutcome.SILENT)
+REQUEST_LOST = RoundTrip(StepOutcome.OK, StepOutcome.SILENT, StepOutcome.SILENT)
+REPLY_LOST = RoundTrip(StepOutcome.OK, StepOutcome.OK, StepOutcome.SILENT)
 
 
 class _Reply(NamedTuple):
@@ -47,7 +47,7 @@ class UdpProber:
         """Close the socket."""
         self._socket.close()
 
-    def probe(self, expected: Mapping[Link, Trip], timeout_s: float) -> dict[Link, Trip]:
+    def probe(self, expected: Mapping[Link, RoundTrip], timeout_s: float) -> dict[Link, RoundTrip]:
         """Probe these links concurrently, and return the trip that was observed on each.
 
         Raises:
@@ -109,7 +109,7 @@ class UdpProber:
         return replies
 
 
-def _observed_trip(probe_id: str, replies: Collection[_Reply]) -> Trip:
+def _observed_trip(probe_id: str, replies: Collection[_Reply]) -> RoundTrip:
     if _Reply(PROBE, probe_id) in replies:
         return DELIVERED
     return REPLY_LOST if _Reply(RECEIPT, probe_id) in replies else REQUEST_LOST

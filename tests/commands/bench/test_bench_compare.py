@@ -15,9 +15,9 @@ CONDITIONS = {"cores": 2, "links": "toxiproxy 2.12.0"}
 
 
 def ran(measured: list[float], unit: str = "ms", *, stall_real_s: float = 0.0) -> dict[str, Any]:
-    """The document of a run with one case, whose floor was always 1."""
-    floor = [1.0] * len(measured)
-    case = BenchCase("a case", unit, measured=measured, floor=floor, stall_real_s=stall_real_s)
+    """The document of a run with one case, whose baseline was always 1."""
+    baseline = [1.0] * len(measured)
+    case = BenchCase("a case", unit, measured=measured, baseline=baseline, stall_real_s=stall_real_s)
     return document("cut", [case.as_json("cut")], CONDITIONS)
 
 

@@ -21,7 +21,7 @@ from tests.doubles.peer import serving
 
 @pytest.fixture(autouse=True)
 def machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
-    """A machine without a server, and an empty cache folder; programs in its folder `bin` are on PATH.
+    """A machine without a server, and an empty cache directory; programs in its directory `bin` are on PATH.
 
     No installation may leave anything but servers, neither there nor among temporary files.
     """
@@ -35,9 +35,9 @@ def machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
     (tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.tempdir", None)
     without_server = [
-        folder
-        for folder in os.environ["PATH"].split(os.pathsep)
-        if not (Path(folder) / "toxiproxy-server").exists()
+        directory
+        for directory in os.environ["PATH"].split(os.pathsep)
+        if not (Path(directory) / "toxiproxy-server").exists()
     ]
     monkeypatch.setenv("PATH", os.pathsep.join([str(tmp_path / "bin"), *without_server]))
     yield tmp_path
@@ -82,8 +82,8 @@ def sha256(path: Path) -> str:
 
 
 @contextmanager
-def web(folder: Path) -> Iterator[str]:
-    handler = partial(SimpleHTTPRequestHandler, directory=str(folder))
+def web(directory: Path) -> Iterator[str]:
+    handler = partial(SimpleHTTPRequestHandler, directory=str(directory))
     with serving(ThreadingHTTPServer(("127.0.0.1", 0), handler)) as server:
         yield f"http://127.0.0.1:{server.server_port}"
 
