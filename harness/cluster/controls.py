@@ -60,6 +60,7 @@ class ClusterControls(Waits):
         """The network between the endpoints. `print(cluster.links.matrix())` shows its connectivity."""
         self.faults: list[ActiveFault] = []
         """All network, clock and disk faults so far, including those that are healed."""
+        self._leader_finder.faults = self.faults
         self.recordings: list[Recorder] = []
         """The observers that are notified of new faults and nodes."""
         self.histories: list[Path] = []

@@ -1,12 +1,12 @@
-"""The Raft state that the nodes of a CP cluster report, and the leader that follows from it.
+"""The roles that the nodes of a cluster report, and the leader that follows from them.
 
-A node's own claim is not enough. The leader is the claimant with the highest term, and only if a majority of
-its members follows it. The terms of candidates are ignored, because an isolated one may increment its term
-forever.
+In a CP cluster of nodecore, a node's own claim is not enough. The leader is the claimant with the highest
+term, and only if a majority of its members follows it. The terms of candidates are ignored, because an
+isolated one may increment its term forever. Other programs report less, so their claims are only compared.
 """
 
 from base64 import urlsafe_b64encode
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Any
@@ -68,7 +68,51 @@ def agreed_leader(views: RaftViews) -> str | None:
     return leader if len(supporters & set(members)) > len(members) // 2 else None
 
 
-def describe_views(views: RaftViews) -> str:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Claim:
+    """What a node of any program says about its role.
+
+    Args:
+        is_leader: Whether it claims to be the leader.
+        term: The term of the claim, if its log names one.
+        follows: The node that it considers the leader, which may be itself, if its program reports that.
+    """
+
+    is_leader: bool
+    term: int | None = None
+    follows: str | None = None
+
+    def __str__(self) -> str:
+        follower = "not the leader" if self.follows is None else f"follows {self.follows}"
+        role = "claims to lead" if self.is_leader else follower
+        return role if self.term is None else f"{role} in term {self.term}"
+
+
+Claims = Mapping[str, Claim | str]
+"""For each node's name, its claim, or the reason why it has none."""
+
+
+def claimed_leader(claims: Claims, cut_off: Collection[str] = ()) -> str | None:
+    """Return the node that claims to lead, or None if none does or several cannot be told apart.
+
+    A deposed leader often keeps its claim until it hears of its successor. So among several claimants, the
+    highest term wins, then the most followers, and then a node that is not `cut_off` from the majority.
+    """
+    available = {name: claim for name, claim in claims.items() if isinstance(claim, Claim)}
+    claimants = {name: claim for name, claim in available.items() if claim.is_leader}
+    has_terms = all(claim.term is not None for claim in claimants.values())
+
+    def rank(name: str) -> tuple[int, int, bool]:
+        term = claimants[name].term if has_terms else None
+        followers = sum(claim.follows == name for claim in available.values())
+        return term or 0, followers, name not in cut_off
+
+    best_rank = max(map(rank, claimants), default=None)
+    best = [name for name in claimants if rank(name) == best_rank]
+    return best[0] if len(best) == 1 else None
+
+
+def describe_views(views: RaftViews | Claims) -> str:
     """Return one indented line for each node."""
     return "".join(f"\n  {name}: {view}" for name, view in views.items())
 

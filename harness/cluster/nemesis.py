@@ -22,11 +22,13 @@ from msgspec.structs import replace
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.controls import ClusterControls
+from cutheal.harness.cluster.fault_targets import FaultTargets
 from cutheal.harness.coroutines import ThreadedAsyncContext
 from cutheal.harness.faults import schedule as schedules
 from cutheal.harness.faults.cluster_commands import command_for
 from cutheal.harness.faults.fault import mark_block_exit
 from cutheal.harness.faults.restarts import Outage, delays_restart
+from cutheal.harness.faults.roles import FaultStart, with_targets
 from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
 from cutheal.harness.processes import ProcessDied
 from cutheal.harness.processes.process import ProcessState
@@ -77,6 +79,11 @@ class NemesisBlocks:
         """The schedules of the blocks that have started, in order."""
         return tuple(block.schedule for block in self.entered)
 
+    @property
+    def starts(self) -> tuple[tuple[FaultStart, ...], ...]:
+        """For each block that has started, when and on which nodes its faults began."""
+        return tuple(tuple(block._starts) for block in self.entered)  # noqa: SLF001 - not meant for tests
+
 
 BLOCKS = NemesisBlocks()
 
@@ -116,6 +123,7 @@ class Nemesis(ThreadedAsyncContext):
         self.rounds = 0
         """The number of iterations of the test's loop so far."""
         self._active: dict[int, _PlayingFault] = {}
+        self._starts: list[FaultStart] = []
         self._postponed: set[int] = set()
         """The indexes of the faults that are due but have not started."""
         self._starting: dict[str, float] = {}
@@ -176,22 +184,31 @@ class Nemesis(ThreadedAsyncContext):
         sequence = count()  # This keeps events with equal times in the order in which they were queued.
         queue = [(fault.at_s, next(sequence), index) for index, fault in enumerate(self.schedule.faults)]
         heapify(queue)
+        targets = FaultTargets(self._cluster, self.schedule, self.plan.spared)
         while queue:
             at_s, _, index = heappop(queue)
             if not self._sleep_until(at_s):
                 return
-            next_at_s = self._try_to_end(index) if index in self._active else self._try_to_start(index)
+            is_active = index in self._active
+            next_at_s = self._try_to_end(index) if is_active else self._try_to_start(index, targets)
             if next_at_s is not None:
                 heappush(queue, (next_at_s, next(sequence), index))
         self._sleep_until(self.schedule.for_s)
 
-    def _try_to_start(self, index: int) -> float:
+    def _try_to_start(self, index: int, targets: FaultTargets) -> float:
         """Start a fault and return when it ends, or return when to try again if it has to wait."""
         retry_at_s = self._postponed_until(index)
         if retry_at_s is not None:
             return retry_at_s
-        fault = self.schedule.faults[index]
         self._cluster.check_alive()
+        start = targets.resolve(index, [active.fault for active in self._active.values()], self._now_s())
+        if start is None:
+            return self._next_poll_s()
+        fault = self._resolved(start)
+        if isinstance(fault, schedules.Disk) and self._is_starting(fault.node):
+            return self._next_poll_s()
+        self._postponed.remove(index)
+        self._starts.append(start)
         self._injecting = fault
         try:
             end = self._inject(fault)
@@ -226,10 +243,14 @@ class Nemesis(ThreadedAsyncContext):
             return max(active.ends_at_s for active in overdue)
         predecessors = (faults[other] for other in self._postponed if faults[other].at_s < fault.at_s)
         must_follow = any(other.end_s <= fault.at_s for other in predecessors)
-        if must_follow or (isinstance(fault, schedules.Disk) and self._is_starting(fault.node)):
-            return self._now_s() + READY_POLL_REAL_S / self._cluster.time_scale
-        self._postponed.remove(index)
-        return None
+        return self._next_poll_s() if must_follow else None
+
+    def _next_poll_s(self) -> float:
+        return self._now_s() + READY_POLL_REAL_S / self._cluster.time_scale
+
+    def _resolved(self, start: FaultStart) -> Fault:
+        """Return a fault that has started, with names in place of its roles."""
+        return with_targets(self.schedule.faults[start.index], start.roles)
 
     def _is_starting(self, name: str) -> bool:
         if self._now_s() >= self._starting.get(name, 0.0):
@@ -292,7 +313,7 @@ class Nemesis(ThreadedAsyncContext):
     def _await_restarted_nodes(self) -> None:
         """Wait until restarted nodes are ready, so that the test does not run into a booting node."""
         killed: set[str] = set()
-        for fault in self.schedule.faults:
+        for fault in map(self._resolved, self._starts):
             if isinstance(fault, schedules.AllPower):
                 killed.update(node.name for node in self._cluster.nodes)
             elif isinstance(fault, schedules.Kill | schedules.Power | schedules.Rot):

@@ -11,6 +11,7 @@ from cutheal.harness.cluster.applied_faults import applied_schedule
 from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nemesis import BLOCKS, Nemesis
 from cutheal.harness.faults import schedule as schedules
+from cutheal.harness.faults.roles import OTHERS, roles_of
 from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
@@ -31,6 +32,8 @@ NODE_CAPABILITIES: dict[str, tuple[Capability, ...]] = {
     "power": _RESTARTABLE,
     "all-power": _RESTARTABLE,
     "rot": _RESTARTABLE,
+    "kill-leader": _RESTARTABLE,
+    "pause-leader": (Capability.PAUSE,),
 }
 """For each fault kind that targets individual nodes, the capabilities that the node's program needs."""
 
@@ -41,6 +44,7 @@ class NemesisFactory:
     def __init__(self, cluster: ClusterControls, seed: int) -> None:
         self._cluster = cluster
         self._seed = seed
+        self._leader_finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
         self._cluster_started = monotonic()
 
     def __call__(
@@ -66,8 +70,9 @@ class NemesisFactory:
             faults: The fault kinds to inject: `partition`, `one-way`, `bridge`, `slow`, `flaky`, or `network`
                 for all of these; `kill`, `pause`, or `processes` for both; `all-kill`, `kill-often`, or
                 `restarts` for both; `join`; `power`, `all-power`, `rot`, `disk`, or `storage` for all of
-                these; `clock`. The default is partition, kill and pause, as far as the program supports
-                them, or only partition if the nodes run different programs.
+                these; `clock`; `kill-leader`, `pause-leader`, `isolate-leader`, or `leader` for all of these.
+                The default is partition, kill and pause, as far as the program supports them, or only
+                partition if the nodes run different programs.
             for_s: The duration of the schedule, in scaled seconds.
             dwell_s: The minimum duration of each fault, in scaled seconds. It should exceed the timeouts of
                 the system under test.
@@ -99,6 +104,8 @@ class NemesisFactory:
             schedule = plan.generate(self._seed if seed is None else seed)
         for kind in sorted({_kind_to_check(fault) for fault in schedule.faults} - set(explicit_kinds)):
             self._exempt_nodes(kind)  # This raises if no node supports the kind.
+        if any(set(roles_of(fault, schedule.nodes)) - {OTHERS} for fault in schedule.faults):
+            self._leader_finder.require("cluster.nemesis()")
         return Nemesis(self._cluster, schedule, plan)
 
     def done(self) -> Schedule:
@@ -135,6 +142,9 @@ class NemesisFactory:
             if quorum and kind.startswith("all-"):
                 BLOCKS.unsupported_kinds[kind] = "the test asks for quorum=True"
                 continue
+            if kind in schedules.MIXES["leader"] and not self._leader_finder.is_known:
+                BLOCKS.unsupported_kinds[kind] = "no leader is known; give the program leader="
+                continue
             try:
                 self._exempt_nodes(kind)
             except Unsupported as error:
@@ -147,6 +157,8 @@ class NemesisFactory:
         """Return the nodes that do not support a fault kind. Raise `Unsupported` if that rules it out."""
         program = self._cluster.program
         call = f"cluster.nemesis(faults=[{kind!r}])"
+        if kind in schedules.MIXES["leader"]:
+            self._leader_finder.require(call)
         if kind not in NODE_CAPABILITIES:
             require(program, Capability.GROWTH if kind == "join" else Capability.DIAL_MAP, call)
             return []

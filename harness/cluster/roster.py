@@ -7,6 +7,7 @@ from cutheal.harness.cluster.agent import Agent
 from cutheal.harness.cluster.host import Host
 from cutheal.harness.cluster.network import Network
 from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.role_logs import RoleLogs
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.links.link_network import CheckedInstance
 from cutheal.harness.processes.timeout_policy import TimeoutPolicy
@@ -32,6 +33,7 @@ class Roster:
         self.hosts: list[Host] = []
         """The namespaces of clients. Those of nodes are not listed."""
         self.instances: list[CheckedInstance] = []
+        self.role_logs = RoleLogs()
 
     @property
     def speed(self) -> float:

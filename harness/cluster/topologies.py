@@ -27,12 +27,12 @@ class Topologies:
                 cluster.run_for(30)
 
         Args:
-            leader: Whether the current Raft leader is in the minority. With None, it may be on either side.
+            leader: Whether the current leader is in the minority. With None, it may be on either side.
                 Leadership can change before the cut is active, so check `cluster.leader()` afterwards.
 
         Raises:
             ValueError: There are fewer than three nodes.
-            Unsupported: `leader` is given, but the cluster was not created with `cp=True`.
+            Unsupported: `leader` is given, but cutheal cannot tell which node leads. See `Cluster.leader`.
             ConditionNotMet: No leader was elected.
         """
         return topology.minority(self._cluster.nodes, self._random, **self._leader_constraint(leader))

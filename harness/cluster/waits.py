@@ -13,7 +13,7 @@ from typing import TypeVar, overload
 from cutheal.errors import CuthealError
 from cutheal.harness.clocks.dilation import SHIM_NOT_PERMITTED
 from cutheal.harness.cluster.convergence import DisagreementAges, NodeViews, disagreements
-from cutheal.harness.cluster.leader import RaftViews, agreed_leader, describe_views
+from cutheal.harness.cluster.leader_finder import LeaderFinder, LeaderSurvey
 from cutheal.harness.cluster.node import Node
 from cutheal.harness.cluster.node_base import EXIT_REAL_S
 from cutheal.harness.cluster.observation import Expected, Observation, Observe
@@ -79,6 +79,7 @@ class Waits:
         self._roster = roster
         self.program = roster.spec.program
         """The system under test."""
+        self._leader_finder = LeaderFinder(roster)
 
     @overload
     def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T: ...
@@ -255,20 +256,25 @@ class Waits:
         self.wait("wait_members", poll, lambda members: bool(goal) and members == goal, within_s)
 
     def leader(self) -> Node | None:
-        """Return the Raft leader with the highest term if a majority follows it, and None otherwise.
+        """Return the current leader, or None if there is none or it is unclear which of several leads.
+
+        cutheal calls the program's `leader=` on each running node, or else reads the nodes' logs. If several
+        nodes claim to lead, the one with the highest term wins, and then the one that can reach a majority.
+        With `cp=True`, a majority must follow the leader.
 
         Example:
             assert cluster.leader() is not s1
 
         Raises:
-            Unsupported: The cluster was not created with `cp=True`.
+            Unsupported: The program has no `leader=`, and no node has logged a role so far. For nodecore, the
+                cluster was not created with `cp=True`.
         """
-        self._roster.require_raft("cluster.leader()")
-        name = agreed_leader(_raft_views(list(self._roster.nodes)))
-        return next((node for node in self._roster.nodes if node.name == name), None)
+        self._leader_finder.require_known("cluster.leader()")
+        name = self._leader_finder.survey().leader
+        return None if name is None else self._roster.node(name)
 
     def wait_leader(self, *, within_s: float, among: Collection[Node] | None = None) -> Node:
-        """Wait until a majority follows one Raft leader, and return it.
+        """Wait until there is a leader, and return it. See `leader` for how it is found.
 
         Example:
             with cluster.isolate(s1):
@@ -279,22 +285,13 @@ class Waits:
             among: The nodes to query, such as one side of a partition. The default is all nodes.
 
         Raises:
-            Unsupported: The cluster was not created with `cp=True`.
-            ConditionNotMet: The deadline passed. The message has the last Raft state of each node.
+            Unsupported: The program has no `leader=`, and no node has logged a role by the deadline. For
+                nodecore, the cluster was not created with `cp=True`.
+            ConditionNotMet: The deadline passed. The message has what each node last reported.
             NodeDied: A node exited unexpectedly.
         """
-        self._roster.require_raft("cluster.wait_leader()")
-        candidates = list(self._roster.nodes) if among is None else among
-        views = self.wait(
-            f"a leader among {', '.join(node.name for node in candidates)}",
-            lambda: _raft_views(candidates),
-            lambda views: agreed_leader(views) is not None,
-            within_s,
-            describe=describe_views,
-            poll_real_s=LEADER_POLL_REAL_S,
-        )
-        leader = agreed_leader(views)
-        assert leader is not None, "the wait accepts only views with a leader"
+        leader = self._wait_for_leader(within_s, among).leader
+        assert leader is not None, "the wait accepts only a survey with a leader"
         return self._roster.node(leader)
 
     def views(self) -> NodeViews:
@@ -380,6 +377,24 @@ class Waits:
             if hint := self._time_scale_hint(within_s):
                 lines.append(hint)
             raise ConditionNotMet("\n".join(lines)) from None
+
+    def _wait_for_leader(self, within_s: float, among: Collection[Node] | None = None) -> LeaderSurvey:
+        call = "cluster.wait_leader()"
+        self._leader_finder.require(call)
+        candidates = list(self._roster.nodes) if among is None else list(map(self._roster.node, among))
+        try:
+            return self.wait(
+                f"a leader among {', '.join(node.name for node in candidates)}",
+                lambda: self._leader_finder.survey(candidates),
+                lambda survey: survey.leader is not None,
+                within_s,
+                describe=lambda survey: survey.details,
+                poll_real_s=LEADER_POLL_REAL_S,
+            )
+        except ConditionNotMet:
+            # Logs that never mention a role do not show that there is no leader, which a test may expect.
+            self._leader_finder.require_known(call)
+            raise
 
     def _wait_node_ready(self, node: Node, within_s: float) -> View | str:
         program = program_of(self.program, node.name)
@@ -472,10 +487,6 @@ class Waits:
         left_out = [f"{node.name} ({node.condition})" for node in self._roster.nodes if node not in compared]
         groups = {"compared": [node.name for node in compared], "not compared": left_out}
         return "; ".join(f"{label}: {', '.join(names)}" for label, names in groups.items() if names)
-
-
-def _raft_views(nodes: Collection[Node]) -> RaftViews:
-    return {node.name: node.raft_or_reason() for node in nodes if node.is_running}
 
 
 def _wait_for_exit_status(name: str, process: Process) -> None:

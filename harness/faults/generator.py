@@ -9,6 +9,7 @@ from math import inf
 from random import Random
 
 from cutheal.harness.faults.fault import DiskFaultKind
+from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS
 from cutheal.harness.faults.scheduled import (
     AllPower,
     Clock,
@@ -29,6 +30,7 @@ MIXES = {
     "storage": ("power", "all-power", "rot", "disk"),
     "restarts": ("all-kill", "kill-often"),
     "members": ("join",),
+    "leader": ("kill-leader", "pause-leader", "isolate-leader"),
 }
 """Names for groups of kinds."""
 
@@ -103,6 +105,8 @@ class FaultGenerator:
         """Choose the targets for a fault of this kind. The result is empty if there is no suitable target."""
         if kind in MIXES["network"]:
             return self._network_faults(kind, at_s, for_s)
+        if kind in MIXES["leader"]:
+            return self._leader_faults(kind, at_s, for_s)
         if kind == "join":
             return [Join(at_s=at_s, for_s=for_s)]
         if kind == "kill-often":
@@ -121,6 +125,15 @@ class FaultGenerator:
         sides = self._bridged_sides() if kind == "bridge" and len(self.nodes) > 2 else self._disjoint_sides()
         cut = {"slow": "slow(200,50)", "flaky": "reset"}.get(kind, "blackhole")
         return [Partition(sides=sides, cut=cut, at_s=at_s, for_s=for_s)]
+
+    def _leader_faults(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
+        if kind == "isolate-leader":
+            if self.quorum is False or len(self.nodes) < 2:  # Without a majority, the leader is cut off too.
+                return self._network_faults("partition", at_s, for_s)
+            return [Partition(sides=((LEADER,), (OTHERS,)), at_s=at_s, for_s=for_s)]
+        followers = [FOLLOWER] * (len(self.nodes) // 2) if self.quorum is False else []
+        process_kind = kind.removesuffix("-leader")
+        return [self._process_fault(process_kind, role, at_s, for_s) for role in (*followers, LEADER)]
 
     def _process_faults(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
         free = [node for node in self.nodes if self._busy_until_s[node] <= at_s]

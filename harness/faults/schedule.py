@@ -1,7 +1,7 @@
 """A schedule is a list of timed faults, which can be generated from a seed, saved, edited and replayed.
 
 A schedule validates itself when it is created, so it can be played on any cluster that has its nodes: every
-fault names known nodes and a valid kind of cut, and every fault ends.
+fault names known nodes or roles and a valid kind of cut, and every fault ends.
 """
 
 import json
@@ -14,6 +14,7 @@ import msgspec
 from cutheal._compat.members import with_released_members
 from cutheal.harness.faults.fault import require_integer
 from cutheal.harness.faults.generator import FAULTS, MIXES, FaultGenerator, kinds_of
+from cutheal.harness.faults.roles import ROLES, check_roles
 from cutheal.harness.faults.scheduled import (
     AllPower,
     Clock,
@@ -74,6 +75,9 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         with cluster.nemesis(schedule=schedule):
             ...
 
+    In place of a node, a fault can name `leader` or `follower`, and a side of a partition can name `others`.
+    These roles are resolved when the fault starts.
+
     Raises:
         ValueError: A fault names an unknown node, or stops a node that another fault has already stopped.
     """
@@ -92,11 +96,12 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     def __post_init__(self) -> None:
         if self.version != VERSION:
             raise ValueError(f"expected a schedule of version {VERSION}, got {self.version}")
-        unknown = sorted({node for fault in self.faults for node in fault.nodes} - set(self.nodes))
+        unknown = sorted({node for fault in self.faults for node in fault.nodes} - {*self.nodes, *ROLES})
         if unknown:
             raise ValueError(f"expected the nodes {', '.join(self.nodes)}, got {unknown[0]!r}")
         stopped_until_s: dict[str, float] = {}
         for fault in sorted(self.faults, key=lambda fault: fault.at_s):
+            check_roles(fault, self.nodes)
             for node in self._nodes_stopped_by(fault):
                 if fault.at_s < stopped_until_s.get(node, 0.0):
                     raise ValueError(
@@ -107,7 +112,8 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     def _nodes_stopped_by(self, fault: Fault) -> Collection[str]:
         if isinstance(fault, AllPower):
             return self.nodes
-        return fault.nodes if isinstance(fault, ExclusiveFault) else ()
+        # The nemesis keeps a fault with a role from overlapping with another one on the same node.
+        return fault.nodes.intersection(self.nodes) if isinstance(fault, ExclusiveFault) else ()
 
     @classmethod
     def generate(

@@ -35,7 +35,7 @@ BOOT_REAL_S = 10.0
 CONTAINER_BOOT_REAL_S = 60.0
 """Engines start containers one after another, and many images initialize their data on the first start."""
 
-_CALLABLE_FIELDS = ("ready", "data", "digest", "members", "reset", "connect", "probe")
+_CALLABLE_FIELDS = ("ready", "data", "digest", "members", "reset", "connect", "probe", "leader")
 
 
 def http_client(plan: NodePlan) -> HttpClient:
@@ -86,6 +86,9 @@ class ExternalProgram:
             over the links, to verify each fault by whether a response arrives.
         timeout_s: The shortest time after which its nodes mark a silent peer as down. With `speed`, a failure
             is inconclusive if the machine itself stalled for half of that time.
+        leader: Whether a node is the leader: a function of `node.api`, or a path for an HTTP GET that returns
+            JSON. The result is True or False, or else the name or address of the leader that the node knows
+            of. Without it, cutheal reads the leader from the nodes' logs.
 
     Raises:
         ProgramError: An argument is invalid.
@@ -106,6 +109,7 @@ class ExternalProgram:
     boot_real_s: float | None = BOOT_REAL_S
     probe: Callable[[tuple[str, int]], object] | None = None
     timeout_s: float = 1.0
+    leader: ApiFunction | str | None = None
 
     calls_per_pair_s: ClassVar[float] = 0.0
     default_time_scale: ClassVar[float | None] = 1.0
@@ -132,7 +136,7 @@ class ExternalProgram:
                 "ready: expected TcpOpen(), HttpOk(path), LogLine(pattern) or a function of node.api, "
                 f"got {self.ready!r}"
             )
-        for field_name in ("data", "digest", "members", "reset"):
+        for field_name in ("data", "digest", "members", "reset", "leader"):
             _check_function_or_path(field_name, getattr(self, field_name))
         if not (type(self.timeout_s) in (int, float) and self.timeout_s > 0):
             raise ProgramError(f"timeout_s: expected a number of seconds above 0, got {self.timeout_s!r}")
@@ -215,6 +219,17 @@ class ExternalProgram:
         elif self.reset is not None:
             self.reset(node.api)
         return ""
+
+    def _read_leader(self, api: Any) -> bool | str:
+        """Return whether a node claims to lead, or the name or address of the leader that it follows."""
+        __tracebackhide__ = True
+        assert self.leader is not None, "callers check that the program has leader="
+        result = _get_json(api, self.leader) if isinstance(self.leader, str) else self.leader(api)
+        if result is not None and not isinstance(result, bool | str):
+            raise ProgramError(
+                f"leader of {self.name}: expected True, False, or a node's name or address, got {result!r}"
+            )
+        return result or False
 
     @property
     def _ready_check(self) -> ReadyCheck:

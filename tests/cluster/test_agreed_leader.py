@@ -4,7 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from cutheal.harness.cluster.leader import RaftView, agreed_leader, describe_views, raft_view
+from cutheal.harness.cluster.leader import (
+    Claim,
+    RaftView,
+    agreed_leader,
+    claimed_leader,
+    describe_views,
+    raft_view,
+)
 
 FOLLOWER = RaftView(
     state="follower", leader="s1", term=3, members=("s1", "s2", "s3"), commit_index=7, applied_index=7
@@ -38,3 +45,38 @@ def test_views_show_nodes_by_name_and_unknown_members_by_address() -> None:
     assert describe_views({"s1": view, "s2": "no answer"}) == (
         "\n  s1: raft follower of s2 in term 3, members s1 s2 h:3, committed 7, applied 6\n  s2: no answer"
     )
+
+
+LEADS = Claim(is_leader=True)
+FOLLOWS = Claim(is_leader=False)
+
+CLAIMS: dict[str, tuple[dict[str, Claim | str], list[str], str | None]] = {
+    "one claimant": ({"s1": FOLLOWS, "s2": LEADS, "s3": "paused"}, [], "s2"),
+    "the only claimant is cut off": ({"s1": LEADS, "s2": FOLLOWS}, ["s1"], "s1"),
+    "no claimant": ({"s1": FOLLOWS, "s2": "killed"}, [], None),
+    "two equal claimants": ({"s1": LEADS, "s2": LEADS}, [], None),
+    "one of two is cut off": ({"s1": LEADS, "s2": LEADS}, ["s1"], "s2"),
+    "the higher term is cut off": (
+        {"s1": replace(LEADS, term=10), "s2": replace(LEADS, term=9)},
+        ["s1"],
+        "s1",
+    ),
+    "only one has a term": ({"s1": replace(LEADS, term=2), "s2": LEADS}, [], None),
+    "one of two has a follower": (
+        {
+            "s1": replace(LEADS, follows="s1"),
+            "s2": replace(LEADS, follows="s2"),
+            "s3": replace(FOLLOWS, follows="s2"),
+        },
+        [],
+        "s2",
+    ),
+    "followers name a dead node": ({"s1": "killed", "s2": replace(FOLLOWS, follows="s1")}, [], None),
+}
+
+
+@pytest.mark.parametrize(("claims", "cut_off", "leader"), CLAIMS.values(), ids=CLAIMS)
+def test_claims_are_ranked_by_term_followers_and_reachability(
+    claims: dict[str, Claim | str], cut_off: list[str], leader: str | None
+) -> None:
+    assert claimed_leader(claims, cut_off) == leader

@@ -37,7 +37,8 @@ def test_generation_is_deterministic_and_json_round_trips(seed: int, nodes: int,
 def test_group_name_expands_to_its_kinds() -> None:
     assert kinds_of(["processes", "slow", "kill"]) == ("kill", "pause", "slow")
     assert kinds_of("processes") == ("kill", "pause")
-    assert set(kinds_of(["network", "processes", "storage", "restarts", "members", "clock"])) == set(FAULTS)
+    groups = ["network", "processes", "storage", "restarts", "members", "leader"]
+    assert set(kinds_of([*groups, "clock"])) == set(FAULTS)
     generated = [
         Schedule.generate(seed=7, nodes=NODES, for_s=900, faults=[word])
         for word in ("processes", "network", "storage")

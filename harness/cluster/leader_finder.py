@@ -1,0 +1,181 @@
+"""Finds the leader of a running cluster: from nodecore's Raft state, a program's `leader=`, or the logs."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+from cutheal.harness.cluster.leader import Claim, Claims, agreed_leader, claimed_leader, describe_views
+from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.faults.fault import ActiveCut, ActiveFault
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.protocol import Capability, ProgramError, Unsupported, close_api, is_refusal
+from cutheal.harness.programs.system import program_of
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderSurvey:
+    """The roles in a cluster at one moment.
+
+    Args:
+        leader: The leader's name, or None if there is none or it is unclear which of several leads.
+        followers: The other running nodes of the leader's group, starting with the one after the leader.
+        details: What each node reported, on one indented line each.
+    """
+
+    leader: str | None = None
+    followers: tuple[str, ...] = ()
+    details: str = ""
+
+
+class LeaderFinder:
+    """Queries the running nodes of one cluster for their roles. A paused or dead node never leads."""
+
+    def __init__(self, roster: Roster) -> None:
+        self._roster = roster
+        self._program = roster.spec.program
+        self._is_nodecore = Capability.CP in self._program.capabilities
+        self.faults: Sequence[ActiveFault] = ()
+        """The cluster's faults, which show whether a node that claims to lead is cut off."""
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether a program of the cluster has `leader=`."""
+        return any(map(self._declaring_program, self._roster.nodes))
+
+    @property
+    def is_supported(self) -> bool:
+        """Whether the cluster may have a leader that cutheal can find."""
+        return self._roster.spec.cp or not self._is_nodecore
+
+    @property
+    def is_known(self) -> bool:
+        """Whether cutheal can certainly find the leader. Logs count once one of them has named a leader."""
+        if self._is_nodecore:
+            return self._roster.spec.cp
+        if self.is_declared:
+            return True
+        for node in self._roster.nodes:
+            self._logged_claim(node)
+        return self._roster.role_logs.has_seen_leader
+
+    def require(self, call: str) -> None:
+        """Raise Unsupported if the cluster certainly has no leader."""
+        if self._is_nodecore:
+            self._roster.require_raft(call)
+
+    def require_known(self, call: str) -> None:
+        """Raise Unsupported unless finding no leader would mean that there is none."""
+        self.require(call)
+        if not self.is_known:
+            raise Unsupported(
+                f"no node of {self._program.name} has logged that it is the leader so far; give the program "
+                "leader=, a function of node.api that returns whether a node leads",
+                call=call,
+            ) from None
+
+    def survey(self, among: Collection[Node] | None = None, *, from_test_thread: bool = True) -> LeaderSurvey:
+        """Query some nodes, or all, and return which of them leads.
+
+        Another thread gets connections of its own, because `node.api` need not be thread-safe.
+        """
+        nodes = list(self._roster.nodes if among is None else among)
+        if self._is_nodecore:
+            views = {node.name: node.raft_or_reason() for node in nodes if node.is_running}
+            return _survey(agreed_leader(views), nodes, describe_views(views))
+        is_declared = self.is_declared
+        if is_declared:
+            nodes = [node for node in nodes if self._declaring_program(node)]
+        claims = {node.name: self._claim_or_reason(node, from_test_thread=from_test_thread) for node in nodes}
+        group = self._group(claims)
+        leader = claimed_leader(claims, self._cut_off([node.name for node in group]))
+        details = describe_views(claims)
+        if not is_declared:
+            details += "\n  these roles are read from the logs; leader= lets the program report them itself"
+        return _survey(leader, [node for node in group if node in nodes], details)
+
+    def _declaring_program(self, node: Node) -> ExternalProgram | None:
+        program = program_of(self._program, node.name)
+        return program if isinstance(program, ExternalProgram) and program.leader is not None else None
+
+    def _group(self, claims: Claims) -> list[Node]:
+        """Return the nodes that take part in elections, which an application next to a database does not."""
+        if self.is_declared:
+            return [node for node in self._roster.nodes if self._declaring_program(node)]
+        names = [name for name, claim in claims.items() if isinstance(claim, Claim)]
+        programs = [program_of(self._program, name) for name in names]
+        return [node for node in self._roster.nodes if program_of(self._program, node.name) in programs]
+
+    def _logged_claim(self, node: Node) -> Claim | None:
+        return self._roster.role_logs.claim_of(node, self._roster.nodes)
+
+    def _claim_or_reason(self, node: Node, *, from_test_thread: bool) -> Claim | str:
+        if not node.is_running:
+            return str(node.condition)
+        program = self._declaring_program(node)
+        if program is None:
+            return self._logged_claim(node) or "has logged no role"
+        try:
+            result = _read_leader(program, node, from_test_thread=from_test_thread)
+        except ProgramError:
+            raise
+        except Exception as error:
+            if isinstance(error, program.no_answer) or is_refusal(error):
+                return f"{type(error).__name__}: {error}"
+            error.add_note(f"raised by leader= of {program.name}, for {node.name}")
+            raise
+        follows = self._node_called(result) if isinstance(result, str) else None
+        if isinstance(result, str) and follows is None:
+            return f"leader= returned {result!r}, which is not the name or address of a node"
+        is_leader = result is True or follows == node.name
+        logged = self._logged_claim(node)
+        term = logged.term if logged and logged.is_leader == is_leader else None
+        return Claim(is_leader=is_leader, term=term, follows=follows)
+
+    def _node_called(self, text: str) -> str | None:
+        """Return the node that a name, an address or a URL refers to."""
+        address = urlsplit(text).netloc if "://" in text else text
+        host = address.rpartition(":")[0] or address
+        nodes = self._roster.nodes
+        for matches in (
+            [node for node in nodes if address in self._addresses_of(node)],
+            [node for node in nodes if host in (node.name, node.address.rpartition(":")[0])],
+        ):
+            if len(matches) == 1:
+                return matches[0].name
+        return None
+
+    def _addresses_of(self, node: Node) -> set[str]:
+        """Return the addresses under which a node itself, or any other node, knows it."""
+        plan = node.plan
+        addresses = {node.address, plan.address, plan.peer_address, *plan.ports.values()}
+        addresses.update(plan.doors.get(node.name, {}).values())
+        addresses.update(other.plan.links.get(node.name, "") for other in self._roster.nodes)
+        return addresses - {""}
+
+    def _cut_off(self, group: Collection[str]) -> set[str]:
+        """Return the nodes of a group that active network faults separate from its majority."""
+        cuts = [fault for fault in list(self.faults) if isinstance(fault, ActiveCut) and fault.ended is None]
+        edges = {frozenset(edge) for cut in cuts for edge in cut.edges}
+        reachable = {name: sum(frozenset((name, peer)) not in edges for peer in group) for name in group}
+        return {name for name, count in reachable.items() if count <= len(group) // 2}
+
+
+def _read_leader(program: ExternalProgram, node: Node, *, from_test_thread: bool) -> bool | str:
+    api: Any = node.api if from_test_thread else program.connect(node.plan)
+    try:
+        return program._read_leader(api)  # noqa: SLF001 - it is not meant for tests
+    finally:
+        if not from_test_thread:
+            close_api(api)
+
+
+def _survey(leader: str | None, group: Sequence[Node], details: str) -> LeaderSurvey:
+    names = [node.name for node in group if node.is_running]
+    if leader not in names:  # It may have been stopped while the others were queried.
+        return LeaderSurvey(details=details)
+    position = names.index(leader)
+    return LeaderSurvey(leader, tuple(names[position + 1 :] + names[:position]), details)

@@ -1,0 +1,195 @@
+"""`cluster.leader()`, and faults and commands that name a role, on a store that really elects its leader."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from cutheal import Cluster, ConditionNotMet, FaultNotApplied, ProgramError, Schedule, Unsupported
+from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.harness.cluster import fault_targets
+from cutheal.harness.cluster.nemesis import BLOCKS
+from cutheal.harness.cluster.roles import CommandRoles, RoleNotResolved
+from cutheal.harness.faults.cluster_commands import (
+    ClusterCommand,
+    KillNode,
+    PartitionNodes,
+    PauseNode,
+    Restart,
+    Resume,
+)
+from cutheal.harness.faults.schedule import Fault, Kill, Partition, Pause
+from tests.search.examples.elected import LOGS_ITS_ROLE, NAMES_THE_LEADER, REPORTS_ITS_ROLE
+
+QUIET = {"quiet": True}
+
+LEADER_SOURCES: dict[str, dict[str, Any]] = {
+    "logs": {"program": LOGS_ITS_ROLE},
+    "a predicate": {"program": REPORTS_ITS_ROLE, "config": QUIET},
+    "a name": {"program": NAMES_THE_LEADER, "config": QUIET},
+}
+
+ISOLATED_LEADER = (("leader",), ("others",))
+
+
+def play(cluster: Cluster, *faults: Fault) -> None:
+    nodes = tuple(node.name for node in cluster.nodes)
+    with cluster.nemesis(schedule=Schedule(nodes=nodes, faults=faults, for_s=0)):
+        pass
+
+
+@pytest.mark.parametrize("source", LEADER_SOURCES)
+def test_the_successor_wins_over_a_deposed_leader_that_still_claims_to_lead(
+    cluster_factory: ClusterFactory, source: str
+) -> None:
+    cluster = cluster_factory(**LEADER_SOURCES[source])
+    deposed = cluster.wait_leader(within_s=60)
+    with cluster.isolate(deposed):
+        successor = cluster.wait_until(cluster.leader, lambda node: node not in (None, deposed), within_s=60)
+        assert successor is not None
+        assert (deposed.api.get("/leads").json(), successor.api.get("/leads").json()) == (True, True)
+        assert cluster.wait_leader(within_s=60, among=[deposed]) is deposed
+
+
+@pytest.mark.parametrize("source", LEADER_SOURCES)
+def test_a_paused_or_dead_node_is_not_the_leader(cluster_factory: ClusterFactory, source: str) -> None:
+    cluster = cluster_factory(**LEADER_SOURCES[source])
+    paused = cluster.wait_leader(within_s=60)
+    paused.pause()
+    killed = cluster.wait_leader(within_s=60)
+    killed.kill()
+    with pytest.raises(ConditionNotMet, match=f"{paused.name}: paused"):
+        cluster.wait_leader(within_s=0.1)
+    assert cluster.leader() is None
+
+
+@pytest.mark.cluster(program=LOGS_ITS_ROLE)
+def test_a_restarted_node_does_not_lead_because_its_predecessor_logged_so(cluster: Cluster) -> None:
+    leader = cluster.wait_leader(within_s=60)
+    for node in cluster.nodes:
+        node.kill()
+    leader.restart()
+    assert cluster.leader() is None
+
+
+@pytest.mark.cluster(program=LOGS_ITS_ROLE, config=QUIET, nodes=1)
+def test_silent_logs_are_not_taken_to_mean_that_there_is_no_leader(cluster: Cluster) -> None:
+    with pytest.raises(Unsupported, match="leader="):
+        cluster.leader()
+    with pytest.raises(Unsupported, match="leader="):
+        cluster.wait_leader(within_s=0.1)
+
+
+@pytest.mark.cluster(program=replace(LOGS_ITS_ROLE, leader=lambda _api: {"role": "master"}), nodes=1)
+def test_a_result_that_is_neither_a_truth_value_nor_a_name_is_rejected(cluster: Cluster) -> None:
+    with pytest.raises(ProgramError, match="master"):
+        cluster.leader()
+
+
+@pytest.mark.cluster(program=replace(LOGS_ITS_ROLE, leader=lambda _api: "follower"), nodes=1)
+def test_a_string_that_names_no_node_is_not_a_claim_to_lead(cluster: Cluster) -> None:
+    with pytest.raises(ConditionNotMet, match="'follower'"):
+        cluster.wait_leader(within_s=0.1)
+
+
+@pytest.mark.cluster(program=REPORTS_ITS_ROLE, nodes=5)
+def test_each_fault_waits_for_the_leader_of_its_moment_and_restarts_the_node_that_it_killed(
+    cluster: Cluster,
+) -> None:
+    play(cluster, Kill(node="leader", at_s=0, for_s=4), Kill(node="leader", at_s=0.1, for_s=0.1))
+    [(first, second)] = BLOCKS.starts
+    assert first.roles == {"leader": (first.leader,)}
+    assert second.roles == {"leader": (second.leader,)}
+    killed = [fault.nodes for fault in cluster.nemesis.done().faults]
+    assert killed == [{first.leader}, {second.leader}]
+    assert all(node.is_running for node in cluster.nodes)
+
+
+@pytest.mark.cluster(program=LOGS_ITS_ROLE)
+def test_faults_that_start_together_see_the_same_leader(cluster: Cluster) -> None:
+    play(
+        cluster,
+        Kill(node="leader", at_s=0, for_s=1),
+        Pause(node="follower", at_s=0, for_s=1),
+        Partition(sides=ISOLATED_LEADER, at_s=0, for_s=1),
+    )
+    [(kill, pause, partition)] = BLOCKS.starts
+    assert kill.leader == pause.leader == partition.leader
+    assert pause.roles["follower"] != kill.roles["leader"]
+    [cut] = cluster.faults
+    assert cut.facts.sides == ((kill.leader,), tuple(sorted({"s1", "s2", "s3"} - {kill.leader})))
+
+
+@pytest.mark.cluster(program=LOGS_ITS_ROLE, nodes=1)
+def test_a_named_fault_waits_while_a_role_holds_its_node(cluster: Cluster) -> None:
+    cluster.wait_leader(within_s=60)
+    play(cluster, Kill(node="leader", at_s=0, for_s=1), Pause(node="s1", at_s=0.5, for_s=0.1))
+    kill, pause = cluster.nemesis.done().faults
+    assert (kill.kind, pause.kind) == ("kill", "pause")
+    assert pause.at_s >= kill.end_s
+
+
+@pytest.mark.parametrize(("role", "config"), [("leader", QUIET), ("follower", {})])
+def test_a_role_that_no_node_has_fails_the_block(
+    cluster_factory: ClusterFactory, monkeypatch: pytest.MonkeyPatch, role: str, config: dict[str, bool]
+) -> None:
+    monkeypatch.setattr(fault_targets, "ROLE_WITHIN_S", 0.2)
+    monkeypatch.setattr(fault_targets, "ROLE_WITHIN_MIN_REAL_S", 0.2)
+    cluster = cluster_factory(program=LOGS_ITS_ROLE, config=config, nodes=1)
+    cluster.wait_until(lambda: cluster["s1"].api.get("/leads").json(), True, within_s=60)
+    with pytest.raises(FaultNotApplied, match=f"kill {role}"):
+        play(cluster, Kill(node=role, at_s=0, for_s=1))
+
+
+@pytest.mark.cluster(nodes=1)
+def test_leader_faults_are_refused_at_once_for_nodecore_without_raft(cluster: Cluster) -> None:
+    with pytest.raises(Unsupported, match="cp=True"):
+        cluster.nemesis(faults=["leader"])
+    with pytest.raises(Unsupported, match="cp=True"):
+        play(cluster, Kill(node="leader", at_s=0, for_s=1))
+
+
+@pytest.mark.cluster(cp=True)
+def test_leader_kinds_hit_the_raft_leader_of_nodecore(cluster: Cluster) -> None:
+    with cluster.nemesis(faults=["pause-leader"], for_s=5, dwell_s=3):
+        pass
+    [[start]] = BLOCKS.starts
+    assert [str(fault) for fault in cluster.nemesis.done().faults] == [f"pause {start.leader}"]
+
+
+def test_a_node_with_the_name_of_a_role_is_that_node(cluster_factory: ClusterFactory) -> None:
+    cluster = cluster_factory(nodes=dict.fromkeys(["leader", "follower"], LOGS_ITS_ROLE))
+    play(cluster, Pause(node="leader", at_s=0, for_s=0.1))
+    assert [str(fault) for fault in cluster.nemesis.done().faults] == ["pause leader"]
+
+
+@pytest.mark.cluster(program=LOGS_ITS_ROLE)
+def test_restart_and_resume_of_a_role_undo_the_command_that_stopped_it(cluster: Cluster) -> None:
+    roles = CommandRoles(cluster)
+
+    def execute(command: ClusterCommand) -> dict[str, tuple[str, ...]]:
+        resolved, assignment = roles.resolve(command)
+        resolved.call.on(cluster)
+        return assignment
+
+    killed = execute(KillNode(node="leader"))
+    paused = execute(PauseNode(node="leader"))
+    assert killed != paused
+    assert execute(Resume(node="leader")) == paused
+    assert execute(Restart(node="leader")) == killed
+    assert all(node.is_running for node in cluster.nodes)
+    with pytest.raises(RoleNotResolved):
+        execute(Resume(node="leader"))
+    sides = execute(PartitionNodes(sides=(("leader", "follower"), ("others",))))
+    assert sorted(name for [name] in sides.values()) == ["s1", "s2", "s3"]
+
+
+def test_only_a_partition_can_name_the_others() -> None:
+    with pytest.raises(ValueError, match="others"):
+        Schedule(nodes=("s1", "s2"), faults=(Kill(node="others", at_s=0, for_s=1),), for_s=1)
+
+
+def test_leader_kinds_leave_no_majority_if_asked() -> None:
+    nodes = ["s1", "s2", "s3", "s4", "s5"]
+    schedule = Schedule.generate(seed=1, nodes=nodes, for_s=10, faults=["kill-leader"], quorum=False)
+    assert list(map(str, schedule.faults)) == ["kill follower", "kill follower", "kill leader"]
