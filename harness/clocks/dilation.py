@@ -21,7 +21,8 @@ from typing import Self
 from msgspec import Struct
 
 from cutheal.clock import Pace
-from cutheal.harness.clocks.skew import CannotSetClock, ClockShift
+from cutheal.harness.clocks.skew import CannotSetClock, ClockShift, memory_access_error
+from cutheal.harness.clocks.yama import ptrace_advice, traceable_by_descendants
 from cutheal.harness.processes.child_setup import run_entry
 from cutheal.harness.processes.engine import run_captured
 
@@ -37,10 +38,6 @@ SPEED_MAX = 20
 """Above this speed, ordinary scheduling delays look like a stalled clock to Redis Sentinel."""
 
 _SHIM_TIMEOUT_S = 60.0
-_PTRACE_ADVICE = (
-    "run `sudo sysctl -w kernel.yama.ptrace_scope=1`, or start the enclosing container with "
-    "`--cap-add SYS_PTRACE`"
-)
 _TRACER_PID = re.compile(r"^TracerPid:\s*([1-9]\d*)$", re.MULTILINE)
 
 # These constants mirror `struct shim_state` in shim/payload.h.
@@ -138,13 +135,15 @@ def attach(pids: Iterable[int], config: str) -> None:
     """Put running processes under the shim. Raises CannotSetClock."""
     error = _run_shim([config, "", *map(str, pids)])
     if error is not None:
-        raise CannotSetClock(error)
+        is_denied = error.startswith(SHIM_NOT_PERMITTED)
+        raise CannotSetClock(f"{error}; {ptrace_advice()}" if is_denied else error)
 
 
 def run_dilated(argv: Sequence[str]) -> int:
     """Attach the shim to this process and run a Python entry point. `ClusterTime.wrap` launches this."""
     config, entry, *arguments = argv
-    attach([os.getpid()], config)
+    with traceable_by_descendants():
+        attach([os.getpid()], config)
     return run_entry(sys.argv[0], entry, arguments)
 
 
@@ -155,7 +154,7 @@ def dilation_problem() -> str | None:
         return f"time dilation needs Linux on x86-64, but this is {platform.system()} on {platform.machine()}"
     # Without arguments the shim exits at once, which makes it a test program that is always available.
     error = _run_shim([ClusterTime.start(SPEED_MAX).shim_config, str(SHIM)])
-    return None if error is None else f"{error}; {_PTRACE_ADVICE}"
+    return None if error is None else f"{error}; {ptrace_advice()}"
 
 
 def _run_shim(arguments: Sequence[str]) -> str | None:
@@ -177,7 +176,7 @@ def _needs_shim(pid: int) -> bool:
     except (FileNotFoundError, ProcessLookupError):  # The process has exited.
         return False
     except PermissionError as error:
-        raise CannotSetClock(f"cannot access the memory of process {pid}: {error.strerror}") from error
+        raise memory_access_error(pid, error) from error
     except OSError:  # Nothing is mapped at the address.
         return True
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from cutheal.errors import CuthealError
+from cutheal.harness.clocks.yama import ptrace_advice
 
 CAN_SET_CLOCKS = sys.platform.startswith("linux") and platform.machine() == "x86_64"
 
@@ -97,12 +98,18 @@ def set_clock(pid: int, shift: ClockShift) -> bool:
         start, end = _vdso_range(pid)
         memory_fd = os.open(f"/proc/{pid}/mem", os.O_RDWR | os.O_CLOEXEC)
     except OSError as error:
-        raise CannotSetClock(f"cannot access the memory of process {pid}: {error.strerror}") from error
+        raise memory_access_error(pid, error) from error
     try:
         vdso = os.pread(memory_fd, end - start, start)
         return _patch_vdso(pid, memory_fd, start, vdso, shift)
     finally:
         os.close(memory_fd)
+
+
+def memory_access_error(pid: int, error: OSError) -> CannotSetClock:
+    """Return the exception for a failure to open `/proc/PID/mem`, which needs permission for ptrace."""
+    problem = f"cannot access the memory of process {pid}: {error.strerror}"
+    return CannotSetClock(f"{problem}; {ptrace_advice()}" if isinstance(error, PermissionError) else problem)
 
 
 def _patch_vdso(pid: int, memory_fd: int, vdso_address: int, vdso: bytes, shift: ClockShift) -> bool:

@@ -157,22 +157,39 @@ static _Noreturn void run_tracer(int caller_pid, char **pids, const int pipe_fds
     exit_process(error ? EXIT_CANNOT_RUN : run_event_loop());
 }
 
+// Yama (see ../yama.py) denies access to any process that is not a descendant, unless that process names the
+// accessor or one of its ancestors. Zero revokes the permission. Without Yama this fails and is not needed.
+static void allow_ptrace_by(int pid) {
+    SYSCALL(prctl, PR_SET_PTRACER, pid);
+}
+
 void start_tracer(char **pids) {
     int caller_pid = SYSCALL(getpid, 0);
+    int parent_pid = SYSCALL(getppid, 0);
+    const char *first_pid = pids[0];
+    bool traces_caller = first_pid == NULL;
+    // To skew the clock of other processes, the harness also writes to the memory of their tracer.
+    bool is_started_by_harness = !traces_caller && parse_integer(&first_pid) != parent_pid;
     int pipe_fds[2];
     SYSCALL(pipe2, pipe_fds, O_CLOEXEC);
-    // By default, Yama lets a process trace only its descendants, and the caller is an ancestor of the tracer.
-    SYSCALL(prctl, PR_SET_PTRACER, PR_SET_PTRACER_ANY);
+    if (traces_caller) {
+        allow_ptrace_by(caller_pid);
+    }
 
     // The double fork keeps the tracer from being a child of the program, which might wait for all children.
+    // The process in between lives until the tracer has attached, so that the tracer is a descendant until then.
     int child_pid = SYSCALL(fork, 0);
     if (child_pid == 0) {
         if (SYSCALL(fork, 0) != 0) {
+            SYSCALL(close, pipe_fds[WRITE_END]);
+            SYSCALL(wait4, ANY_PROCESS, NULL, 0);
             exit_process(0);
+        }
+        if (is_started_by_harness) {
+            allow_ptrace_by(parent_pid);
         }
         run_tracer(caller_pid, pids, pipe_fds);
     }
-    SYSCALL(wait4, child_pid, NULL, 0);
     SYSCALL(close, pipe_fds[WRITE_END]);
 
     i64 error;
@@ -180,6 +197,11 @@ void start_tracer(char **pids) {
         error = -EINTR;  // the tracer exited before it reported a result
     }
     SYSCALL(close, pipe_fds[READ_END]);
+    allow_ptrace_by(0);
+    if (child_pid > 0) {
+        SYSCALL(kill, child_pid, SIGKILL);
+        SYSCALL(wait4, child_pid, NULL, 0);
+    }
     if (error) {
         fail("timeshim: this machine does not permit ptrace", "", error);
     }
