@@ -212,6 +212,7 @@ class Deployment(Roster):
         obstacles = {
             "it is closed": self.is_closed,
             "nodes were added or removed": self._nodes_created != self.spec.nodes or bool(self.removed),
+            "a node was upgraded": any(map(self._is_upgraded, self.nodes)),
             "a link is still cut": bool(self.links.describe_cut_links()),
         }
         if self._unreusable_because is not None:
@@ -245,6 +246,11 @@ class Deployment(Roster):
             steps.callback(self._release_resources)
             steps.callback(self.links.close)
             self._kill_processes()
+
+    @staticmethod
+    def _is_upgraded(node: Node) -> bool:
+        """Return whether a node has ever run another program, which may have converted its data."""
+        return bool(node._upgrade_times)  # noqa: SLF001 - it is not meant for tests
 
     def _kill_processes(self) -> None:
         self.links.remove_containers()
@@ -289,7 +295,9 @@ class Deployment(Roster):
             members_file=str(self.directory / f"{name}.members"),
         )
         log = self._log(name)
-        node = Node(plan, program, self._launcher, self.links, log, self._record_fault, self._on_progress)
+        node = Node(
+            plan, self.spec.program, self._launcher, self.links, log, self._record_fault, self._on_progress
+        )
         node.data_dir.mkdir(parents=True)
         if has_disk:
             (address,) = self._ports.reserve(1)

@@ -23,8 +23,7 @@ from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.processes.server_owner import Holder
 from cutheal.harness.processes.waiting import wait_for
 from cutheal.harness.programs import protocol
-from cutheal.harness.programs.protocol import Capability, Unsupported, View
-from cutheal.harness.programs.system import program_of
+from cutheal.harness.programs.protocol import Capability, Program, Unsupported, View
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -108,7 +107,7 @@ class Node(NodeBase):
         Example:
             assert s1.view().data == s2.view().data
         """
-        return self._program.view(self)
+        return self._in_group(self._program.view(self))
 
     def view_or_reason(self) -> View | str:
         """Like `view`, but return the reason as a string if the node does not respond.
@@ -116,7 +115,8 @@ class Node(NodeBase):
         Example:
             print(s1.view_or_reason())
         """
-        return protocol.view_or_reason(self._program, self)
+        view = protocol.view_or_reason(self._program, self)
+        return self._in_group(view) if isinstance(view, View) else view
 
     @property
     def raft(self) -> RaftView:
@@ -220,7 +220,7 @@ class Node(NodeBase):
         self._set_condition(ProcessState.RUNNING, resumed_at)
         self._links.set_condition(self.name, self.condition)
 
-    def restart(self, *, wipe: bool = False) -> None:
+    def restart(self, *, wipe: bool = False, program: Program | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready.
 
         A node may need the others to become ready. So while a link is cut, or another node is paused or down,
@@ -229,19 +229,39 @@ class Node(NodeBase):
         Example:
             s1.restart(wipe=True)
 
+            s2.terminate()  # a clean shutdown, as before a planned upgrade
+            s2.restart(program=NEW_VERSION)
+
         Args:
             wipe: Whether to empty the data directory first. A Raft member then forgets its vote and the
                 entries that it acknowledged, which Raft does not allow for. nodecore keeps its AP data only
                 in memory, and loses it either way.
+            program: Another version to run from now on, with the same data directory and addresses. A
+                container is replaced, and keeps only its volumes.
 
         Raises:
+            ProgramError: `program` needs another network setup than the node has, or its executable is
+                missing. Nothing was stopped.
             Unsupported: The server is not among the node's processes, as when a command starts a container.
             ProcessesSurvived: Something is still listening on one of the node's ports. Nothing was started.
             ProcessDied: The node exited while starting.
             WaitTimeout: The node did not become ready in time.
         """
+        self._start_again(wipe=wipe, program=program)
+        if self._links.no_faults_active():
+            try:
+                self._wait_ready()
+            except ProcessDied:
+                self.detect_crash()  # It is reported here, and must not be again at the end of the test.
+                raise
+
+    def _start_again(self, *, wipe: bool = False, program: Program | None = None) -> None:
+        """Like `restart`, but return as soon as the process is running."""
         self._require(Capability.RESTART, "restart")
         self.check_disk()
+        new_program = None if program is self._program else program
+        if new_program is not None:
+            self._prepare_upgrade(new_program, keeps_data=not wipe)
         if self.condition in UP:
             self.kill()
         else:
@@ -251,18 +271,14 @@ class Node(NodeBase):
             if self._disk:
                 self._disk.forget()
             empty_directory(self.data_dir)
+        if new_program is not None:
+            self._replace_program(new_program)
         self._log_start = self.log.mark()
         self._log_searches.clear()
         if self._links.uses_namespaces:
             self._links.require_hosts("restart").power_on(self.name)
         self.adopt_process(self._launcher.spawn(self.launch()))
         self._links.node_started(self.name)
-        if self._links.no_faults_active():
-            try:
-                self._wait_ready()
-            except ProcessDied:
-                self.detect_crash()  # It is reported here, and must not be again at the end of the test.
-                raise
 
     def clock(self, wrong: str) -> ClockFault:
         """Skew the node's wall clock, until the returned fault is healed or the node exits.
@@ -369,6 +385,9 @@ class Node(NodeBase):
         if self.is_running:
             self.api.dial_instances(dict(links), self.plan.identity)
 
+    def _in_group(self, view: View) -> View:
+        return replace(view, cluster=self._group) if self._group else view
+
     def _names_by_address(self) -> dict[str, str]:
         """Map the advertised address of each node, including this one, to its name."""
         names_by_link = {str(link): name for name, link in self.plan.links.items()}
@@ -397,7 +416,7 @@ class Node(NodeBase):
 
     def _wait_ready(self) -> None:
         timeouts = self.log.timeouts
-        program = program_of(self._program, self.name)
+        program = self._program
 
         def is_ready(view: View | str) -> bool:
             return isinstance(view, View) and view.ready

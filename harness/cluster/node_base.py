@@ -19,7 +19,8 @@ from cutheal.harness.cluster.data_directory import copy_directory, empty_directo
 from cutheal.harness.cluster.network import Network
 from cutheal.harness.cluster.node_clock import NodeClock
 from cutheal.harness.cluster.startup import summarize_view
-from cutheal.harness.faults.fault import FaultCallback
+from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.harness.faults.fault import FaultCallback, record_instant_fault
 from cutheal.harness.faults.link import socket_address
 from cutheal.harness.processes import Exit, Launch, Launcher, Mark, Process
 from cutheal.harness.processes.freeze import freeze
@@ -32,7 +33,8 @@ from cutheal.harness.programs import protocol
 from cutheal.harness.programs.container_status import ContainerReport
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, Program, Unsupported, View
-from cutheal.harness.programs.system import program_of
+from cutheal.harness.programs.system import group_of, program_of
+from cutheal.harness.programs.upgrade import prepare_upgrade
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.node_disk import NodeDisk
@@ -56,7 +58,7 @@ class NodeBase:
     def __init__(
         self,
         plan: NodePlan,
-        program: Program,
+        cluster_program: Program,
         launcher: Launcher,
         links: Network,
         log: NodeLog,
@@ -87,7 +89,12 @@ class NodeBase:
         """Receives progress messages during a slow start."""
         self._local_plan = plan
         """The configuration with the addresses that apply inside the node's own namespace."""
-        self._program = program
+        self._program = program_of(cluster_program, plan.name)
+        self._group = group_of(cluster_program, plan.name)
+        """The nodes whose data must agree with this one's have the same group, even after an upgrade."""
+        self._upgrade_times: list[float] = []
+        """The CLOCK_MONOTONIC times at which the node's program was replaced."""
+        self._on_fault = on_fault
         self._launcher = launcher
         self._links = links
         self._clock = NodeClock(plan.name, on_fault, self._disk_at_full_speed, links.time)
@@ -119,6 +126,15 @@ class NodeBase:
         return self.conditions[-1][1]
 
     @property
+    def program(self) -> Program:
+        """The program that the node runs: the cluster's, or the last one that was passed to `restart`.
+
+        Example:
+            not_upgraded = [node for node in cluster.nodes if node.program is not NEW]
+        """
+        return self._program
+
+    @property
     def is_running(self) -> bool:
         """Whether the node has a process that is not paused.
 
@@ -139,11 +155,7 @@ class NodeBase:
 
     def launch(self) -> Launch:
         """Write the program's files, and return the description of the process for the launcher."""
-        local = self._local_plan
-        plan = replace(
-            self.plan, listen_address=local.listen_address, peer_address=local.peer_address, ports=local.ports
-        )
-        start = self._program.start(plan)
+        start = self._program.start(self._launch_plan())
         for name, text in start.files:
             file = self.data_dir / name
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -294,6 +306,30 @@ class NodeBase:
         if self._api_is_connected:
             self._api = None
 
+    def _launch_plan(self) -> NodePlan:
+        """Return the node's current configuration, with the addresses that its own process uses."""
+        local = self._local_plan
+        return replace(
+            self.plan, listen_address=local.listen_address, peer_address=local.peer_address, ports=local.ports
+        )
+
+    def _prepare_upgrade(self, program: Program, *, keeps_data: bool = True) -> None:
+        """Raise ProgramError unless the node can be restarted with this program. The node is not affected."""
+        prepare_upgrade(self._program, program, self._launch_plan(), self.on_progress, keeps_data=keeps_data)
+
+    def _replace_program(self, program: Program) -> None:
+        """Make the next start use another program, and record that. The node must be down."""
+        self.process.discard()
+        # Two versions often have the same name, which is that of their executable.
+        is_same_name = program.name == self._program.name
+        version = f"another version of {program.name}" if is_same_name else program.name
+        with self._api_lock:
+            self._program = program
+            self._discard_api()
+        self._upgrade_times.append(monotonic())
+        facts = FaultFacts(FaultKind.UPGRADE, nodes=(self.name,), detail=version)
+        record_instant_fault(f"upgrade {self.name} to {version}", self._on_fault, facts=facts)
+
     def _discard_api(self) -> None:
         self.close()
         self._api = None
@@ -308,7 +344,7 @@ class NodeBase:
         if port in ip_by_port or not ip_by_port:
             return None
         found = ", ".join(map(str, sorted(ip_by_port)))
-        if protocol.ports_of(program_of(self._program, name)).get(""):
+        if protocol.ports_of(self._program).get(""):
             return f"{name} listens on port {found}, but not yet on {port}"
         return f"{name} listens on port {found}, but not on {port}; declare it with port= or `expose:`"
 

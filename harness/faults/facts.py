@@ -35,6 +35,8 @@ class FaultKind(StrEnum):
     """Files were truncated: `nodes`, `loses_data`, and the places in `detail`."""
     CLOCK = "clock"
     """Clock skew: `nodes`, and the skew in `detail`."""
+    UPGRADE = "upgrade"
+    """A node was restarted with another program: `nodes`, and the program's name in `detail`."""
     OTHER = "other"
     """Anything else. Reports show its description and draw no conclusion from it."""
 

@@ -92,6 +92,11 @@ class ContainerProcess(Process):
         if private := [name for name in names if name.startswith(f"{self._container}.")]:
             self._engine.output_of("volume", "rm", *private)
 
+    def discard(self) -> None:
+        """Remove the stopped container but not its volumes, so that the next start creates a new one."""
+        if self._engine.has_container(self._container):
+            self._engine.output_of("rm", "--force", "--volumes", self._container)
+
     def wake(self) -> None:
         """Unfreeze the container if it is frozen."""
         with suppress(EngineRefused):

@@ -136,6 +136,9 @@ class Process:
     def wipe(self) -> None:
         """Delete the state kept outside the node's directory. Only containers have such state."""
 
+    def discard(self) -> None:
+        """Delete what a restart would reuse, except for the node's data. Only containers have such state."""
+
     def wait(self, within_real_s: float) -> Exit:
         """Wait until the whole tree is gone, and return how the process ended.
 

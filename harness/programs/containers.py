@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 from typing import ClassVar, NamedTuple
+from zlib import crc32
 
 import msgspec
 
@@ -381,13 +382,14 @@ class Container:
         return options
 
     def _volumes(self, plan: NodePlan) -> list[str]:
-        """Return its volumes. With a simulated disk, they include those that only the image declares."""
+        """Return its volumes, including those that only the image declares."""
         volumes = [placeholders.fill(volume, plan) for volume in self.volumes]
-        if not plan.disk:
+        if not plan.disk and _values("--volumes-from", self.options):  # We cannot tell what that mounts.
             return volumes
         targets = [Volume.parse(volume).target for volume in volumes] + _mount_targets(self.options)
         mounted = set(map(Path, targets))
-        return volumes + [target for target in self._image.volumes if Path(target) not in mounted]
+        declared = [target for target in self._image.volumes if Path(target).is_absolute()]
+        return volumes + [target for target in declared if Path(target) not in mounted]
 
     def _is_shared(self, volume: Volume) -> bool:
         if isinstance(self.shares_volumes, Collection):
@@ -428,8 +430,8 @@ class Container:
     def _for_engine(self, specification: str, plan: NodePlan) -> str:
         """Make a volume's source an absolute path, or a name with the prefix by which the run removes it."""
         volume = Volume.parse(specification)
-        if volume.source is None:
-            return specification
+        if volume.source is None:  # With a name, it outlives the container when the node is upgraded.
+            return str(volume._replace(source=f"{plan.container}.{_anonymous_volume_name(volume.target)}"))
         if not volume.is_bind_mount:
             owner = plan.container_of("all") if self._is_shared(volume) else plan.container
             return str(volume._replace(source=f"{owner}.{volume.source}"))
@@ -444,6 +446,23 @@ def awaited_stages(container: Container, dependency: str) -> tuple[ContainerStag
     """Return the stages of a dependency that let a container start."""
     is_required = dependency not in container._compose.optional_dependencies  # noqa: SLF001 - same module
     return stages_that_end_wait(ContainerStage(container.after[dependency]), is_required=is_required)
+
+
+def private_volumes(container: Container, plan: NodePlan) -> dict[str, str]:
+    """Return the volumes that belong to one node, by the place where their data is stored."""
+    volumes = {}
+    for specification in container._volumes(plan):  # noqa: SLF001 - same module
+        volume = Volume.parse(specification)
+        directory = container._directory_on_disk(volume)  # noqa: SLF001
+        if directory is not None:
+            name = volume.source or _anonymous_volume_name(volume.target)
+            volumes[directory if plan.disk else name] = specification
+    return volumes
+
+
+def _anonymous_volume_name(target: str) -> str:
+    """Return a name that depends only on a volume's path. Engines allow few characters in a name."""
+    return f"anonymous-{crc32(str(Path(target)).encode()):08x}"
 
 
 def _flat_name(path: str) -> str:

@@ -251,7 +251,12 @@ def require(program: Program, capability: Capability, call: str) -> None:
     """Raise Unsupported if a program lacks a capability. `call` is the user's call, for the message."""
     __tracebackhide__ = True
     if capability not in program.capabilities:
-        raise Unsupported(f"{program.name} {_IF_MISSING[capability]}", capability, call=call)
+        raise Unsupported(f"{program.name} {describe_missing(capability)}", capability, call=call)
+
+
+def describe_missing(capability: Capability) -> str:
+    """Return what it means that a program lacks a capability, worded to follow the program's name."""
+    return _IF_MISSING[capability]
 
 
 # The functions below read attributes that are optional, so that adding one breaks no existing program.

@@ -126,7 +126,7 @@ class System:
         """Read the state of a node, and label it with the node's group."""
         __tracebackhide__ = True
         name = node.plan.name
-        return replace(self.programs[name].view(node), cluster=self._first_in_group(name))
+        return replace(self.programs[name].view(node), cluster=group_of(self, name))
 
     def outline(self, node: Observed) -> View:
         """Read the state of a node without its data, if its program supports that."""
@@ -138,10 +138,14 @@ class System:
         __tracebackhide__ = True
         return self.programs[node.plan.name].begin_again(node)
 
-    def _first_in_group(self, name: str) -> str:
-        return next(other for other, program in self.programs.items() if program == self.programs[name])
-
 
 def program_of(program: Program, node: str) -> Program:
     """Return the program of one node, given the program or the `System` of its cluster."""
     return program.programs[node] if isinstance(program, System) else program
+
+
+def group_of(program: Program, node: str) -> str:
+    """Return the first node of a `System` that starts with the same program as this one, or else ""."""
+    if not isinstance(program, System):
+        return ""
+    return next(name for name, other in program.programs.items() if other == program.programs[node])

@@ -103,6 +103,20 @@ def describe_fault(span: Span, it: str | None = None) -> str:
     return clause + INHERITED_SUFFIX if span.is_inherited else clause
 
 
+def describe_upgrades(spans: Iterable[Span], until_ns: int) -> str | None:
+    """Describe the upgrades up to a time, such as "s1 and s2 had been upgraded to etcd 3.5"."""
+    latest_version = {
+        span.facts.nodes[0]: span.facts.detail
+        for span in spans
+        if span.facts.kind == FaultKind.UPGRADE and span.facts.nodes and span.since_ns <= until_ns
+    }
+    clauses = []
+    for version in dict.fromkeys(latest_version.values()):
+        nodes = sorted(node for node in latest_version if latest_version[node] == version)
+        clauses.append(f"{_join(nodes)} had been upgraded to {version}")
+    return ", and ".join(clauses) or None
+
+
 def describe_end(span: Span) -> str:
     """Describe the end of a fault, such as "s2 resumed"."""
     match span.facts:
@@ -163,6 +177,7 @@ def _describe_machine_fault(facts: FaultFacts) -> str | None:
         FaultKind.DISK: f"the disk of {node} was {disk_states.get(facts.state, facts.state)}",
         FaultKind.CORRUPTION: f"the disk of {node} was corrupted at {facts.detail}",
         FaultKind.TRUNCATION: f"files on the disk of {node} were truncated at {facts.detail}",
+        FaultKind.UPGRADE: f"{node} was upgraded to {facts.detail}",
         FaultKind.CLOCK: f"the clock of {node} was skewed by {facts.detail}",
     }
     return clauses.get(facts.kind)

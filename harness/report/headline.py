@@ -10,7 +10,7 @@ from typing import NamedTuple
 from cutheal.harness.checkers.operation import Operation
 from cutheal.harness.excerpt import pluralize
 from cutheal.harness.failure_facts import FailureFacts
-from cutheal.harness.faults.facts import process_facts
+from cutheal.harness.faults.facts import FaultKind, process_facts
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.report import fault_timeline
 from cutheal.harness.report.failure_reason import failure_reason, mentions_checker
@@ -59,10 +59,17 @@ def headline(
     """Return one line that says what went wrong, and which faults were active at the time."""
     if timeline is None:
         timeline = Timeline(faults=fault_timeline.with_downtimes(record.faults, record))
+    # An upgrade lasts for the rest of the run, so it gets a clause of its own instead of displacing a fault.
+    other_faults = [span for span in timeline.faults if span.facts.kind != FaultKind.UPGRADE]
+    without_upgrades = timeline._replace(faults=other_faults)
     if findings and failed_by_checker(record):
-        text = _finding_headline(findings[0], record, timeline)
+        text = _finding_headline(findings[0], record, without_upgrades)
+        failed_ns = _end_ns(findings[0].culprit)
     else:
-        text = _exception_headline(record, timeline)
+        text = _exception_headline(record, without_upgrades)
+        failed_ns = record.failed_ns
+    if upgrades := fault_timeline.describe_upgrades(timeline.faults, failed_ns):
+        text = f"{text}; {upgrades}"
     # A stall of the machine can explain a timeout, but never a consistency violation.
     if record.doubt and not record.is_of_checker:
         return f"inconclusive: {record.doubt}; {text}"

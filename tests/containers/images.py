@@ -54,15 +54,16 @@ exec $AS "$@"
 """As in the official image, a temporary server on a Unix socket runs the init scripts first."""
 
 
-def make_redis(engine):
-    programs = [_program(name) for name in ("redis-server", "redis-cli", "sh", "cat", "sleep", "timeout")]
-    return _make(
-        engine,
-        "redis:7",
-        programs,
-        ['ENTRYPOINT ["/start"]', 'CMD ["redis-server"]', "EXPOSE 6379", "VOLUME /data", "WORKDIR /data"],
-        {"/start": START_REDIS},
-    )
+def make_redis(engine, name="redis:7", further_changes=()):
+    programs = list(map(_program, ("redis-server", "redis-cli", "sh", "cat", "sleep", "timeout")))
+    changes = [
+        'ENTRYPOINT ["/start"]',
+        'CMD ["redis-server"]',
+        "EXPOSE 6379",
+        "VOLUME /data",
+        "WORKDIR /data",
+    ]
+    return _make(engine, name, programs, [*changes, *further_changes], {"/start": START_REDIS})
 
 
 def make_postgresql(engine):

@@ -77,7 +77,7 @@ def left_of(engine, run_name):
 )
 def test_an_interrupted_or_killed_run_leaves_nothing_behind(engine, run, victim, how):
     launcher, name = launcher_of(run, engine)
-    assert len(left_of(engine, name)) == 4  # the node, its holder, its volume and the holder image
+    assert len(left_of(engine, name)) == 5  # the node, its holder, two volumes and the holder image
     init_pids = [engine.state(container)["Pid"] for container in engine.names_of("container", name)]
     pids = linux.with_descendants(init_pids)
     os.kill({"pytest": run.pid, "worker": launcher.ppid(), "launcher": launcher.pid}[victim], how)
