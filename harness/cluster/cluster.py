@@ -211,4 +211,7 @@ class Cluster(ClusterControls, ClusterAliases):
             cluster = cluster_factory(nodes=5)
             cluster.close()  # frees its slots for the next cluster
         """
-        self._release()
+        try:
+            self._end_triggers(requires_events=False)
+        finally:
+            self._release()

@@ -4,7 +4,9 @@ The nemesis, recordings and `Cluster.check` are built on this class, and `Cluste
 Every cut and every heal is verified before the call returns.
 """
 
+import re
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol
 
@@ -13,24 +15,30 @@ from msgspec import structs
 from cutheal.clock import Pace
 from cutheal.harness.client import grouped_names
 from cutheal.harness.cluster.agent import Agent
+from cutheal.harness.cluster.cut_scope import CutScope, require_switch
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.host import Host
 from cutheal.harness.cluster.node import Node
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
 from cutheal.harness.cluster.strict import raise_no_traffic
+from cutheal.harness.cluster.triggers import Trigger, log_trigger, message_trigger
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waits import ConditionNotMet, Waits
 from cutheal.harness.disks.disk_control import LostPower
+from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.fault import ActiveCut, ActiveFault, record_instant_fault
+from cutheal.harness.faults.selector import Matching, Times, describe_selector
 from cutheal.harness.links.link_network import CheckedInstance
 from cutheal.harness.programs.protocol import Capability
 from cutheal.harness.topology import Grudge, groups, one_way
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from cutheal.harness.cluster.triggered_fault import TriggeredFault
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -56,6 +64,7 @@ class ClusterControls(Waits):
         self._deployment = deployment
         self._mode = mode
         self._keys = keys
+        self._triggered_faults: list[TriggeredFault] = []
         self.links = deployment.links
         """The network between the endpoints. `print(cluster.links.matrix())` shows its connectivity."""
         self.faults: list[ActiveFault] = []
@@ -129,7 +138,13 @@ class ClusterControls(Waits):
         return self._mode.reused or self._mode.speedup > 1
 
     def partition(
-        self, *sides: Collection[Endpoint], cut: Cut | str = Cut.BLACKHOLE, port: int | None = None
+        self,
+        *sides: Collection[Endpoint],
+        cut: Cut | str = Cut.BLACKHOLE,
+        port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
     ) -> ActiveCut:
         """Partition the network, so that endpoints on different sides cannot reach each other.
 
@@ -143,23 +158,38 @@ class ClusterControls(Waits):
             sides: Two or more lists of nodes, agents, hosts, or their names.
             cut: What happens to the traffic between the sides.
             port: Cut only connections to this port, and datagrams from or to it. This needs namespace mode.
+            matching: Fault only requests that contain this string, these bytes or this compiled pattern. Like
+                `times` and `after`, it needs namespace mode, and one of the cuts "lose_requests",
+                "lose_replies", "reset", "hold" and "slow".
+            times: How many requests to fault, or "all". The default is one.
+            after: How many selected requests pass unharmed first.
 
         Returns:
             The active, verified fault. To end it, leave its `with` block or call its `heal`.
 
         Raises:
             ValueError: A side is empty, an endpoint is unknown, or `port` is used outside namespace mode.
-            FaultNotApplied: A link is not cut as intended.
+            Unsupported: Requests are selected outside namespace mode.
+            FaultNotApplied: A link is not cut as intended. Also when a cut that selects requests is healed,
+                if it has hit none.
         """
         sides = tuple(list(side) if isinstance(side, Iterator) else side for side in sides)  # read twice
         groups(*sides)  # This rejects a side that is not a list, before a string is split into letters.
         names = [[self._deployment.name_of(endpoint) for endpoint in side] for side in sides]
         label = " | ".join("{" + ", ".join(side) + "}" for side in names)
         facts = FaultFacts(FaultKind.PARTITION, sides=tuple(map(tuple, names)))
-        return self._inject(groups(*names), cut, f"partition {label}", facts, port)
+        scope = CutScope(port, matching, times, after)
+        return self._inject(groups(*names), cut, f"partition {label}", facts, scope)
 
     def isolate(
-        self, node: Endpoint, cut: Cut | str = Cut.BLACKHOLE, *, port: int | None = None
+        self,
+        node: Endpoint,
+        cut: Cut | str = Cut.BLACKHOLE,
+        *,
+        port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
     ) -> ActiveCut:
         """Cut one endpoint off from all others, in both directions. See `partition` for the details.
 
@@ -170,10 +200,19 @@ class ClusterControls(Waits):
         name = self._deployment.name_of(node)
         others = [other for other in self.links.names if other != name]
         facts = FaultFacts(FaultKind.ISOLATION, nodes=(name,))
-        return self._inject(groups([name], others), cut, f"isolate {name}", facts, port)
+        scope = CutScope(port, matching, times, after)
+        return self._inject(groups([name], others), cut, f"isolate {name}", facts, scope)
 
     def cut(
-        self, source: Endpoint, target: Endpoint, cut: Cut | str = Cut.BLACKHOLE, *, port: int | None = None
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        cut: Cut | str = Cut.BLACKHOLE,
+        *,
+        port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
     ) -> ActiveCut:
         """Cut only the direction from `source` to `target`. See `partition` for the details.
 
@@ -188,7 +227,8 @@ class ClusterControls(Waits):
         target_name = self._deployment.name_of(target)
         facts = FaultFacts(FaultKind.ONE_WAY, nodes=(source_name, target_name))
         grudge = one_way([source_name], [target_name])
-        return self._inject(grudge, cut, f"cut {source_name} -> {target_name}", facts, port)
+        scope = CutScope(port, matching, times, after)
+        return self._inject(grudge, cut, f"cut {source_name} -> {target_name}", facts, scope)
 
     def grudge(
         self,
@@ -197,6 +237,9 @@ class ClusterControls(Waits):
         description: str = "grudge",
         *,
         port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
     ) -> ActiveCut:
         """Inject a partition of any shape. `description` names it in reports. See `partition` for the rest.
 
@@ -204,7 +247,58 @@ class ClusterControls(Waits):
             with cluster.grudge(majority_ring(cluster.nodes), description="ring"):
                 cluster.run_for(30)
         """
-        return self._inject(grudge, cut, description, FaultFacts(FaultKind.GRUDGE), port)
+        scope = CutScope(port, matching, times, after)
+        return self._inject(grudge, cut, description, FaultFacts(FaultKind.GRUDGE), scope)
+
+    def on_log(
+        self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
+    ) -> Trigger:
+        """Return a trigger with which a fault starts as soon as a node logs a line.
+
+        Only lines that are written after the fault is armed count. The node runs on for the few milliseconds
+        that it takes to notice the line and to inject the fault.
+
+        Example:
+            with cluster.on_log("sending snapshot").kill() as fault:
+                fault.wait(within_s=60)
+
+        Args:
+            pattern: A regular expression that the line must contain.
+            node: The node whose log is watched. The default is all of them.
+            after: How many matching lines are ignored first.
+        """
+        return log_trigger(self, self._deployment, pattern, node, after)
+
+    def on_message(
+        self,
+        matching: Matching | None = None,
+        *,
+        source: Endpoint | None = None,
+        target: Endpoint | None = None,
+        port: int | None = None,
+        after: int = 0,
+    ) -> Trigger:
+        """Return a trigger with which a fault becomes active just before a message is delivered.
+
+        The switch holds the message back until the fault is verified.
+
+        Example:
+            with cluster.on_message("COMMIT", source=s1, target=s2).kill(s2):
+                s1.api.post("/messages", "hello")
+
+        Args:
+            matching: A string, bytes or a compiled pattern that the message must contain. The default is any
+                TCP segment with data, or any datagram.
+            source: The sender. The default is any endpoint.
+            target: The receiver. The default is any node.
+            port: Watch only connections to this port, and datagrams from or to it.
+            after: How many matches are delivered first.
+
+        Raises:
+            Unsupported: The cluster is not in namespace mode.
+        """
+        scope = CutScope(port, matching, times=1, after=after)
+        return message_trigger(self, self._deployment, source, target, scope)
 
     def lose_power(self, seed: int | None = None) -> dict[str, LostPower]:
         """Cut the power of all nodes at once, and return what each one lost. See `Node.lose_power`.
@@ -357,15 +451,23 @@ class ClusterControls(Waits):
         return take_snapshot(self._deployment, in_full=True)
 
     def _inject(
-        self, grudge: Grudge, cut: Cut | str, description: str, facts: FaultFacts, port: int | None
+        self, grudge: Grudge, cut: Cut | str, description: str, facts: FaultFacts, scope: CutScope
     ) -> ActiveCut:
         """Cut the edges of a grudge, and record the fault."""
         self._deployment.require(description, Capability.DIAL_MAP)
         cut = Cut.parse(cut)
-        if port is not None:
-            cut = replace(cut, port=port)
-        fault = self.links.cut(grudge.edges, cut, f"{description} ({cut})", self._explain)
-        fault.facts = structs.replace(facts, cut=str(cut))
+        if scope.port is not None:
+            cut = replace(cut, port=scope.port)
+        selector = scope.selector_for(cut)
+        # Reports conclude from a bare kind, such as "reset", that nothing got through.
+        summary = str(cut) if selector is None else f"{cut} for {describe_selector(selector, scope.matching)}"
+        description = with_cause(f"{description} ({summary})")
+        if selector is None:
+            fault = self.links.cut(grudge.edges, cut, description, self._explain)
+        else:
+            network = require_switch(self.links, "selecting requests with matching=, times= or after=")
+            fault = network.cut_requests(grudge.edges, cut, selector, description, self._explain)
+        fault.facts = structs.replace(facts, cut=summary)
         try:
             self._record_fault(fault)
         except BaseException:  # The caller never gets the fault, and so could not heal it.
@@ -374,6 +476,18 @@ class ClusterControls(Waits):
         if self._mode.strict:
             fault.on_no_effect = raise_no_traffic
         return fault
+
+    def _end_triggers(self, *, requires_events: bool) -> None:
+        """Disarm what the test has left waiting for an event, and optionally raise if that never came."""
+        triggered, self._triggered_faults = self._triggered_faults, []
+        with ExitStack() as steps:
+            for fault in triggered:
+                if requires_events:
+                    steps.callback(fault._require_started)  # noqa: SLF001 - not for users
+                steps.callback(fault._disarm)  # noqa: SLF001 - not for users
+            for cut in self.faults:
+                if requires_events and isinstance(cut, ActiveCut) and cut.selector and cut.ended is None:
+                    steps.callback(cut.heal)
 
     def _record_fault(self, fault: ActiveFault) -> None:
         self.faults.append(fault)

@@ -223,8 +223,8 @@ class Node(NodeBase):
     def restart(self, *, wipe: bool = False, program: Program | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready.
 
-        A node may need the others to become ready. So while a link is cut, or another node is paused or down,
-        this returns as soon as the process is running.
+        A node may need the others to become ready. So while a link is cut, another node is paused or down, or
+        a trigger is armed, this returns as soon as the process is running.
 
         Example:
             s1.restart(wipe=True)
@@ -248,12 +248,7 @@ class Node(NodeBase):
             WaitTimeout: The node did not become ready in time.
         """
         self._start_again(wipe=wipe, program=program)
-        if self._links.no_faults_active():
-            try:
-                self._wait_ready()
-            except ProcessDied:
-                self.detect_crash()  # It is reported here, and must not be again at the end of the test.
-                raise
+        self._await_restart()
 
     def _start_again(self, *, wipe: bool = False, program: Program | None = None) -> None:
         """Like `restart`, but return as soon as the process is running."""
@@ -413,6 +408,15 @@ class Node(NodeBase):
         plan = self.plan
         addresses = {plan.address, plan.peer_address, plan.raft_address, *plan.ports.values()}
         check_refused(sorted(addresses - {""}))
+
+    def _await_restart(self) -> None:
+        """Wait until the node is ready, unless an active or armed fault may keep it from that."""
+        if self._links.no_faults_active() and not self._triggers:
+            try:
+                self._wait_ready()
+            except ProcessDied:
+                self.detect_crash()  # It is reported here, and must not be again at the end of the test.
+                raise
 
     def _wait_ready(self) -> None:
         timeouts = self.log.timeouts

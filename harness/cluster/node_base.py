@@ -19,6 +19,7 @@ from cutheal.harness.cluster.data_directory import copy_directory, empty_directo
 from cutheal.harness.cluster.network import Network
 from cutheal.harness.cluster.node_clock import NodeClock
 from cutheal.harness.cluster.startup import summarize_view
+from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.fault import FaultCallback, record_instant_fault
 from cutheal.harness.faults.link import socket_address
@@ -87,6 +88,10 @@ class NodeBase:
         """The directory in which the process starts, or None for pytest's own."""
         self.on_progress = on_progress
         """Receives progress messages during a slow start."""
+        self._triggers: set[object] = set()
+        """The triggered faults that may hit this node or its peers at any moment."""
+        self._condition_labels: dict[float, str] = {}
+        """A description of each change of state, such as "s1 killed when s2 logged 'x'", by its time."""
         self._local_plan = plan
         """The configuration with the addresses that apply inside the node's own namespace."""
         self._program = program_of(cluster_program, plan.name)
@@ -292,6 +297,7 @@ class NodeBase:
     def clear_history(self) -> None:
         """Discard the record of what was done to the node, and the client that the last test used."""
         self.conditions[:] = [(monotonic(), self.condition)]
+        self._condition_labels.clear()
         self.power_seeds.clear()
         self._discard_api()
 
@@ -367,7 +373,9 @@ class NodeBase:
         return server_at(socket_address(self.plan.address), self.process.live_pids)
 
     def _set_condition(self: Self, condition: ProcessState, since: float | None = None) -> None:
-        self.conditions.append((monotonic() if since is None else since, condition))
+        since = monotonic() if since is None else since
+        self._condition_labels[since] = with_cause(f"{self.name} {condition}")
+        self.conditions.append((since, condition))
         for watcher in self.watchers:
             watcher(self)
 

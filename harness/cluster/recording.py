@@ -81,7 +81,8 @@ class Recording:
             number, description = downtime
             self._write_end(number, description, since_s)
         if condition.is_fault:
-            description = f"{node.name} {condition}"
+            labels = node._condition_labels  # noqa: SLF001 - not for users
+            description = labels.get(since_s, f"{node.name} {condition}")
             number = self._write_start(description, process_facts(node.name, condition), since_s)
             self._downtimes[node.name] = (number, description)
 

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Sequence
-from typing import Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from msgspec import Struct
 
@@ -12,6 +12,9 @@ from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effect
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts, FaultKind
 from cutheal.harness.topology import Edge
+
+if TYPE_CHECKING:
+    from cutheal.harness.faults.selector import Selector
 
 _LEFT_AT = "cutheal_left_at"
 
@@ -190,6 +193,10 @@ class ActiveCut(ActiveFault):
         self.cut = cut
         self.edges = tuple(edges)
         self.effects = effects
+        self.selector: Selector | None = None
+        """The requests between nodes that it applies to, or None if it applies to all traffic."""
+        self.hits = 0
+        """How many requests were faulted, if the fault selects requests. It is set by the heal."""
 
 
 FaultCallback = Callable[[ActiveFault], object]

@@ -152,7 +152,7 @@ class NamespaceNetwork(SwitchFaults):
 
     def no_faults_active(self) -> bool:
         """Whether no cut is active, and no endpoint is dead or paused."""
-        return not (self._faults or self._not_running)
+        return not (self._faults or self._watch_ids or self._not_running)
 
     def verify(self, answered: Collection[str] = ()) -> PacketMatrix:  # noqa: ARG002 - required by the protocol
         """Return the rules that the switch reports as active. Raises LinkServerDied if it is gone."""

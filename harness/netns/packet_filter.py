@@ -9,6 +9,7 @@ from cutheal.harness.netns import packets
 from cutheal.harness.netns.capture import FORWARDED, Outcome
 from cutheal.harness.netns.connection_retries import ConnectionRetries
 from cutheal.harness.netns.egress import Egress
+from cutheal.harness.netns.inspector import Inspector
 from cutheal.harness.netns.packets import PROTOCOL, TCP, Flag, FlowKey, flow_key
 from cutheal.harness.netns.resets import ConnectionResets
 from cutheal.harness.netns.route import Route
@@ -44,9 +45,13 @@ class PacketFilter:
         self._flows_with_lost_data: dict[FlowKey, Route] = {}
         self._retransmissions: dict[FlowKey, tuple[Route, bytes]] = {}
         """The last dropped packet of each flow, oldest first."""
+        self.inspector = Inspector(loop, table, egress, self.process, resets.reset, speed)
 
-    def process(self, route: Route, packet: bytes) -> Outcome:
-        """Forward a packet now, later or never, and return what was done."""
+    def process(self, route: Route, packet: bytes, *, is_inspected: bool = False) -> Outcome:
+        """Forward a packet now, later or never, and return what was done.
+
+        `is_inspected` is set for a packet that returns from a queue, and must not match a second time.
+        """
         flags = packets.tcp_flags(packet)
         if route.half_open and _is_half_open(route, packet, flags):
             route.lost += 1
@@ -72,7 +77,9 @@ class PacketFilter:
             route.lost += 1
             self._keep_for_retransmission(route, packet)
             return Outcome(is_lost=True, reason=f"{route.target} has no power")
-        return self._forward(route, packet, rules)
+        if route.is_inspected:
+            outcome = self.inspector.intercept(route, packet, is_inspected=is_inspected)
+        return outcome or self._forward(route, packet, rules)
 
     def reset_flows_with_lost_data(self) -> None:
         """Reset each connection that has lost a request or a reply, once nothing blocks it any longer.
@@ -101,7 +108,7 @@ class PacketFilter:
         """Apply the new rules of these routes to their held and delayed packets, in order."""
         for due, _, route, packet in self._egress.take_queue():
             if route in changed_routes:
-                self.process(route, packet)
+                self.process(route, packet, is_inspected=due < math.inf)
             else:
                 self._egress.enqueue(due, route, packet)
 

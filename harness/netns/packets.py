@@ -81,6 +81,11 @@ def is_later_fragment(packet: bytes) -> bool:
     return bool((packet[IP_START + 6] & 0x1F) | packet[IP_START + 7])
 
 
+def identification(packet: bytes) -> bytes:
+    """Return the field that all fragments of a datagram have in common."""
+    return packet[IP_START + 4 : IP_START + 6]
+
+
 def is_multicast_or_broadcast(packet: bytes) -> bool:
     """Whether a packet is addressed to 224.0.0.0/4, or to the broadcast address of a /24."""
     return 224 <= packet[TARGET_ADDRESS] < 240 or packet[ADDRESSES_END - 1] == 255

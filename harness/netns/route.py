@@ -36,7 +36,7 @@ class Route:
     """The state of each connection that `source` has opened, oldest first."""
 
     use_fast_path: bool = True
-    """Whether packets skip the filter. Call `update_fast_path` after changing one of the next five fields."""
+    """Whether packets skip the filter. Call `update_fast_path` after changing one of the next six fields."""
     rules: RouteRules = field(default_factory=RouteRules)
     pending_resets: int = 0
     """The number of connections that are reset as soon as they send a packet."""
@@ -46,6 +46,8 @@ class Route:
     """The connections whose packets are all dropped."""
     is_powered: bool = True
     """Whether both hosts have power."""
+    is_inspected: bool = False
+    """Whether the inspector has to see the packets."""
 
     delayed_until: dict[ActiveRule, float] = field(default_factory=dict)
     """When the last packet that each `slow` rule has delayed is due, so that no later one overtakes it."""
@@ -65,7 +67,8 @@ class Route:
         """Use the fast path if, and only if, no packet needs any processing."""
         has_rules = self.rules.requests or self.rules.replies or self.rules.by_port
         has_special_connections = self.pending_resets or self.has_fallbacks or self.half_open
-        self.use_fast_path = self.is_powered and not (has_rules or has_special_connections)
+        needs_filter = has_rules or has_special_connections or self.is_inspected
+        self.use_fast_path = self.is_powered and not needs_filter
 
     def track(self, packet: bytes) -> bool:
         """Update the state of a packet's connection. Return whether the packet opens a new one."""
@@ -107,6 +110,10 @@ class Route:
             return (source_port if is_reply else target_port,)
         return (target_port, source_port) if protocol == UDP else ()
 
+    def is_request_flow(self, key: FlowKey) -> bool:
+        """Whether `source` is the side that has opened a connection."""
+        return key in self.connections or reverse_key(key) not in self.reverse.connections
+
     def open_connections(self) -> list[FlowKey]:
         """Return the TCP connections that `source` has opened and that are not closed at both ends."""
         return [key for key, state in self.connections.items() if state != _CLOSED]
@@ -141,8 +148,7 @@ class Route:
     def _is_request(self, packet: bytes) -> bool:
         if packet[PROTOCOL] == ICMP:
             return packets.is_echo_request(packet)
-        key = flow_key(packet)
-        return key in self.connections or reverse_key(key) not in self.reverse.connections
+        return self.is_request_flow(flow_key(packet))
 
     def _add_connection(self, key: FlowKey, state: int) -> None:
         self.connections[key] = state

@@ -64,6 +64,7 @@ class Switch:
             loop, self.table, self._fallback, self._egress, test_host, rescan_socket
         )
         self._filter = PacketFilter(loop, self.table, self._egress, self._resets, self._retries, speed)
+        self.inspector = self._filter.inspector
         self._dropping_sockets: set[str] = set()
         """Hosts without power whose processes have exited, so that their sockets can be reset unnoticed."""
 
@@ -99,6 +100,12 @@ class Switch:
         if self._resets.pending:
             self.drain()  # most ends have already responded to their probes, and get their RST now
         self._filter.reprocess_queue(changed)
+
+    def remove_watch(self, watch_id: int) -> None:
+        """End a cut of single requests, or a trigger."""
+        self.inspector.remove(watch_id)
+        if self._resets.pending:
+            self.drain()  # as in `set_rules`
 
     def reset_half_open(self) -> None:
         """Reset both ends of every connection that a `half_open` rule has silenced."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from msgspec import Struct, convert
+from msgspec import Struct, convert, to_builtins
 from msgspec.structs import astuple
 
 from cutheal.harness.forwarding.control_channel import CommandClient
@@ -15,6 +15,7 @@ from cutheal.harness.netns import socket_names
 from cutheal.harness.netns.capture import Capture
 from cutheal.harness.netns.pcapng import write_pcapng
 from cutheal.harness.netns.rules import Rule
+from cutheal.harness.netns.watches import Watch, WatchCounts
 from cutheal.harness.processes.socket_paths import short_socket_path
 
 ATTACHED = b"+"
@@ -55,6 +56,18 @@ class SwitchControl(CommandClient):
     def set_rules(self, rules: Iterable[Rule]) -> PacketCounts:
         """Replace all rules. The new ones are active when this method returns."""
         return self._execute("set_rules", rules=[astuple(rule) for rule in rules])
+
+    def add_watch(self, watch: Watch) -> None:
+        """Start to examine the content of packets. The watch is active when this method returns."""
+        self.request(do="add_watch", watch=to_builtins(watch))
+
+    def watch_counts(self, watch_id: int) -> WatchCounts:
+        """Return what a watch has seen and done so far."""
+        return convert(self.request(do="watch_counts", watch_id=watch_id)["counts"], WatchCounts)
+
+    def remove_watch(self, watch_id: int) -> WatchCounts:
+        """End a watch, and return what it has seen and done."""
+        return convert(self.request(do="remove_watch", watch_id=watch_id)["counts"], WatchCounts)
 
     def detach(self, host: str) -> None:
         """Close the TUN device of a host, which otherwise keeps its network namespace alive."""

@@ -5,7 +5,7 @@ switch confirms each change, and packets have no other path between hosts.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import count, permutations
 from threading import RLock
 from time import monotonic
@@ -14,13 +14,15 @@ from msgspec import Struct
 
 from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.cut import STREAM_KINDS, Cut, CutKind
-from cutheal.harness.faults.fault import ActiveCut, no_explanation
+from cutheal.harness.faults.fault import ActiveCut, Explain, no_explanation
+from cutheal.harness.faults.selector import Selector
 from cutheal.harness.links.toxiproxy_api import LinkServerDied
 from cutheal.harness.links.verification.matrix import FaultNotApplied
 from cutheal.harness.netns.bypass import Bypass
 from cutheal.harness.netns.hosts import Hosts
 from cutheal.harness.netns.packet_matrix import PacketMatrix, PairCounts
 from cutheal.harness.netns.rules import DIRECTIONAL_KINDS, Rule
+from cutheal.harness.netns.selective_cuts import describe_traffic, make_watch, record_counts
 from cutheal.harness.netns.switch_control import PacketCounts
 from cutheal.harness.programs.protocol import Unsupported
 from cutheal.harness.topology import Edge
@@ -82,6 +84,8 @@ class SwitchFaults:
         """Whether data that was sent during a cut may arrive later, because TCP retransmits it."""
         self._lock = RLock()
         self._faults: dict[ActiveCut, SwitchCut] = {}
+        self._watch_ids: dict[ActiveCut, int] = {}
+        """The cuts that select single requests."""
         self._serials = count(1)
         self._has_half_open = False
 
@@ -116,6 +120,39 @@ class SwitchFaults:
             fault.active_since = monotonic()
             return fault
 
+    def cut_requests(
+        self, edges: Sequence[Edge], cut: Cut, selector: Selector, description: str, explain: Explain
+    ) -> ActiveCut:
+        """Like `cut`, but only for the selected requests that a source sends to its target.
+
+        Healing the fault raises FaultNotApplied if it has hit no request.
+        """
+        __tracebackhide__ = True
+        self._check_supported(edges, cut)
+        with self._lock, switch_must_respond():
+            fault = ActiveCut(cut, edges, frozenset(), self._heal_requests, description, explain)
+            fault.selector = selector
+            watch = make_watch(edges, selector, cut.port, cut=cut)
+            self.hosts.switch.add_watch(watch)
+            self._watch_ids[fault] = watch.id
+            self.may_still_arrive = True
+            fault.active_since = monotonic()
+            return fault
+
+    def _heal_requests(self, fault: ActiveCut) -> None:
+        __tracebackhide__ = True
+        with self._lock, switch_must_respond():
+            if fault not in self._watch_ids:
+                return
+            healing_began = monotonic()
+            counts = self.hosts.switch.remove_watch(self._watch_ids.pop(fault))
+        record_counts(fault, counts)
+        fault.record_end(healing_began)
+        if not counts.hits:
+            fault.on_no_effect = None  # this error says more
+            traffic = describe_traffic(counts, "request")
+            raise FaultNotApplied.because(f"{fault.description} affected no request; {traffic}")
+
     def heal(self, *faults: ActiveCut) -> None:
         """End faults. Healing a fault again has no effect.
 
@@ -140,7 +177,9 @@ class SwitchFaults:
 
     def heal_all(self) -> None:
         """End every fault. Raises the same errors as `heal`."""
-        with self._lock:
+        with self._lock, ExitStack() as steps:
+            for fault in self._watch_ids:
+                steps.callback(self._heal_requests, fault)
             self.heal(*self._faults)
 
     def count_traffic(self) -> None:
@@ -149,6 +188,9 @@ class SwitchFaults:
             counts = self._counts() if self._faults else _NO_COUNTS
             for fault, state in self._faults.items():
                 fault.had_no_effect = not state.had_traffic(counts)
+            for fault, watch_id in self._watch_ids.items():
+                with switch_must_respond():
+                    record_counts(fault, self.hosts.switch.watch_counts(watch_id))
 
     def reset_half_open(self) -> None:
         """Reset the connections that `half_open` has silenced, so that no client waits on them forever."""
@@ -159,9 +201,10 @@ class SwitchFaults:
     def describe_cut_links(self) -> tuple[str, ...]:
         """Return one line for each pair that is cut, such as `s1 -> s2: blackhole (12 packets)`."""
         with self._lock:
+            selective = tuple(fault.description for fault in self._watch_ids)
             if not self._faults:
-                return ()
-            return tuple(
+                return selective
+            return selective + tuple(
                 f"{pair.source} -> {pair.target}: {cut} ({pluralize(packets, 'packet')})"
                 for pair in self.matrix()
                 for cut, packets in pair.cuts.items()

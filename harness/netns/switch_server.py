@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from msgspec import convert
+from msgspec import convert, to_builtins
 from msgspec.structs import astuple
 
 from cutheal.harness.faults.link import socket_address
@@ -24,6 +24,7 @@ from cutheal.harness.netns.route_table import TunDevice
 from cutheal.harness.netns.rules import Rule
 from cutheal.harness.netns.switch import Switch
 from cutheal.harness.netns.switch_control import ATTACHED
+from cutheal.harness.netns.watches import Watch, WatchCounts
 
 _MESSAGE_BYTES_MAX = 4096
 
@@ -56,6 +57,8 @@ class SwitchServer:
         """Execute a command, and return the counters. `SwitchControl` documents the commands."""
         switch = self._switch
         switch.drain()  # a command must not apply to packets that were sent before it
+        if "watch" in command or "watch_id" in command:
+            return {"counts": to_builtins(self._execute_for_watch(command))}
         match command["do"]:
             case "set_rules":
                 switch.set_rules(convert(command["rules"], list[Rule]))
@@ -77,6 +80,16 @@ class SwitchServer:
             case unknown:
                 raise ValueError(f"the switch has no command {unknown!r}")
         return self._counters()
+
+    def _execute_for_watch(self, command: Mapping[str, Any]) -> WatchCounts:
+        inspector = self._switch.inspector
+        if command["do"] == "add_watch":
+            inspector.add(convert(command["watch"], Watch))
+            return WatchCounts()
+        active = inspector.watches[command["watch_id"]]
+        if command["do"] == "remove_watch":
+            self._switch.remove_watch(active.watch.id)
+        return active.counts
 
     def accept_devices(self, connection: socket.socket) -> None:
         """Attach the devices that arrive on a connection."""

@@ -20,11 +20,11 @@ from cutheal.harness.cluster.waits import ConditionNotMet
 from cutheal.harness.failure_facts import FailureFacts, TimedOutWait, attached_facts
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts
 from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.forwarding.preview import preview
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.processes.waiting import WaitTimeout
 from cutheal.harness.report.failure_reason import exception_message
 from cutheal.harness.server_link.injector import CLIENT
-from cutheal.harness.server_link.preview import preview
 from cutheal.harness.server_link.proxy.commands import Fate, Message
 from cutheal.harness.server_link.registry import ServerLinks
 from cutheal.text_files import read_json_text
@@ -300,9 +300,10 @@ def _fault_span(fault: ActiveFault, rename: Callable[[str], str], began_s: float
 def _node_record(prefix: str, node: Node) -> NodeRecord:
     starts = [_to_ns(since) for since, _ in node.conditions]
     ends = [*starts[1:], None]
+    labels = {since: prefix + label for since, label in node._condition_labels.items()}  # noqa: SLF001
     states = tuple(
-        Span(str(condition), start, end)
-        for (_, condition), start, end in zip(node.conditions, starts, ends, strict=False)
+        Span(str(condition), start, end, name=labels.get(since))
+        for (since, condition), start, end in zip(node.conditions, starts, ends, strict=False)
         if condition is not ProcessState.DONE  # A node that has finished its work is not a fault.
     )
     address = str(node.address)  # msgspec cannot encode subclasses of str.

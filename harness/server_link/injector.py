@@ -10,10 +10,10 @@ from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.fault import ActiveCut
+from cutheal.harness.forwarding.preview import is_tls, preview
 from cutheal.harness.links.verification.matrix import FaultNotApplied
 from cutheal.harness.links.verification.targets import TargetNotAnswering
 from cutheal.harness.server_link.address import connect
-from cutheal.harness.server_link.preview import is_tls, preview
 from cutheal.harness.server_link.proxy import commands
 from cutheal.harness.server_link.proxy.commands import Outcome, Rule
 from cutheal.harness.server_link.shared_link import SharedLink
@@ -36,9 +36,6 @@ class LinkFault(ActiveCut):
             client.incr("visits")
         assert fault.hits == 3
     """
-
-    hits = 0
-    """How many requests were faulted, if the fault selects requests. It is set by the heal."""
 
 
 class FaultInjector:

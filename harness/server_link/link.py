@@ -11,6 +11,7 @@ from cutheal.harness.cluster.waits import ConditionNotMet
 from cutheal.harness.coroutines import wait_in_thread
 from cutheal.harness.excerpt import excerpt
 from cutheal.harness.faults.cut import Cut
+from cutheal.harness.faults.selector import Matching, Times, describe_selector, make_selector
 from cutheal.harness.links.verification.matrix import Matrix
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.server_link import rules
@@ -18,7 +19,7 @@ from cutheal.harness.server_link.address import POSTGRESQL_SOCKET_PREFIX, Server
 from cutheal.harness.server_link.injector import FaultInjector, LinkFault
 from cutheal.harness.server_link.link_matrix import matrix_of
 from cutheal.harness.server_link.proxy.commands import SocketAddress
-from cutheal.harness.server_link.rules import Direction, Matching, Times
+from cutheal.harness.server_link.rules import Direction
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
 
@@ -132,14 +133,14 @@ class ServerLink:
             TargetNotAnswering: The server neither accepts nor refuses connections.
         """
         kind = Cut.parse(cut)
-        rule = rules.cut_rule(kind, rules.make_selector(matching, times, after), direction, reset=reset)
+        rule = rules.cut_rule(kind, make_selector(matching, times, after), direction, reset=reset)
         summary = str(kind)
         if direction is not None:
             summary += " in both directions" if direction == "both" else f" on {direction}"
         if reset:
             summary += " with a reset"
         if rule.selector is not None:
-            summary += f" for {rules.describe_selector(rule.selector, matching)}"
+            summary += f" for {describe_selector(rule.selector, matching)}"
         return self._injector.inject(rule, summary)
 
     def respond(
@@ -164,10 +165,10 @@ class ServerLink:
             ValueError: An argument is invalid.
             FaultNotApplied: When the fault is healed, if it has answered no request.
         """
-        rule = rules.response_rule(status, headers or {}, body, rules.make_selector(matching, times, after))
+        rule = rules.response_rule(status, headers or {}, body, make_selector(matching, times, after))
         assert rule.selector is not None
         return self._injector.inject(
-            rule, f"HTTP {status:d} for {rules.describe_selector(rule.selector, matching)}"
+            rule, f"HTTP {status:d} for {describe_selector(rule.selector, matching)}"
         )
 
     def flap(self, cut: Cut | str = "blackhole", *, down_s: float, up_s: float) -> LinkFault:

@@ -6,18 +6,15 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Literal
 
-from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.cut import PACKET_KINDS, Cut, CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, Effect, EffectKind, Effects, Stream, effect_of
+from cutheal.harness.faults.selector import Selector
 from cutheal.harness.server_link.proxy.active_rule import DROPPING_KINDS
-from cutheal.harness.server_link.proxy.commands import Flapping, Rule, Selector
-from cutheal.harness.server_link.proxy.request_matcher import WINDOW_BYTES
+from cutheal.harness.server_link.proxy.commands import Flapping, Rule
 
 __tracebackhide__ = True  # a wrong argument is shown at the test's own line
 
 Direction = Literal["requests", "replies", "both"]
-Matching = str | bytes | re.Pattern[str] | re.Pattern[bytes]
-Times = int | Literal["all"]
 
 EVERY_REQUEST = Selector(times=None)
 
@@ -41,18 +38,6 @@ _DIRECTED_KINDS = (
 )
 _LOSING_KINDS = (CutKind.LOSE_REQUESTS, CutKind.LOSE_REPLIES)
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
-
-
-def make_selector(matching: Matching | None, times: Times | None, after: int | None) -> Selector | None:
-    """Return which requests a fault applies to, or None if it applies to the whole link."""
-    if matching is None and times is None and after is None:
-        return None
-    if times not in (None, "all") and (type(times) is not int or times < 1):
-        raise ValueError(f"times: expected a positive integer or 'all', got {times!r}")
-    if after is not None and (type(after) is not int or after < 0):
-        raise ValueError(f"after: expected a number of requests, 0 or more, got {after!r}")
-    pattern = None if matching is None else _compile(matching)
-    return Selector(pattern, after or 0, None if times == "all" else times or 1)
 
 
 def cut_rule(cut: Cut, selector: Selector | None, direction: Direction | None, *, reset: bool) -> Rule:
@@ -105,19 +90,6 @@ def flap_rule(cut: Cut, down_s: float, up_s: float) -> Rule:
     return Rule(cut=cut, effects=_effects(cut, None, is_for_request=False), flapping=Flapping(down_s, up_s))
 
 
-def describe_selector(selector: Selector, matching: Matching | None) -> str:
-    """Return a phrase such as "2 requests matching 'INCR', after the first 3"."""
-    if selector.times is None:
-        phrase = "every request"
-    elif selector.times == 1 and not selector.after:
-        phrase = "the first request"
-    else:
-        phrase = pluralize(selector.times, "request")
-    if matching is not None:
-        phrase += f" matching {getattr(matching, 'pattern', matching)!r}"
-    return f"{phrase}, after the first {selector.after:,}" if selector.after else phrase
-
-
 def _effects(cut: Cut, direction: Direction | None, *, is_for_request: bool) -> Effects:
     if cut.kind in PACKET_KINDS:
         raise ValueError(
@@ -139,16 +111,3 @@ def _effects(cut: Cut, direction: Direction | None, *, is_for_request: bool) -> 
     if direction is None:
         return frozenset({effect})
     return frozenset(Effect(effect.kind, stream, effect.amounts) for stream in _STREAMS[direction])
-
-
-def _compile(matching: object) -> re.Pattern[bytes]:
-    if isinstance(matching, re.Pattern):
-        if isinstance(matching.pattern, bytes):
-            return re.compile(matching.pattern, matching.flags)
-        return re.compile(matching.pattern.encode(), matching.flags & ~re.UNICODE)
-    literal = matching.encode() if isinstance(matching, str) else matching
-    if not isinstance(literal, bytes) or not 0 < len(literal) <= WINDOW_BYTES:
-        raise ValueError(
-            f"matching: expected a compiled pattern, or a string or bytes of length 1 to {WINDOW_BYTES:,}"
-        )
-    return re.compile(re.escape(literal))

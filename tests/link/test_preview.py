@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.server_link.preview import preview
+from cutheal.harness.forwarding.preview import preview
 from cutheal.harness.server_link.proxy.commands import Message
 from cutheal.harness.server_link.proxy.transcript import Transcript
 

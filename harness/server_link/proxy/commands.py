@@ -3,30 +3,15 @@
 They are pickled over a private socket pair, which no other process can connect to.
 """
 
-import re
 from dataclasses import dataclass
 from enum import StrEnum
 
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effects
+from cutheal.harness.faults.selector import Selector
 
 SocketAddress = tuple[str, int] | str
 """An IP address with a port, or the path of a Unix socket."""
-
-
-@dataclass(frozen=True, slots=True)
-class Selector:
-    """Chooses the requests that a rule applies to.
-
-    Args:
-        pattern: only requests that contain it are counted; None counts every request.
-        after: how many counted requests pass unharmed first.
-        times: how many are faulted after that; None faults all of them.
-    """
-
-    pattern: re.Pattern[bytes] | None = None
-    after: int = 0
-    times: int | None = 1
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from cutheal.clock import monotonic_ns
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, EffectKind, Effects, Stream, combine_effects, on_stream
 from cutheal.harness.forwarding.event_loop import EventLoop
+from cutheal.harness.forwarding.tls_handshake import TlsHandshake, starts_tls
 from cutheal.harness.server_link.proxy.active_rule import ActiveRule
 from cutheal.harness.server_link.proxy.closing import LingeringClose
 from cutheal.harness.server_link.proxy.commands import Fate, Message, SocketAddress
@@ -21,7 +22,6 @@ from cutheal.harness.server_link.proxy.packet_drop import PacketSilence, Silence
 from cutheal.harness.server_link.proxy.pipe import End, Pipe
 from cutheal.harness.server_link.proxy.relay import Relay, Side
 from cutheal.harness.server_link.proxy.request_matcher import HTTP_REQUEST, RequestMatcher
-from cutheal.harness.server_link.proxy.tls_handshake import TlsHandshake, starts_tls
 from cutheal.harness.server_link.proxy.transcript import HEAD_BYTES, Transcript
 
 VANISHED_PEER_POLL_S = 0.02

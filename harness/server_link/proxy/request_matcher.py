@@ -3,11 +3,9 @@
 import re
 from collections.abc import Sequence
 
+from cutheal.harness.faults.selector import WINDOW_BYTES
 from cutheal.harness.server_link.proxy.active_rule import ActiveRule
 from cutheal.harness.server_link.proxy.commands import Message
-
-WINDOW_BYTES = 4096
-"""A match is found even if the request arrives in pieces, as long as the match is no longer than this."""
 
 HTTP_REQUEST = re.compile(rb"[A-Z]{3,16} (/|\*|https?://)")
 

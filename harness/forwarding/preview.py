@@ -5,9 +5,9 @@ because a binary protocol can carry a password anywhere.
 """
 
 import re
+from typing import Protocol
 
 from cutheal.harness.excerpt import pluralize, printable
-from cutheal.harness.server_link.proxy.commands import Message
 
 PREVIEW_CHARS_MAX = 80
 REDACTED = "[redacted]"
@@ -25,6 +25,13 @@ _POSTGRESQL_COMPLETE = re.compile(rb"C\0\0\0.([A-Z][A-Z0-9 ]+)\0", re.DOTALL)
 _MYSQL_QUERY = re.compile(rb"...\0[\x03\x16](?:\0\x01)?([A-Za-z/][ -~\s]*)", re.DOTALL)
 _TEXT_COMMAND = re.compile(rb"(?:[A-Za-z_]{2,20} [ -~]*|[A-Z_]{2,12})(?=\r?\n|\Z)")
 _TLS_RECORD = re.compile(rb"[\x14-\x17]\x03[\x00-\x04]")
+
+
+class Message(Protocol):
+    """The first bytes of a request or reply, and its size."""
+
+    head: bytes
+    size_bytes: int
 
 
 def preview(message: Message) -> str:

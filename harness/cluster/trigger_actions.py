@@ -1,0 +1,93 @@
+"""What a trigger can do when its event happens: kill a node, pause it, or cut the network."""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from cutheal.harness.cluster.node import Node
+from cutheal.harness.faults.events import Event
+from cutheal.harness.faults.fault import ActiveCut
+from cutheal.harness.links.verification.matrix import FaultNotApplied
+from cutheal.harness.processes.process import ProcessState
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.controls import ClusterControls
+
+
+class _BaseAction:
+    def accepts(self, event: Event) -> bool:  # noqa: ARG002 - required by the protocol
+        """Accept every event."""
+        return True
+
+    def await_recovery(self) -> None:
+        """Do nothing, because no node was restarted."""
+
+
+class _ProcessAction(_BaseAction):
+    """An action on the given node or, with None, on the node at which the event happens."""
+
+    def __init__(self, cluster: "ClusterControls", node: Node | None) -> None:
+        self._cluster = cluster
+        self._node = node
+
+    def _choose_target(self, event: Event, verb: str, *allowed: ProcessState) -> Node:
+        self._node = self._node or {node.name: node for node in self._cluster.nodes}.get(event.node)
+        if self._node is None:
+            raise FaultNotApplied.because(f"cannot {verb} {event.node} {event.cause}: it is not a node")
+        if self._node.condition not in allowed:
+            raise FaultNotApplied.because(
+                f"cannot {verb} {self._node.name} {event.cause}: it was already {self._node.condition}"
+            )
+        return self._node
+
+
+class KillAction(_ProcessAction):
+    """Kills a node, and restarts it at the end unless the test has done so."""
+
+    _was_restarted = False
+
+    def start(self, event: Event) -> None:
+        """Kill the node."""
+        self._choose_target(event, "kill", ProcessState.RUNNING, ProcessState.PAUSED).kill()
+
+    def end(self) -> None:
+        """Restart the node, without waiting for it."""
+        if self._node is not None and self._node.condition is ProcessState.KILLED:
+            self._node._start_again()  # noqa: SLF001 - not for users
+            self._was_restarted = True
+
+    def await_recovery(self) -> None:
+        """Wait for the node as `restart` does."""
+        if self._node is not None and self._was_restarted and self._node.is_running:
+            self._node._await_restart()  # noqa: SLF001 - not for users
+
+
+class PauseAction(_ProcessAction):
+    """Pauses a node, and resumes it at the end unless the test has done so."""
+
+    def start(self, event: Event) -> None:
+        """Pause the node."""
+        self._choose_target(event, "pause", ProcessState.RUNNING).pause()
+
+    def end(self) -> None:
+        """Resume the node."""
+        if self._node is not None and self._node.condition is ProcessState.PAUSED:
+            self._node.resume()
+
+
+class CutAction(_BaseAction):
+    """Injects the cut that a function makes for the event's node, and heals it at the end."""
+
+    def __init__(self, inject: Callable[[str], ActiveCut], *, is_scheduled: bool = False) -> None:
+        self._inject = inject
+        self._is_scheduled = is_scheduled
+        self._cut: ActiveCut | None = None
+
+    def start(self, event: Event) -> None:
+        """Cut the network."""
+        self._cut = self._inject(event.node)
+        self._cut.is_scheduled = self._is_scheduled
+
+    def end(self) -> None:
+        """Heal the cut."""
+        if self._cut is not None:
+            self._cut.heal()

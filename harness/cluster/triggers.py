@@ -1,0 +1,206 @@
+"""Triggers, which tie a fault to an event instead of a time: `cluster.on_log(...).kill()`."""
+
+import re
+from collections.abc import Callable, Collection
+from dataclasses import replace
+from functools import partial
+from itertools import product
+from typing import TYPE_CHECKING
+
+from cutheal.harness.cluster.cut_scope import CutScope, require_switch
+from cutheal.harness.cluster.log_watch import LogWatch
+from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.roster import Endpoint
+from cutheal.harness.cluster.trigger_actions import CutAction, KillAction, PauseAction
+from cutheal.harness.cluster.triggered_fault import Action, TriggeredFault
+from cutheal.harness.faults.cut import Cut
+from cutheal.harness.faults.events import EventWatch, compile_log_pattern, describe_log_event
+from cutheal.harness.faults.fault import require_integer
+from cutheal.harness.faults.selector import make_selector
+from cutheal.harness.netns.message_watch import MessageWatch
+from cutheal.harness.programs.protocol import Capability
+from cutheal.harness.topology import groups, one_way
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.controls import ClusterControls
+    from cutheal.harness.cluster.deployment import Deployment
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+class Trigger:
+    """An event for which a fault can wait. Nothing happens until you call one of its methods.
+
+    Each method arms a fault and returns at once. Where it takes a node, the default is the node that logs
+    the line or is about to receive the message. With `for_s`, the fault ends by itself after that many scaled
+    seconds. Otherwise it lasts until its `with` block ends.
+
+    Example:
+        with cluster.on_log("became leader").kill(for_s=1):
+            cluster.run_for(30)
+    """
+
+    def __init__(
+        self,
+        cluster: "ClusterControls",
+        deployment: "Deployment",
+        event: str,
+        open_watch: Callable[[], EventWatch],
+    ) -> None:
+        self._cluster = cluster
+        self._deployment = deployment
+        self._event = event
+        self._open_watch = open_watch
+
+    def __repr__(self) -> str:
+        return f"<trigger {self._event}>"
+
+    def kill(self, node: Node | str | None = None, *, for_s: float | None = None) -> TriggeredFault:
+        """Kill a node at the event, and restart it when the fault ends.
+
+        Example:
+            with cluster.on_log("sending snapshot", node=s1).kill(s3) as fault:
+                fault.wait(within_s=60)
+        """
+        self._deployment.require(f"kill {self._event}", Capability.KILL)
+        target = None if node is None else self._deployment.node(node)
+        return self._arm(f"kill {_name_or_default(target)}", KillAction(self._cluster, target), for_s)
+
+    def pause(self, node: Node | str | None = None, *, for_s: float | None = None) -> TriggeredFault:
+        """Pause a node at the event, and resume it when the fault ends.
+
+        Example:
+            with cluster.on_log("became leader").pause(for_s=10):
+                cluster.run_for(60)
+        """
+        self._deployment.require(f"pause {self._event}", Capability.PAUSE)
+        target = None if node is None else self._deployment.node(node)
+        return self._arm(f"pause {_name_or_default(target)}", PauseAction(self._cluster, target), for_s)
+
+    def isolate(
+        self, node: Endpoint | None = None, cut: Cut | str = Cut.BLACKHOLE, *, for_s: float | None = None
+    ) -> TriggeredFault:
+        """Cut one endpoint off from all others at the event. See `Cluster.isolate`.
+
+        Example:
+            with cluster.on_log("became leader").isolate():
+                cluster.run_for(60)
+        """
+        name = None if node is None else self._endpoint_name(node)
+        kind = self._parse_cut(cut)
+        action = CutAction(lambda event_node: self._cluster.isolate(name or event_node, kind))
+        return self._arm(f"isolate {name or _name_or_default(None)} ({kind})", action, for_s)
+
+    def partition(
+        self, *sides: Collection[Endpoint], cut: Cut | str = Cut.BLACKHOLE, for_s: float | None = None
+    ) -> TriggeredFault:
+        """Partition the network at the event. See `Cluster.partition`.
+
+        Example:
+            with cluster.on_log("preparing commit").partition([s1], [s2, s3]):
+                cluster.run_for(60)
+        """
+        groups(*sides)  # This rejects a side that is not a list, before a string is split into letters.
+        names = [[self._endpoint_name(endpoint) for endpoint in side] for side in sides]
+        label = " | ".join("{" + ", ".join(side) + "}" for side in names)
+        kind = self._parse_cut(cut)
+        action = CutAction(lambda _: self._cluster.partition(*names, cut=kind))
+        return self._arm(f"partition {label} ({kind})", action, for_s)
+
+    def cut(
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        cut: Cut | str = Cut.BLACKHOLE,
+        *,
+        for_s: float | None = None,
+    ) -> TriggeredFault:
+        """Cut only the direction from `source` to `target` at the event. See `Cluster.cut`.
+
+        Example:
+            with cluster.on_log("preparing commit").cut(s2, s1):
+                cluster.run_for(60)
+        """
+        source_name, target_name = self._endpoint_name(source), self._endpoint_name(target)
+        one_way([source_name], [target_name])  # This rejects a cut from an endpoint to itself.
+        kind = self._parse_cut(cut)
+        action = CutAction(lambda _: self._cluster.cut(source_name, target_name, kind))
+        return self._arm(f"cut {source_name} -> {target_name} ({kind})", action, for_s)
+
+    def _endpoint_name(self, endpoint: Endpoint) -> str:
+        return _endpoint_name(self._cluster, self._deployment, endpoint)
+
+    def _parse_cut(self, cut: Cut | str) -> Cut:
+        self._deployment.require(f"a cut {self._event}", Capability.DIAL_MAP)
+        return Cut.parse(cut)
+
+    def _arm(self, fault: str, action: Action, for_s: float | None) -> TriggeredFault:
+        if for_s is not None:
+            self._deployment.timeouts.real_s(for_s, "for_s")  # This rejects an invalid duration.
+        armed = TriggeredFault(self._cluster, f"{fault} {self._event}", self._open_watch, action, for_s)
+        self._cluster._triggered_faults.append(armed)  # noqa: SLF001 - not for users
+        return armed
+
+
+def log_trigger(
+    cluster: "ClusterControls",
+    deployment: "Deployment",
+    pattern: str | re.Pattern[str],
+    node: Node | str | None,
+    after: int,
+) -> Trigger:
+    """Return the trigger of `Cluster.on_log`."""
+    expression = compile_log_pattern(pattern)
+    require_integer("after", after, least=0)
+    only = None if node is None else deployment.node(node)
+
+    def open_watch() -> LogWatch:
+        nodes = cluster.nodes if only is None else [only]
+        return LogWatch({node.name: node.log for node in nodes}, expression, after)
+
+    event = describe_log_event(expression.pattern, only.name if only else None, after)
+    return Trigger(cluster, deployment, event, open_watch)
+
+
+def message_trigger(
+    cluster: "ClusterControls",
+    deployment: "Deployment",
+    source: Endpoint | None,
+    target: Endpoint | None,
+    scope: CutScope,
+) -> Trigger:
+    """Return the trigger of `Cluster.on_message`."""
+    switch = require_switch(cluster.links, "cluster.on_message()").hosts.switch
+    selector = make_selector(scope.matching, scope.times, scope.after)
+    assert selector is not None
+    replace(Cut.BLACKHOLE, port=scope.port)  # This rejects an invalid port.
+    sources = cluster.names if source is None else [_endpoint_name(cluster, deployment, source)]
+    nodes = [node.name for node in cluster.nodes]
+    targets = nodes if target is None else [_endpoint_name(cluster, deployment, target)]
+    edges = [edge for edge in product(sources, targets) if edge[0] != edge[1]]
+    if not edges:
+        raise ValueError(f"expected a source and a target that differ, got {sources[0]} for both")
+
+    message = "a message"
+    if scope.matching is not None:
+        message += f" matching {getattr(scope.matching, 'pattern', scope.matching)!r}"
+    if scope.port is not None:
+        message += f" on port {scope.port}"
+    event = f"before {'a node' if target is None else targets[0]} receives {message}"
+    if source is not None:
+        event += f" from {sources[0]}"
+    if selector.after:
+        event += f", after the first {selector.after:,}"
+    open_watch = partial(MessageWatch, switch, edges, selector, scope.port, message)
+    return Trigger(cluster, deployment, event, open_watch)
+
+
+def _endpoint_name(cluster: "ClusterControls", deployment: "Deployment", endpoint: Endpoint) -> str:
+    name = deployment.name_of(endpoint)
+    if name not in cluster.names:
+        raise ValueError(f"expected one of {', '.join(cluster.names)}, got {name}")
+    return name
+
+
+def _name_or_default(node: Node | None) -> str:
+    return "the node" if node is None else node.name

@@ -1,0 +1,1 @@
+"""Faults that wait for a log line or a message, and cuts of single requests between nodes."""
