@@ -1,4 +1,4 @@
-"""harness: clusters, links, faults and what they are judged by."""
+"""The test harness: it starts systems under test, injects faults, and checks the results."""
 
 from typing import TYPE_CHECKING
 

@@ -1,1 +1,1 @@
-"""Suite on the judges of histories: pure, with no cluster."""
+"""Tests of the history checkers, which need no cluster."""

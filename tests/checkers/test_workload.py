@@ -162,7 +162,7 @@ def test_final_reads_are_retried_and_every_attempt_is_recorded(tmp_path: Path) -
 S1: Any = SimpleNamespace(name="s1")
 KEYS = ["a", "b", "c"]
 ENOUGH_WORK = 200
-"""Acknowledged operations: by then somebody has read a key that was deleted."""
+"""After this many acknowledged operations, some client has read a deleted key."""
 
 
 def database(directory: Path) -> sqlite3.Connection:
@@ -286,7 +286,7 @@ class Shelf(BaseHTTPRequestHandler):
     do_GET = do_PUT = do_POST = do_DELETE = answer  # noqa: N815 - as http.server calls them
 
     def log_message(self, *_: object) -> None:
-        """Nobody reads it."""
+        """Discard the access log."""
 
 
 def test_an_http_route_works_as_a_register_or_a_set() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal.harness.processes import launcher_client
-from tests.harness.warm_launchers import warm_launcher
+from tests.doubles.warm_launchers import warm_launcher
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import pytest
 
 from cutheal.harness.deterministic import kernel
 from cutheal.harness.deterministic.kernel import Job, NoKernel, find_kernel, required_directories
-from tests.plugin.warm_pytest import WITHOUT
+from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
 pytest_plugins = ["pytester"]
 
@@ -156,7 +156,9 @@ def test_failure_in_the_guest_is_reported_like_any_other(kernel_path, pytester, 
     )
     for name, value in {kernel.VARIABLE: str(kernel_path), "SHOP": "open", "SSH_TTY": "/dev/pts/7"}.items():
         monkeypatch.setenv(name, value)
-    result = pytester.runpytest_subprocess("--cutheal-deterministic=7", "-p", "no:randomly", *WITHOUT.split())
+    result = pytester.runpytest_subprocess(
+        "--cutheal-deterministic=7", "-p", "no:randomly", *DISABLED_PLUGINS.split()
+    )
     result.assert_outcomes(failed=1, passed=1)
     assert "assert 3 == 4" in result.stdout.str()
     again = "replay deterministically: *::test_three_are_four *--cutheal-deterministic=7*"

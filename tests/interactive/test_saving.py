@@ -26,7 +26,7 @@ from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedC
 from cutheal.harness.interactive.response_recorder import RESPONSES_FILE
 from cutheal.harness.search.run_protocol import RunOutcome
 from tests.interactive.conftest import ControlClient, running_cluster
-from tests.plugin.warm_pytest import WITHOUT, WarmPytest
+from tests.plugin.warm_pytest import DISABLED_PLUGINS, WarmPytest
 
 BUG = "raise  # the bug"
 STORE = f'''
@@ -65,7 +65,7 @@ STORE = ForeignProgram(Wsgi(make_app))
 def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[ControlClient, Path]]:
     """A client of a cluster that runs the buggy shop, and the directory in which it was started."""
     (tmp_path / "store.py").write_text(STORE)
-    monkeypatch.setenv("PYTEST_ADDOPTS", WITHOUT)
+    monkeypatch.setenv("PYTEST_ADDOPTS", DISABLED_PLUGINS)
     with running_cluster(["--program", "store.py:STORE", "--nodes", "2"], tmp_path) as client:
         yield client, tmp_path
 

@@ -12,10 +12,10 @@ import requests
 
 from cutheal import Command, Cut, ForeignProgram, Function, ProgramError, Unsupported, Wsgi
 from tests.doubles.peer import serving
-from tests.harness import neighbours
-from tests.harness.neighbours import Neighbour, answer_of
+from tests.netns import neighbor_server
+from tests.netns.neighbor_server import NeighborHandler, get_text
 
-SERVER = [sys.executable, neighbours.__file__, "{port}"]
+SERVER = [sys.executable, neighbor_server.__file__, "{port}"]
 NEIGHBOURS = ForeignProgram(Command(SERVER, netns=True))
 
 
@@ -75,7 +75,7 @@ def test_a_node_can_be_killed_paused_and_terminated(shared):
 
 
 def test_a_mock_server_of_the_test_can_be_cut_off(shared):
-    with serving(ThreadingHTTPServer(("127.0.0.1", 0), Neighbour)) as mock:
+    with serving(ThreadingHTTPServer(("127.0.0.1", 0), NeighborHandler)) as mock:
         s1 = shared["s1"]
 
         def fetch_mock():
@@ -103,14 +103,14 @@ def test_cuts_apply_to_a_client_on_its_own_host(shared):
     shop = shared.host("shop")
     orphan_that_fails_later = "(while kill -0 $$; do :; done; exit 4) & exit 0"
     assert shop.run(["sh", "-c", orphan_that_fails_later]).returncode == 0
-    fetch_s1 = [sys.executable, "-c", "import neighbours; print(neighbours.answer_of('s1:8000'))"]
-    env = ["env", f"PYTHONPATH={Path(neighbours.__file__).parent}"]
+    fetch_s1 = [sys.executable, "-c", "from neighbor_server import get_text; print(get_text('s1:8000'))"]
+    env = ["env", f"PYTHONPATH={Path(neighbor_server.__file__).parent}"]
     assert shop.run([*env, *fetch_s1]).stdout == "s1\n"
     with shop.enter():
         assert requests.get("http://s1:8000/", timeout=5).text == "s1"
         with shared.partition([shop, "s2"], ["s1", "s3"]):
-            assert answer_of("s1:8000") == "no answer"
-            assert answer_of("s2:8000") == "s2"
+            assert get_text("s1:8000") == "no answer"
+            assert get_text("s2:8000") == "s2"
             assert shop.run([*env, *fetch_s1]).stdout == "no answer\n"
     with shared.isolate("s1"):
         assert requests.get(f"http://{shared['s1'].address}/", timeout=5).text == "s1"  # no cut applies
@@ -179,7 +179,7 @@ def make_app(_node):
 
 
 def serve(node):
-    ThreadingHTTPServer((node.host, node.port), Neighbour).serve_forever()
+    ThreadingHTTPServer((node.host, node.port), NeighborHandler).serve_forever()
 
 
 def test_wsgi_and_function_nodes_support_netns(cluster_factory):

@@ -12,7 +12,7 @@ from zipfile import ZipFile
 import pytest
 
 from tests.pages import ROOT
-from tests.plugin.warm_pytest import WITHOUT
+from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
 pytestmark = [pytest.mark.slow, pytest.mark.takes_long]
 
@@ -75,7 +75,11 @@ def run(command: list[str], directory: Path = ROOT) -> str:
 
 
 PROJECT = {
-    "pytest.ini": f"[pytest]\nfilterwarnings = error\naddopts = --links=embedded --nodes=green {WITHOUT}\n",
+    "pytest.ini": f"""
+[pytest]
+filterwarnings = error
+addopts = --links=embedded --nodes=green {DISABLED_PLUGINS}
+""",
     "conftest.py": """
 from fixtures.orders import ORDERS
 
@@ -179,7 +183,7 @@ def test_project_packages_with_our_names_are_importable(editable: Environment, t
 
 def test_pypi_package_named_fixtures_is_not_shadowed(from_repository: Environment, tmp_path: Path) -> None:
     test = "import fixtures\n\ndef test_it_is_theirs(): assert fixtures.Fixture == 'theirs'\n"
-    write(tmp_path, {"test_theirs.py": test, "pytest.ini": f"[pytest]\naddopts = {WITHOUT}\n"})
+    write(tmp_path, {"test_theirs.py": test, "pytest.ini": f"[pytest]\naddopts = {DISABLED_PLUGINS}\n"})
     write(from_repository.site_packages, {"fixtures/__init__.py": "Fixture = 'theirs'\n"})
     try:
         run_tests(from_repository, tmp_path)

@@ -10,11 +10,11 @@ from textwrap import dedent
 import pytest
 
 from cutheal.harness.links.backends import find_server
-from tests.plugin.warm_pytest import NOTHING, WITHOUT, Run, WarmPytest
+from tests.plugin.warm_pytest import DEV_NULL, DISABLED_PLUGINS, Run, WarmPytest
 
-IMAGINED = Path(__file__).with_name("imagined.py")
+FAKE_SESSION = Path(__file__).with_name("fake_session.py")
 
-USE_IMAGINED = """
+INSTALL_FAKE_SESSION = """
 import importlib.util
 import sys
 
@@ -57,7 +57,7 @@ class InnerRun:
         """Start pytest in a separate process that the test can signal, optionally on a terminal."""
         words = [f"--basetemp={self.pytester.path / 'runpytest'}", *arguments]
         stdout, stderr = [terminal, terminal] if terminal else self._outputs
-        stdin, directory = terminal or NOTHING, self.pytester.path
+        stdin, directory = terminal or DEV_NULL, self.pytester.path
         return self._warm.start(words, directory=directory, stdin=stdin, stdout=stdout, stderr=stderr)
 
     def _run_here(self, arguments: Sequence[str]) -> pytest.RunResult:
@@ -70,7 +70,7 @@ class InnerRun:
 
     def prepare(self, *, test: str = "", ini: str = "") -> None:
         """Write the ini file, and the test if there is a new one."""
-        self.pytester.makeini(f"[pytest]\nfilterwarnings = error\naddopts = {WITHOUT}\n{ini}")
+        self.pytester.makeini(f"[pytest]\nfilterwarnings = error\naddopts = {DISABLED_PLUGINS}\n{ini}")
         if test:
             self.pytester.makepyfile(test_inner="import os\nimport pytest\n" + dedent(test))
 
@@ -112,7 +112,7 @@ def inner(
     temporary, notes = tmp_path / "tmp", tmp_path / "notes"
     temporary.mkdir()
     monkeypatch.setenv("TMPDIR", str(temporary))
-    monkeypatch.setenv("IMAGINED_NOTES", str(notes))
+    monkeypatch.setenv("INNER_RUN_NOTES", str(notes))
     for name in ("PYTEST_XDIST_WORKER", "PYTEST_XDIST_WORKER_COUNT", "PYTEST_XDIST_TESTRUNUID"):
         monkeypatch.delenv(name, raising=False)
     run = InnerRun(pytester, warm_pytest, temporary, notes)
@@ -121,10 +121,10 @@ def inner(
 
 
 @pytest.fixture
-def imagined(inner: InnerRun, monkeypatch: pytest.MonkeyPatch) -> InnerRun:
+def fake_run(inner: InnerRun, monkeypatch: pytest.MonkeyPatch) -> InnerRun:
     """An inner run with a fake session, which starts no processes and fails on demand."""
-    inner.pytester.makeconftest(USE_IMAGINED.format(path=str(IMAGINED)))
+    inner.pytester.makeconftest(INSTALL_FAKE_SESSION.format(path=str(FAKE_SESSION)))
     monkeypatch.setattr(tempfile, "tempdir", str(inner.temporary))
-    monkeypatch.setenv("IMAGINED_CLUSTERS", "1")  # `forks.py` need not have a launcher ready
+    monkeypatch.setenv("USES_FAKE_SESSION", "1")  # `pytest_fork_server.py` need not have a launcher ready
     inner.has_own_process = False
     return inner

@@ -78,25 +78,25 @@ USES = {
 @pytest.mark.parametrize("arguments", [[], ["-n1"]])
 @pytest.mark.parametrize("use", USES)
 def test_first_use_prints_the_seed_once_and_reports_failures(
-    imagined: InnerRun, use: str, arguments: list[str]
+    fake_run: InnerRun, use: str, arguments: list[str]
 ) -> None:
-    result = imagined(*arguments, test=USES[use])
+    result = fake_run(*arguments, test=USES[use])
     result.assert_outcomes(failed=1)
     [seed] = re.findall(r"^cutheal: links .* seed (\d+)", result.stdout.str(), re.MULTILINE)
-    assert any(f"seed={seed} " in note for note in imagined.notes)
+    assert any(f"seed={seed} " in note for note in fake_run.notes)
     result.stdout.fnmatch_lines([f"* --cutheal-seed {seed} *", "cutheal: *index.html"])
 
 
-def test_in_process_runs_of_pytester_can_each_activate_the_plugin(imagined: InnerRun) -> None:
+def test_in_process_runs_of_pytester_can_each_activate_the_plugin(fake_run: InnerRun) -> None:
     """The outer run never activates the plugin, so pytester unloads its modules after each inner run."""
-    imagined.prepare(
+    fake_run.prepare(
         test="""
         pytest_plugins = ["pytester"]
         def test_twice(pytester):
             pytester.makepyfile("def test_a(): pass")
             for _ in range(2):
-                pytester.runpytest_inprocess("--cutheal-links=embedded", *WITHOUT).assert_outcomes(passed=1)
-        WITHOUT = ["-pno:hypothesispytest", "-pno:anyio"]
+                pytester.runpytest_inprocess("--cutheal-links=embedded", *DISABLED).assert_outcomes(passed=1)
+        DISABLED = ["-pno:hypothesispytest", "-pno:anyio"]
         """
     )
-    imagined.pytester.run(sys.executable, "-m", "pytest").assert_outcomes(passed=1)
+    fake_run.pytester.run(sys.executable, "-m", "pytest").assert_outcomes(passed=1)

@@ -22,54 +22,54 @@ OF_A_TEST = {"skipped", "error", "failure", "system-out", "system-err"}
 
 
 def test_failures_reach_the_index_junit_file_and_github_summary(
-    imagined: InnerRun, monkeypatch: pytest.MonkeyPatch
+    fake_run: InnerRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The JUnit file is valid XML whatever a test prints, and only the suite has properties.
 
     GitHub removes generated images from a job summary, so the timeline there is plain text.
     """
-    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(imagined.pytester.path / "summary"))
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(fake_run.pytester.path / "summary"))
     test = r"""
         @pytest.mark.parametrize("tea", ["<b>green", "a bell \a, half a pair \ud800"])
         def test_fails(cluster, tea):
             assert [tea] == ["white"]
         """
-    imagined("--bundles=kept", "--junit-xml=junit.xml", "-n1", test=test)
-    kept = imagined.pytester.path / "kept"
+    fake_run("--bundles=kept", "--junit-xml=junit.xml", "-n1", test=test)
+    kept = fake_run.pytester.path / "kept"
     links = re.findall(r'<h2><a href="([^"]+)">([^<]*)', (kept / "index.html").read_text())
     assert unescape(links[0][1]).startswith("[tea] was ['<b>green'], ")
     pages = [str(kept / unquote(link)) for link, _ in links]
     assert len([page for page in pages if Path(page).is_file()]) == 2
-    junit = ET.parse(imagined.pytester.path / "junit.xml")
+    junit = ET.parse(fake_run.pytester.path / "junit.xml")
     assert {part.tag for test in junit.iter("testcase") for part in test} <= OF_A_TEST
     properties = [tuple(each.attrib.values()) for each in junit.iterfind("testsuite/properties/property")]
     assert properties == [("cutheal_report", page) for page in pages]
-    summary = (imagined.pytester.path / "summary").read_text()
+    summary = (fake_run.pytester.path / "summary").read_text()
     assert set(re.findall(r"<(\w+)", summary)) == {"h3", "p", "code", "pre"}
     assert summary.count("isolate s1") == 2
 
 
-def test_legacy_junit_families_get_properties_on_each_test(imagined: InnerRun) -> None:
-    imagined("--junit-xml=junit.xml", test=FAILS, ini="junit_family = xunit1")
-    junit = ET.parse(imagined.pytester.path / "junit.xml")
+def test_legacy_junit_families_get_properties_on_each_test(fake_run: InnerRun) -> None:
+    fake_run("--junit-xml=junit.xml", test=FAILS, ini="junit_family = xunit1")
+    junit = ET.parse(fake_run.pytester.path / "junit.xml")
     properties = [tuple(each.attrib.values()) for each in junit.iterfind(".//testcase/properties/property")]
-    [page] = imagined.pytester.path.glob(".pytest_cache/d/cutheal/*/report.html")
+    [page] = fake_run.pytester.path.glob(".pytest_cache/d/cutheal/*/report.html")
     assert {("requirement", "R9"), ("cutheal_report", str(page))} <= {*properties}
 
 
 @pytest.mark.parametrize("has_git", [True, False])
 def test_github_annotation_uses_the_path_in_the_repository(
-    imagined: InnerRun, monkeypatch: pytest.MonkeyPatch, has_git: bool
+    fake_run: InnerRun, monkeypatch: pytest.MonkeyPatch, has_git: bool
 ) -> None:
     """pytest's rootdir may be a subdirectory. Without `.git`, the workspace is the repository root."""
-    repository = imagined.pytester.path
+    repository = fake_run.pytester.path
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_WORKSPACE", str(repository.parent if has_git else repository))
     if has_git:
-        imagined.pytester.mkdir(".git")
-    imagined.prepare(test=FAILS)
-    (imagined.pytester.mkdir("shop") / "test_orders.py").write_text("def test_fails(cluster): assert False")
-    result = imagined("--rootdir=shop", "shop/test_orders.py")
+        fake_run.pytester.mkdir(".git")
+    fake_run.prepare(test=FAILS)
+    (fake_run.pytester.mkdir("shop") / "test_orders.py").write_text("def test_fails(cluster): assert False")
+    result = fake_run("--rootdir=shop", "shop/test_orders.py")
     place = "file=shop/test_orders.py,line=1,title=test_orders.py%3A%3Atest_fails"
     result.stdout.fnmatch_lines([f"::error {place}::assert False; report: */report.html"])
 
@@ -87,16 +87,16 @@ def test_xdist_group_suffix_is_removed_from_test_ids(nodeid: str, name: str) -> 
     assert without_group(nodeid) == name
 
 
-def test_rerun_command_finds_a_test_in_a_directory_with_an_at_sign(imagined: InnerRun) -> None:
+def test_rerun_command_finds_a_test_in_a_directory_with_an_at_sign(fake_run: InnerRun) -> None:
     """pytest reads an argument that begins with `@` as a file, and xdist uses `@` for groups."""
-    directory = imagined.pytester.mkdir("@shop")
+    directory = fake_run.pytester.mkdir("@shop")
     marks = "import pytest\npytestmark = [pytest.mark.xdist_group('slow'), pytest.mark.requirement('R9')]"
     (directory / "test_orders.py").write_text(f"{marks}\ndef test_fails(cluster): assert False")
-    result = imagined("-n1", "--dist=loadgroup", "--requirements=R9", "./@shop/test_orders.py")
+    result = fake_run("-n1", "--dist=loadgroup", "--requirements=R9", "./@shop/test_orders.py")
     again = "./@shop/test_orders.py::test_fails"
     result.stdout.fnmatch_lines([f"run it again: * pytest {again} *"])
     assert "R9   @shop/test_orders.py::test_fails: 1 failed" in result.stdout.lines
-    imagined(again).assert_outcomes(failed=1)
+    fake_run(again).assert_outcomes(failed=1)
 
 
 LOGS_WORKFLOW_COMMANDS = r"""

@@ -18,18 +18,18 @@ def test_fails(cluster):
 """
 
 
-def test_every_failed_test_with_access_to_a_cluster_reports_it(imagined: InnerRun) -> None:
+def test_every_failed_test_with_access_to_a_cluster_reports_it(fake_run: InnerRun) -> None:
     """This includes a failed setup and a module-scoped cluster. A crashed node's log is shown too."""
-    result = imagined(
+    result = fake_run(
         test="""
-        from cutheal.harness.cluster.session import WORLD
+        from cutheal.harness.cluster.session import FAKE
         @pytest.fixture
         def registered(cluster): raise RuntimeError("no answer")
         @pytest.fixture(scope="module")
         def shared(cluster_factory_module): return cluster_factory_module()
         def test_never_begins(registered): pass
         def test_uses(shared):
-            WORLD.crashed = "s2"
+            FAKE.crashed = "s2"
             assert False
         def test_does_not(): assert False
         """
@@ -41,26 +41,26 @@ def test_every_failed_test_with_access_to_a_cluster_reports_it(imagined: InnerRu
     assert result.stdout.str().count("links cut:") == 2
 
 
-def test_rerun_command_selects_the_test_with_the_same_options(imagined: InnerRun) -> None:
+def test_rerun_command_selects_the_test_with_the_same_options(fake_run: InnerRun) -> None:
     """The command is quoted for the shell, and its path is relative to where pytest was started."""
     test = """
         @pytest.mark.parametrize("text", ["a b"])
         def test_fails(cluster, text): assert text == "c"
         """
-    imagined.pytester.makepyfile(
+    fake_run.pytester.makepyfile(
         shop="from cutheal.harness.programs.nodecore import Nodecore\nSHOP = Nodecore()"
     )
-    imagined.pytester.makeconftest("def pytest_addoption(parser): parser.addoption('--db')")
+    fake_run.pytester.makeconftest("def pytest_addoption(parser): parser.addoption('--db')")
     own = ["--db=redis", "-ctox.ini"]
     words = ["--trials=2", "--nodes=2", "--cluster-seed=3", "--program=shop.py:SHOP"]
-    result = imagined(*own, *words, test=test)
+    result = fake_run(*own, *words, test=test)
     again = (
         "pytest 'test_inner.py::test_fails[a b-trial2]' -c tox.ini --db=redis --cutheal-seed 3"
         " --cutheal-time-scale 0.05 --cutheal-links toxiproxy --cutheal-program shop.py:SHOP"
         " --cutheal-nodes 2 --cutheal-trials 2"
     )
     assert f"run it again: {again}" in [" ".join(line.split()) for line in result.stdout.lines]
-    rerun = imagined(*["test_inner.py::test_fails[a b-trial2]", "--trials=2"])
+    rerun = fake_run(*["test_inner.py::test_fails[a b-trial2]", "--trials=2"])
     rerun.assert_outcomes(failed=1)
 
 
@@ -75,7 +75,7 @@ def test_rerun_command_selects_the_test_with_the_same_options(imagined: InnerRun
     ],
 )
 def test_rerun_command_omits_a_time_scale_that_a_mark_overrides(
-    imagined: InnerRun, words: list[str], ini: str, alone: str | None, in_company: str
+    fake_run: InnerRun, words: list[str], ini: str, alone: str | None, in_company: str
 ) -> None:
     """It stays if another cluster of the test uses it, or if omitting it would change the run."""
     test = """
@@ -83,20 +83,20 @@ def test_rerun_command_omits_a_time_scale_that_a_mark_overrides(
         def test_alone(cluster): assert False
         def test_in_company(cluster, cluster_factory): assert not cluster_factory()
         """
-    result = imagined(*words, test=test, ini=ini)
+    result = fake_run(*words, test=test, ini=ini)
     commands = [line.split() for line in result.stdout.lines if line.startswith("run it again:")]
     said = [dict(pairwise(command)).get("--cutheal-time-scale") for command in commands]
     assert said == [alone, in_company]
 
 
-def test_reporting_errors_do_not_hide_the_failure(imagined: InnerRun) -> None:
+def test_reporting_errors_do_not_hide_the_failure(fake_run: InnerRun) -> None:
     """The failure is shown even if the cluster cannot be queried and the logs cannot be copied."""
-    result = imagined(
+    result = fake_run(
         "--bundles=test_inner.py/logs",
         test="""
         def test_fails(cluster):
-            from cutheal.harness.cluster.session import WORLD
-            WORLD.cannot_be_asked = True
+            from cutheal.harness.cluster.session import FAKE
+            FAKE.is_unreachable = True
             assert "the test's own reason" == ""
         """,
     )
@@ -104,7 +104,7 @@ def test_reporting_errors_do_not_hide_the_failure(imagined: InnerRun) -> None:
         [
             "*the test's own reason*",
             "*- cluster -*",
-            "cannot query the cluster: ConnectionError: nobody answers",
+            "cannot query the cluster: ConnectionError: no node responds",
             "*- not all logs could be copied -*",
             "*Not a directory: *",
         ]
@@ -127,11 +127,11 @@ def test_bundle_returns_the_original_paths_after_a_failed_write(tmp_path: Path) 
     assert "No such file" in str(bundle.write_error)
 
 
-def test_bundles_are_written_to_the_configured_directory(imagined: InnerRun) -> None:
+def test_bundles_are_written_to_the_configured_directory(fake_run: InnerRun) -> None:
     """The suggested commands can be pasted even if the directory name contains a space."""
     for _ in range(2):
-        imagined("--bundles=red runs", test=FAILS)
-    [bundle] = (imagined.pytester.path / "red runs").glob("*/")
+        fake_run("--bundles=red runs", test=FAILS)
+    [bundle] = (fake_run.pytester.path / "red runs").glob("*/")
     assert bundle.name.startswith("test_inner.py-test_fails-")
     names = "history.jsonl report.html report.svg report.txt run.json s1.log s1.metrics s2.log s3.log"
     assert sorted(path.name for path in bundle.iterdir()) == [*names.split(), "schedule.json"]
@@ -142,8 +142,8 @@ def test_bundles_are_written_to_the_configured_directory(imagined: InnerRun) -> 
     assert f"cutheal check '{bundle / 'history.jsonl'}' --model" in report
 
 
-def test_passing_test_prints_no_report(imagined: InnerRun) -> None:
-    result = imagined(
+def test_passing_test_prints_no_report(fake_run: InnerRun) -> None:
+    result = fake_run(
         "-rA",
         test="""
         def test_passes(cluster): pass
@@ -153,12 +153,12 @@ def test_passing_test_prints_no_report(imagined: InnerRun) -> None:
     )
     result.assert_outcomes(passed=1, xfailed=1)
     result.stdout.no_fnmatch_line("*links cut*")
-    assert not (imagined.pytester.path / ".pytest_cache" / "d" / "cutheal").exists()
+    assert not (fake_run.pytester.path / ".pytest_cache" / "d" / "cutheal").exists()
 
 
-def test_process_that_hit_the_open_file_limit_is_named(imagined: InnerRun) -> None:
+def test_process_that_hit_the_open_file_limit_is_named(fake_run: InnerRun) -> None:
     """To its clients, the limit looks like a fault. A limit hit during an earlier test is not reported."""
-    result = imagined(
+    result = fake_run(
         test="""
         def test_lacks(cluster):
             (cluster.directory / "toxiproxy-1.log").write_text("accept: too many open files")

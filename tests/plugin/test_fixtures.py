@@ -7,8 +7,8 @@ from tests.plugin.conftest import InnerRun
 SESSION = "session worker=main links=auto time_scale=0.05 seed=7 node_log_level=info keep=False"
 
 
-def test_default_cluster_has_three_nodes_and_is_cleaned_up(imagined: InnerRun) -> None:
-    result = imagined(
+def test_default_cluster_has_three_nodes_and_is_cleaned_up(fake_run: InnerRun) -> None:
+    result = fake_run(
         *("--cluster-seed=7", "-p", "no:xdist"),
         test="""
         def test_without(): pass
@@ -18,7 +18,7 @@ def test_default_cluster_has_three_nodes_and_is_cleaned_up(imagined: InnerRun) -
     )
     result.assert_outcomes(passed=3)
     one, two = "test_inner.py::test_one", "test_inner.py::test_two"
-    assert imagined.notes == [
+    assert fake_run.notes == [
         SESSION,
         f"cluster of {one}: nodes=3 profile=documented config={{}}",
         f"kept cluster of {one}",
@@ -29,9 +29,9 @@ def test_default_cluster_has_three_nodes_and_is_cleaned_up(imagined: InnerRun) -
     ]
 
 
-def test_closest_cluster_mark_wins(imagined: InnerRun) -> None:
+def test_closest_cluster_mark_wins(fake_run: InnerRun) -> None:
     """Marks are merged. A parameter overrides its function, which overrides its module and `--nodes`."""
-    result = imagined(
+    result = fake_run(
         "--nodes=4",
         test="""
         pytestmark = pytest.mark.cluster(profile="corrected", config={"timings.verify_s": 10})
@@ -43,7 +43,7 @@ def test_closest_cluster_mark_wins(imagined: InnerRun) -> None:
         """,
     )
     result.assert_outcomes(passed=3)
-    made = [note.split(": ", 1)[1] for note in imagined.notes if note.startswith("cluster of")]
+    made = [note.split(": ", 1)[1] for note in fake_run.notes if note.startswith("cluster of")]
     assert made == [
         "nodes=5 profile=corrected config={'timings.verify_s': 10}",
         "nodes=1 profile=corrected config={'timings.verify_s': 10}",
@@ -51,8 +51,8 @@ def test_closest_cluster_mark_wins(imagined: InnerRun) -> None:
     ]
 
 
-def test_factories_close_at_the_end_of_their_scope(imagined: InnerRun) -> None:
-    result = imagined(
+def test_factories_close_at_the_end_of_their_scope(fake_run: InnerRun) -> None:
+    result = fake_run(
         test="""
         def test_one(cluster_factory, cluster_factory_module, cluster_factory_session):
             cluster_factory(nodes=1); cluster_factory(nodes=2)
@@ -63,7 +63,7 @@ def test_factories_close_at_the_end_of_their_scope(imagined: InnerRun) -> None:
     )
     result.assert_outcomes(passed=2)
     one, two = "test_inner.py::test_one", "test_inner.py::test_two"
-    assert [note for note in imagined.notes if note.startswith("closed")] == [
+    assert [note for note in fake_run.notes if note.startswith("closed")] == [
         f"closed cluster of {one}",
         f"closed cluster of {one}",
         f"closed cluster of {two}",
@@ -72,19 +72,19 @@ def test_factories_close_at_the_end_of_their_scope(imagined: InnerRun) -> None:
     ]
 
 
-def test_waiting_for_slots_is_reported(imagined: InnerRun) -> None:
+def test_waiting_for_slots_is_reported(fake_run: InnerRun) -> None:
     test = """
         @pytest.fixture
         def crowded():
-            from cutheal.harness.cluster.session import WORLD
-            WORLD.waits = "waiting for 3 of 4 slots, held by gw0"
+            from cutheal.harness.cluster.session import FAKE
+            FAKE.waits = "waiting for 3 of 4 slots, held by gw0"
         def test_waits(crowded, cluster): pass
         """
     told = (
         "cutheal: tests that waited for slots: 1, first test_inner.py::test_waits: waiting for 3 of 4 slots*"
     )
-    imagined(test=test).stdout.fnmatch_lines([told])
-    imagined("-n1").stdout.fnmatch_lines([told])
+    fake_run(test=test).stdout.fnmatch_lines([told])
+    fake_run("-n1").stdout.fnmatch_lines([told])
 
 
 # Programs by mark, option and ini setting.
@@ -122,23 +122,23 @@ def test_program_ini_setting_reaches_the_workers(inner: InnerRun, pytester: pyte
 @pytest.mark.parametrize(
     ("name", "values"),
     [
-        ("shop.py:NOTHING", ["NOTHING"]),
+        ("shop.py:DEV_NULL", ["DEV_NULL"]),
         ("shop.py:make_app", ["shop.py:make_app", "function make_app"]),
         ("nowhere:SHOP", ["nowhere"]),
         ("wrong.py:SHOP", ["wrong.py:SHOP", "ModuleNotFoundError", "nothing_of_that_name"]),
     ],
 )
 def test_program_that_cannot_be_loaded_is_reported(
-    imagined: InnerRun, pytester: pytest.Pytester, name: str, values: list[str]
+    fake_run: InnerRun, pytester: pytest.Pytester, name: str, values: list[str]
 ) -> None:
     pytester.makepyfile(shop=SHOP, wrong="import nothing_of_that_name")
-    done = imagined("--program", name, test=ASKS)
+    done = fake_run("--program", name, test=ASKS)
     done.stdout.fnmatch_lines([f"--cutheal-program: *{'*'.join(values)}*"])
     done.stdout.no_fnmatch_line("*Traceback*")
 
 
 def test_speed_in_a_mark_applies_to_the_configured_program(
-    imagined: InnerRun, pytester: pytest.Pytester
+    fake_run: InnerRun, pytester: pytest.Pytester
 ) -> None:
     """The mark is validated against that program, not nodecore. The program must use namespaces."""
     programs = """
@@ -148,8 +148,8 @@ SLOW = ForeignProgram(Command(["shop", "{port}"]))
 """
     pytester.makepyfile(shop=programs)
     test = "@pytest.mark.cluster(speed=10)\ndef test_it(cluster): pass"
-    imagined("--program", "shop.py:FAST", test=test).assert_outcomes(passed=1)
-    imagined("--program", "shop.py:SLOW", test=test).stdout.fnmatch_lines(["*speed=10: *netns=True*shop*"])
+    fake_run("--program", "shop.py:FAST", test=test).assert_outcomes(passed=1)
+    fake_run("--program", "shop.py:SLOW", test=test).stdout.fnmatch_lines(["*speed=10: *netns=True*shop*"])
 
 
 def test_startup_crash_shows_the_program_output_without_a_traceback(

@@ -17,19 +17,19 @@ SHARDED = """
 @pytest.mark.parametrize("n", range(6))
 def test_a(cluster, n):
     import sys
-    from cutheal.harness.cluster.session import WORLD
-    WORLD.note(f"ran in {sys.executable}")
+    from cutheal.harness.cluster.session import FAKE
+    FAKE.note(f"ran in {sys.executable}")
 """
 
 NOT_FOR_EVER = "--max-worker-restart=2"
-"""With --tx xdist replaces a worker that cannot start without end, unless it is told how often."""
+"""Without a limit, xdist endlessly replaces a --tx worker that cannot start."""
 
 SSH = """#!/bin/sh
 for command; do :; done
 sh -c "$command"
 exit $?
 """
-"""What a far host would run is run here, by a process that is not the controller."""
+"""A fake `ssh`, which runs the remote command on this machine."""
 
 
 def make_second_python(directory: Path) -> Path:
@@ -42,7 +42,7 @@ def make_second_python(directory: Path) -> Path:
 
 
 def test_a_suite_runs_in_two_interpreters_and_over_ssh(
-    imagined: InnerRun, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fake_run: InnerRun, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The ssh target is this machine. Its workers detect that and share the run's directory."""
     ssh = tmp_path / "bin" / "ssh"
@@ -50,16 +50,16 @@ def test_a_suite_runs_in_two_interpreters_and_over_ssh(
     ssh.write_text(SSH)
     ssh.chmod(0o755)
     monkeypatch.setenv("PATH", f"{ssh.parent}{os.pathsep}{os.environ['PATH']}")
-    imagined.prepare(test=SHARDED)
-    far = shutil.copytree(imagined.pytester.path, tmp_path / "far")
+    fake_run.prepare(test=SHARDED)
+    far = shutil.copytree(fake_run.pytester.path, tmp_path / "far")
     second_python = make_second_python(tmp_path / "second")
     python = f"python={quote(str(second_python))}"
     gateways = ["popen//id=one", f"popen//id=two//{python}", f"ssh=far//{python}//chdir={far}//id=three"]
-    result = imagined("--dist=load", NOT_FOR_EVER, *(f"--tx={gateway}" for gateway in gateways))
+    result = fake_run("--dist=load", NOT_FOR_EVER, *(f"--tx={gateway}" for gateway in gateways))
     result.assert_outcomes(passed=6)
-    ran_in = {note.removeprefix("ran in ") for note in imagined.notes if note.startswith("ran in ")}
+    ran_in = {note.removeprefix("ran in ") for note in fake_run.notes if note.startswith("ran in ")}
     assert ran_in == {sys.executable, str(second_python)}
-    directories = [Path(directory) for directory in imagined.directories]
+    directories = [Path(directory) for directory in fake_run.directories]
     assert {directory.name for directory in directories} == {"one", "two", "three"}
     assert len({directory.parent for directory in directories}) == 1
 

@@ -6,7 +6,7 @@ import pytest
 
 from cutheal.fixtures.header import NODE_COVERAGE_HINT
 from cutheal.harness.loopback import exempt_loopback_from_proxy
-from tests.harness.installing.conftest import script
+from tests.commands.installing.conftest import script
 from tests.plugin.conftest import InnerRun
 
 SCRIPT = "#!/bin/sh\necho toxiproxy-server version 9.8.7\n"
@@ -21,12 +21,12 @@ def no_server(inner: InnerRun, monkeypatch: pytest.MonkeyPatch) -> InnerRun:
 
 
 def test_header_names_backend_time_scale_seed_and_slots(
-    imagined: InnerRun, monkeypatch: pytest.MonkeyPatch
+    fake_run: InnerRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only the controller prints it, with the version that the backend itself reports."""
-    server = script(imagined.pytester.path / "toxiproxy-server", SCRIPT)
+    server = script(fake_run.pytester.path / "toxiproxy-server", SCRIPT)
     monkeypatch.setenv("TOXIPROXY_SERVER", str(server))
-    result = imagined("--cluster-seed=12", "-n1", test="def test_a(): pass")
+    result = fake_run("--cluster-seed=12", "-n1", test="def test_a(): pass")
     result.stdout.fnmatch_lines(
         [f"cutheal: links toxiproxy 9.8.7 ({server}), time scale 0.05, seed 12, slots *"]
     )
@@ -34,14 +34,14 @@ def test_header_names_backend_time_scale_seed_and_slots(
 
 
 def test_asking_for_toxiproxy_where_none_runs_is_a_usage_error(
-    imagined: InnerRun, no_server: InnerRun, monkeypatch: pytest.MonkeyPatch
+    fake_run: InnerRun, no_server: InnerRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     nowhere = no_server("--links=toxiproxy", test="def test_a(): pass")
     assert nowhere.ret == pytest.ExitCode.USAGE_ERROR
     nowhere.stderr.fnmatch_lines(["ERROR: --cutheal-links=toxiproxy: *`cutheal toxiproxy install`*"])
-    server = script(imagined.pytester.path / "toxiproxy-server", "#!/bin/sh\nexit 3\n")
+    server = script(fake_run.pytester.path / "toxiproxy-server", "#!/bin/sh\nexit 3\n")
     monkeypatch.setenv("TOXIPROXY_SERVER", str(server))
-    broken = imagined("--links=toxiproxy")
+    broken = fake_run("--links=toxiproxy")
     broken.stderr.fnmatch_lines([f"ERROR: --cutheal-links=toxiproxy: {server} *"])
 
 
@@ -100,7 +100,7 @@ def test_invalid_toxiproxy_path_fails_only_cluster_tests(
     result.stdout.no_fnmatch_line("During handling*")
 
 
-# What the environment of a run may have: a proxy that knows nothing of loopback, Python that buffers.
+# HTTP proxy variables and output buffering in the environment
 
 
 def test_cut_affects_a_client_despite_proxy_variables(
@@ -156,7 +156,7 @@ def test_command_output_reaches_its_log_unbuffered(inner: InnerRun, monkeypatch:
     result.assert_outcomes(passed=1)
 
 
-# What the plugin costs those who do not use it: nothing is started, nothing of the harness imported.
+# Runs that do not use the plugin start nothing, and do not import the harness.
 
 HEAVY = (
     "cutheal.harness",

@@ -60,7 +60,7 @@ def test_exception_in_the_operation_is_raised_in_the_test(cluster: Cluster, load
     assert raised.value.__notes__ == ["raised by a load's operation, in the thread of client 0"]
 
 
-IMAGINED_CLUSTER = """
+FAKE_CLUSTER = """
 from pathlib import Path
 from types import SimpleNamespace as Namespace
 
@@ -95,16 +95,16 @@ def cluster():
 """
 
 
-def test_results_include_both_workers_and_survive_a_crash(imagined: InnerRun) -> None:
+def test_results_include_both_workers_and_survive_a_crash(fake_run: InnerRun) -> None:
     """One load runs on both workers, and the worker of a second load crashes partway through.
 
     The table and the results include both, with everything that the crashed worker had recorded.
     """
-    result = imagined(
+    result = fake_run(
         "-n2",
         "--max-worker-restart=0",
         "--load-json=out/loads.json",
-        test=IMAGINED_CLUSTER
+        test=FAKE_CLUSTER
         + """
 @pytest.mark.load(ask, clients=4, rate_per_real_s=40, spread=True)
 def test_spread(cluster, load):
@@ -127,7 +127,7 @@ def test_dies(cluster, load):
 """,
     )
     result.assert_outcomes(passed=1, failed=1)
-    written = json.loads((imagined.pytester.path / "out" / "loads.json").read_text())
+    written = json.loads((fake_run.pytester.path / "out" / "loads.json").read_text())
     loads = {load["test"].partition("::")[2]: load for load in written["loads"]}
     spread, died = loads["test_spread"], loads["test_dies"]
     assert (spread["problems"], len(spread["workers"]), spread["conditions"]["workers"]) == ([], 2, 2)

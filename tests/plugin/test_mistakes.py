@@ -58,19 +58,19 @@ def test_invalid_call_gives_one_line_at_the_call_site(
         assert re.findall(r"^(\S+):\d+: in ", shown, re.MULTILINE)[1:] == ["<string>"], shown
 
 
-def test_scope_mismatch_suggests_the_wider_fixture(imagined: InnerRun) -> None:
+def test_scope_mismatch_suggests_the_wider_fixture(fake_run: InnerRun) -> None:
     fixture = """
 @pytest.fixture(scope="session")
 def shop(cluster): return cluster
 
 def test_shop(shop): pass
 """
-    result = imagined(test=fixture)
+    result = fake_run(test=fixture)
     result.assert_outcomes(errors=1)
     result.stdout.fnmatch_lines(["use this fixture instead: *cluster_factory_session(...)"])
 
 
-def test_cluster_mark_without_the_cluster_fixture_is_reported(imagined: InnerRun) -> None:
+def test_cluster_mark_without_the_cluster_fixture_is_reported(fake_run: InnerRun) -> None:
     """The cluster comes from a factory, which takes its own arguments and ignores the mark."""
     test = """
 @pytest.fixture
@@ -79,7 +79,7 @@ def shop(cluster_factory): return cluster_factory(nodes=1)
 @pytest.mark.cluster(nodes=2)
 def test_shop(shop): assert len(shop.nodes) == 1
 """
-    result = imagined(test=test)
+    result = fake_run(test=test)
     result.assert_outcomes(passed=1)
     result.stdout.fnmatch_lines(
         ["cutheal: * `cluster` mark *: 1, first *::test_shop: * cluster_factory(...)*"]

@@ -142,8 +142,8 @@ def test_requirements_are_numbered_from_r1_to_r28() -> None:
     assert parse_requirements("R24, R2,R21 - R23b") == ("R2", "R21", "R22", "R23", "R23b", "R24")
 
 
-def test_invalid_option_is_shown_as_a_usage_error(imagined: InnerRun) -> None:
-    result = imagined("--time-scale=0.001", test="def test_a(): pass")
+def test_invalid_option_is_shown_as_a_usage_error(fake_run: InnerRun) -> None:
+    result = fake_run("--time-scale=0.001", test="def test_a(): pass")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     assert says(result.stderr.lines[0], "ERROR", "--cutheal-time-scale", "0.02", "0.001")
     result.stdout.no_fnmatch_line("*test_a*")
@@ -194,14 +194,14 @@ def test_extended(cluster): assert len(cluster) == 2
 """As pytest has it: a fixture extends the one of the same name."""
 
 
-def test_same_named_marks_on_other_tests_are_not_validated(imagined: InnerRun) -> None:
+def test_same_named_marks_on_other_tests_are_not_validated(fake_run: InnerRun) -> None:
     """This also holds beside tests that use cutheal, and with strict markers."""
-    imagined.pytester.makepyfile(test_ours=OURS)
-    result = imagined("--strict-markers", test=OF_THE_PROJECT)
+    fake_run.pytester.makepyfile(test_ours=OURS)
+    result = fake_run("--strict-markers", test=OF_THE_PROJECT)
     result.assert_outcomes(passed=3)
 
 
-def test_invalid_mark_fails_only_its_test_with_one_line(imagined: InnerRun) -> None:
+def test_invalid_mark_fails_only_its_test_with_one_line(fake_run: InnerRun) -> None:
     """The error names the mark, the expected value and the given one. No cluster starts for the test.
 
     An `xfail` mark does not hide the error.
@@ -228,12 +228,12 @@ def test_invalid_mark_fails_only_its_test_with_one_line(imagined: InnerRun) -> N
     }
     tests = [f"@pytest.mark.{mark}\ndef test_{n}(cluster): pass\n" for n, mark in enumerate(wrong)]
     tests[0] = f"@pytest.mark.xfail\n{tests[0]}"
-    result = imagined("-n1", test="\n".join([*tests, "def test_right(cluster): pass"]))
+    result = fake_run("-n1", test="\n".join([*tests, "def test_right(cluster): pass"]))
     result.assert_outcomes(passed=1, errors=len(wrong))
     one_line = r"ERROR at setup of test_\d+ _+\n(?:\[gw\d\].*\n)?(.*)\n(?=[_=]{9})"
     assert len(lines := re.findall(one_line, result.stdout.str())) == len(wrong)
     assert [values for values in wrong.values() if not any(says(line, *values) for line in lines)] == []
-    assert [note for note in imagined.notes if note.startswith("cluster of")] == [
+    assert [note for note in fake_run.notes if note.startswith("cluster of")] == [
         "cluster of test_inner.py::test_right: nodes=3 profile=documented config={}"
     ]
 

@@ -15,7 +15,7 @@ KILLED = """
 import psutil
 def test_killed(cluster):
     pids = [str(process.pid) for process in psutil.Process().children(recursive=True)]
-    with open(os.environ["IMAGINED_NOTES"], "a") as notes: notes.write(" ".join(pids) + "\\n")
+    with open(os.environ["INNER_RUN_NOTES"], "a") as notes: notes.write(" ".join(pids) + "\\n")
     cluster.nodes[0].pause()
     os.kill(os.getpid(), 9)
 def test_rest(cluster): pass

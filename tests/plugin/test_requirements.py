@@ -17,8 +17,8 @@ class TestFlap:
 """
 
 
-def test_a_requirement_without_a_passed_test_fails_the_run(imagined: InnerRun) -> None:
-    result = imagined("--requirements=R9,R10,R23-R24", "-n2", "--dist=loadscope", test=COVERED)
+def test_a_requirement_without_a_passed_test_fails_the_run(fake_run: InnerRun) -> None:
+    result = fake_run("--requirements=R9,R10,R23-R24", "-n2", "--dist=loadscope", test=COVERED)
     result.stdout.fnmatch_lines(
         [
             "*= requirements =*",
@@ -32,12 +32,12 @@ def test_a_requirement_without_a_passed_test_fails_the_run(imagined: InnerRun) -
         ]
     )
     assert result.ret == 1
-    assert imagined("--requirements=R9,R10").ret == 0
+    assert fake_run("--requirements=R9,R10").ret == 0
 
 
-def test_without_a_list_every_requirement_counts(imagined: InnerRun) -> None:
+def test_without_a_list_every_requirement_counts(fake_run: InnerRun) -> None:
     """The table has all 29 rows. Neither a failed test nor an empty run meets a requirement."""
-    result = imagined("--requirements", test="@pytest.mark.requirement('R1')\ndef test_a(): assert False")
+    result = fake_run("--requirements", test="@pytest.mark.requirement('R1')\ndef test_a(): assert False")
     result.stdout.fnmatch_lines(
         [
             "R1   test_inner.py::test_a: 1 failed",
@@ -45,12 +45,12 @@ def test_without_a_list_every_requirement_counts(imagined: InnerRun) -> None:
             "requirements with a passed test: 0 of 29; *",
         ]
     )
-    assert imagined("--requirements=R1", "-k", "nothing").ret == 1
+    assert fake_run("--requirements=R1", "-k", "nothing").ret == 1
 
 
-def test_a_crashed_worker_counts_as_a_failed_test(imagined: InnerRun) -> None:
+def test_a_crashed_worker_counts_as_a_failed_test(fake_run: InnerRun) -> None:
     """This holds even if it crashed before sending the test's first report. Its replacement continues."""
-    result = imagined(
+    result = fake_run(
         "-n1",
         "--requirements=R14,R17",
         test="""
@@ -74,18 +74,18 @@ def test_a_crashed_worker_counts_as_a_failed_test(imagined: InnerRun) -> None:
         assert line in result.stdout.lines
 
 
-def test_requirement_must_pass_on_every_worker(imagined: InnerRun) -> None:
+def test_requirement_must_pass_on_every_worker(fake_run: InnerRun) -> None:
     """With `--dist each`, a test that failed on one worker has not passed."""
     test = """
         @pytest.mark.requirement("R9")
         def test_ring(): assert os.environ["PYTEST_XDIST_WORKER"] == "gw0"
         """
-    result = imagined("-n2", "--dist=each", "--requirements=R9", test=test)
+    result = fake_run("-n2", "--dist=each", "--requirements=R9", test=test)
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     result.stdout.fnmatch_lines(["R9   test_inner.py::test_ring: 1 failed"])
 
 
-def test_unknown_requirement_is_an_error_only_with_the_option(imagined: InnerRun) -> None:
+def test_unknown_requirement_is_an_error_only_with_the_option(fake_run: InnerRun) -> None:
     """A typo in a mark must not go unnoticed. Without the option, the mark may belong to another plugin."""
     test = """
         @pytest.mark.requirement("R99", "R9")
@@ -93,8 +93,8 @@ def test_unknown_requirement_is_an_error_only_with_the_option(imagined: InnerRun
         @pytest.mark.requirement("R9")
         def test_b(): pass
         """
-    imagined(test=test).assert_outcomes(passed=2)
-    result = imagined("--requirements=R9")
+    fake_run(test=test).assert_outcomes(passed=2)
+    result = fake_run("--requirements=R9")
     result.assert_outcomes(passed=1, errors=1)
     result.stdout.fnmatch_lines(["*ERROR at setup of test_a *", "invalid `requirement` mark: *'R99'"])
     assert {"R9   test_inner.py::test_a: 1 failed", "     test_inner.py::test_b: 1 passed"} <= {

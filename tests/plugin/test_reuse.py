@@ -31,14 +31,14 @@ def kept(inner: InnerRun) -> list[str]:
     return [note.rpartition("::")[2] for note in inner.notes if note.startswith("kept")]
 
 
-def test_cluster_is_reused_only_after_a_pass_and_for_the_same_spec(imagined: InnerRun) -> None:
+def test_cluster_is_reused_only_after_a_pass_and_for_the_same_spec(fake_run: InnerRun) -> None:
     """Boot and reset appear as separate rows in the `--durations` table.
 
     pytest counts a failed subtest and its parent test as two failures.
     """
-    result = imagined("--durations=0", "-vv", test=STORY)
+    result = fake_run("--durations=0", "-vv", test=STORY)
     result.assert_outcomes(passed=8, failed=3, xfailed=1)
-    assert kept(imagined) == ["test_passes"]
+    assert kept(fake_run) == ["test_passes"]
     result.stdout.fnmatch_lines_random(
         [
             "0.25s boot     test_inner.py::test_passes",
@@ -46,16 +46,16 @@ def test_cluster_is_reused_only_after_a_pass_and_for_the_same_spec(imagined: Inn
             "*s reset    test_inner.py::test_passes",
         ]
     )
-    closed = [note for note in imagined.notes if note.startswith("closed cluster")]
+    closed = [note for note in fake_run.notes if note.startswith("closed cluster")]
     assert len(closed) == 11
 
 
-def test_no_reuse_starts_a_cluster_for_every_test(imagined: InnerRun) -> None:
-    imagined(test=STORY, ini="cutheal_no_reuse = yes").assert_outcomes(passed=8, failed=3, xfailed=1)
-    assert kept(imagined) == []
+def test_no_reuse_starts_a_cluster_for_every_test(fake_run: InnerRun) -> None:
+    fake_run(test=STORY, ini="cutheal_no_reuse = yes").assert_outcomes(passed=8, failed=3, xfailed=1)
+    assert kept(fake_run) == []
 
 
-# `--keep-cluster`: the cluster of a failed test can still be talked to.
+# `--keep-cluster`: the cluster of a failed test keeps running.
 
 FAILS = """
 def test_fails(cluster): assert False
@@ -63,10 +63,10 @@ def test_passes(cluster): pass
 """
 
 
-def test_keep_cluster_keeps_a_failed_cluster_until_pytest_exits(imagined: InnerRun) -> None:
+def test_keep_cluster_keeps_a_failed_cluster_until_pytest_exits(fake_run: InnerRun) -> None:
     """Its directory is preserved afterward, and the output mentions both."""
-    imagined.may_leave_directories = True
-    result = imagined("--keep-cluster", test=FAILS)
+    fake_run.may_leave_directories = True
+    result = fake_run("--keep-cluster", test=FAILS)
     result.stdout.fnmatch_lines(
         [
             "kept the cluster of test_inner.py::test_fails",
@@ -74,13 +74,13 @@ def test_keep_cluster_keeps_a_failed_cluster_until_pytest_exits(imagined: InnerR
             "kept the directory *",
         ]
     )
-    assert [note for note in imagined.notes if "close" in note] == [
+    assert [note for note in fake_run.notes if "close" in note] == [
         "closed cluster of test_inner.py::test_passes",
         "session closed",
     ]
-    [directory] = imagined.left_behind
+    [directory] = fake_run.left_behind
     assert (
-        f"kept the directory {imagined.temporary / directory} (clusters of test_inner.py::test_fails)"
+        f"kept the directory {fake_run.temporary / directory} (clusters of test_inner.py::test_fails)"
         in result.stdout.lines
     )
 
@@ -95,36 +95,36 @@ def test_passes(cluster): pass
 """
 
 
-def test_keep_cluster_under_xdist_keeps_only_the_directory(imagined: InnerRun) -> None:
+def test_keep_cluster_under_xdist_keeps_only_the_directory(fake_run: InnerRun) -> None:
     """A worker cannot wait for input. The directory loses its owner, so later runs do not delete it."""
-    imagined.may_leave_directories = True
-    imagined("--keep-cluster", "-n1", test=CLAIMS_AND_FAILS).assert_outcomes(passed=1, failed=1)
-    assert sum("closed cluster" in note for note in imagined.notes) == 2
-    [directory] = imagined.left_behind
-    assert (imagined.temporary / directory / "gw0" / "s1.log").exists()
-    assert run_directories.sweep(imagined.temporary) == []
-    assert run_directories.owner_of(imagined.temporary / directory) is Owner.UNKNOWN
+    fake_run.may_leave_directories = True
+    fake_run("--keep-cluster", "-n1", test=CLAIMS_AND_FAILS).assert_outcomes(passed=1, failed=1)
+    assert sum("closed cluster" in note for note in fake_run.notes) == 2
+    [directory] = fake_run.left_behind
+    assert (fake_run.temporary / directory / "gw0" / "s1.log").exists()
+    assert run_directories.sweep(fake_run.temporary) == []
+    assert run_directories.owner_of(fake_run.temporary / directory) is Owner.UNKNOWN
 
 
-def test_nothing_is_kept_when_nothing_failed(imagined: InnerRun) -> None:
-    imagined("--keep-cluster", test="def test_passes(cluster): pass").assert_outcomes(passed=1)
+def test_nothing_is_kept_when_nothing_failed(fake_run: InnerRun) -> None:
+    fake_run("--keep-cluster", test="def test_passes(cluster): pass").assert_outcomes(passed=1)
 
 
-def test_pytest_waits_for_enter_on_a_terminal(imagined: InnerRun) -> None:
+def test_pytest_waits_for_enter_on_a_terminal(fake_run: InnerRun) -> None:
     """The cluster keeps running until the user presses Enter."""
-    imagined.may_leave_directories = True
-    imagined.prepare(test=FAILS)
+    fake_run.may_leave_directories = True
+    fake_run.prepare(test=FAILS)
     terminal, ours = pty.openpty()
-    with imagined.start("--keep-cluster", terminal=Path(os.ttyname(ours))) as run:
+    with fake_run.start("--keep-cluster", terminal=Path(os.ttyname(ours))) as run:
         before = read_until(terminal, b"Press Enter or Ctrl-C to stop the nodes and exit: ")
-        os.close(ours)  # pytest has it open by now; at its end nobody has
+        os.close(ours)  # so that the terminal closes when pytest exits
         assert b"s2 http://127.0.0.1:1 pid 7" in before
-        assert "session closed" not in imagined.notes
+        assert "session closed" not in fake_run.notes
         os.write(terminal, b"\n")
         assert b"1 failed, 1 passed" in read_until(terminal, None)
         assert run.wait() == 1
     os.close(terminal)
-    assert imagined.notes[-1] == "session closed"
+    assert fake_run.notes[-1] == "session closed"
 
 
 def read_until(terminal: int, text: bytes | None) -> bytes:

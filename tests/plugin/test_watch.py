@@ -4,29 +4,29 @@ from cutheal.fixtures.trials import without_trial
 from tests.plugin.conftest import InnerRun
 
 
-def test_leak_or_dead_helper_is_an_error_of_one_test(imagined: InnerRun) -> None:
+def test_leak_or_dead_helper_is_an_error_of_one_test(fake_run: InnerRun) -> None:
     """Later tests are unaffected.
 
     If a fixture's teardown failed, the leak is a note on that error. A leak of the session is an error of
     the last test.
     """
-    result = imagined(
+    result = fake_run(
         test="""
-        from cutheal.harness.cluster.session import WORLD
-        def test_leaks(cluster): WORLD.leaks.append("process 4711 (s2)")
-        def test_saw_it(cluster): WORLD.died = "the launcher (pid 9) was killed by signal 9"
+        from cutheal.harness.cluster.session import FAKE
+        def test_leaks(cluster): FAKE.leaks.append("process 4711 (s2)")
+        def test_saw_it(cluster): FAKE.died = "the launcher (pid 9) was killed by signal 9"
         def test_next(cluster): pass
-        def test_elsewhere(): WORLD.died = "the link server died"
+        def test_elsewhere(): FAKE.died = "the link server died"
         def test_sees_it(cluster): pass
         @pytest.fixture
         def careless(cluster):
             yield
             raise OSError("disk full")
-        def test_both(careless): WORLD.leaks.append("port 127.0.0.1:4000")
+        def test_both(careless): FAKE.leaks.append("port 127.0.0.1:4000")
         @pytest.fixture(scope="session")
         def last(cluster_factory_session):
             yield
-            WORLD.leaks.append("directory /tmp/x")
+            FAKE.leaks.append("directory /tmp/x")
         def test_last(last): pass
         """
     )
@@ -46,13 +46,13 @@ def test_leak_or_dead_helper_is_an_error_of_one_test(imagined: InnerRun) -> None
     )
 
 
-def test_leaked_harness_thread_is_an_error_of_its_test(imagined: InnerRun) -> None:
+def test_leaked_harness_thread_is_an_error_of_its_test(fake_run: InnerRun) -> None:
     """A test may leave its own threads running, and it is not blamed for those of earlier tests.
 
     A connection counts only if the test passed. The traceback of a failed test keeps its variables alive
     until pytest calls another test.
     """
-    result = imagined(
+    result = fake_run(
         test="""
         import threading
         def start(name):
@@ -61,14 +61,14 @@ def test_leaked_harness_thread_is_an_error_of_its_test(imagined: InnerRun) -> No
         def test_leaves_one(cluster): start("cutheal-odd")
         def test_innocent(cluster): pass
         def test_fails(cluster):
-            from cutheal.harness.cluster.session import WORLD
-            WORLD.leaks += ["connection to 127.0.0.1:4000, which is gone"]
+            from cutheal.harness.cluster.session import FAKE
+            FAKE.leaks += ["connection to 127.0.0.1:4000, which is gone"]
             assert not cluster
         @pytest.fixture(scope="class")
         def shared(cluster_factory_module):
             yield
-            from cutheal.harness.cluster.session import WORLD
-            WORLD.leaks += ["connection to 127.0.0.1:4001, which is gone"]
+            from cutheal.harness.cluster.session import FAKE
+            FAKE.leaks += ["connection to 127.0.0.1:4001, which is gone"]
         class TestTogether:
             def test_fails_too(self, shared): assert False
             @pytest.mark.skip
@@ -80,7 +80,7 @@ def test_leaked_harness_thread_is_an_error_of_its_test(imagined: InnerRun) -> No
     result.stdout.fnmatch_lines(["test_inner.py::test_leaves_one: left behind: thread cutheal-odd"])
 
 
-# A coroutine of cutheal that nobody awaits would prove nothing.
+# A wait that is never awaited would check nothing.
 
 
 def test_a_wait_that_is_not_awaited_fails_its_test(inner: InnerRun) -> None:
@@ -98,8 +98,8 @@ def test_a_wait_that_is_not_awaited_fails_its_test(inner: InnerRun) -> None:
 # `--trials K`: how often a test that uses a cluster passes.
 
 
-def test_trials_are_counted(imagined: InnerRun) -> None:
-    result = imagined(
+def test_trials_are_counted(fake_run: InnerRun) -> None:
+    result = fake_run(
         "--trials=5",
         "-n2",
         test="""

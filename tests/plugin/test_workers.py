@@ -25,20 +25,20 @@ GONE_REAL_S = 3.0
 
 STAYS = """
 import threading
-from cutheal.harness.cluster.session import WORLD
+from cutheal.harness.cluster.session import FAKE
 @pytest.mark.parametrize("n", [1, 2])
 def test_stays(cluster, n):
-    WORLD.note(f"pid {os.getpid()}")
+    FAKE.note(f"pid {os.getpid()}")
     threading.Event().wait(60)
 """
 
 
-def test_workers_share_a_run_directory_and_a_seed(imagined: InnerRun) -> None:
+def test_workers_share_a_run_directory_and_a_seed(fake_run: InnerRun) -> None:
     """Each worker, including a replacement, has its own session and subdirectory.
 
     The seed is generated once and printed in the header.
     """
-    result = imagined(
+    result = fake_run(
         "-n1",
         "--time-scale=0.1",
         test="""
@@ -48,22 +48,22 @@ def test_workers_share_a_run_directory_and_a_seed(imagined: InnerRun) -> None:
         """,
     )
     result.assert_outcomes(passed=2, failed=1)
-    sessions = [note for note in imagined.notes if note.startswith("session worker")]
+    sessions = [note for note in fake_run.notes if note.startswith("session worker")]
     workers = [note.split()[1].removeprefix("worker=") for note in sessions]
     assert workers == ["gw0", "gw1"]
     [seed] = re.findall(r"^cutheal: .*seed (\d+)", result.stdout.str(), re.MULTILINE)
     assert all(f"time_scale=0.1 seed={seed}" in session for session in sessions)
-    directories = [Path(directory) for directory in imagined.directories]
+    directories = [Path(directory) for directory in fake_run.directories]
     assert [directory.name for directory in directories] == workers
     assert len({directory.parent for directory in directories}) == 1
 
 
-def test_workers_die_with_a_killed_controller(imagined: InnerRun) -> None:
+def test_workers_die_with_a_killed_controller(fake_run: InnerRun) -> None:
     """After SIGKILL, the workers exit at once instead of when xdist notices."""
-    imagined.may_leave_directories = True
-    imagined.prepare(test=STAYS)
-    with imagined.start("-n2") as run:
-        pids = wait_for("two workers", lambda: pids_of(imagined), lambda pids: len(pids) == 2, PLENTY_REAL_S)
+    fake_run.may_leave_directories = True
+    fake_run.prepare(test=STAYS)
+    with fake_run.start("-n2") as run:
+        pids = wait_for("two workers", lambda: pids_of(fake_run), lambda pids: len(pids) == 2, PLENTY_REAL_S)
         run.kill()
     wait_for(
         "the workers to die", lambda: [p for p in pids if is_running(p)], lambda alive: not alive, GONE_REAL_S
@@ -83,9 +83,9 @@ def test_worker_exits_if_its_controller_died_during_startup(where: str, printed:
     assert (run.returncode, run.stdout) == (not printed, printed)
 
 
-def test_ctrl_c_stops_and_cleans_up_the_run(imagined: InnerRun) -> None:
-    imagined.has_own_process = True
-    result = imagined(
+def test_ctrl_c_stops_and_cleans_up_the_run(fake_run: InnerRun) -> None:
+    fake_run.has_own_process = True
+    result = fake_run(
         test="""
         import signal
         def test_interrupted(cluster):
@@ -94,21 +94,21 @@ def test_ctrl_c_stops_and_cleans_up_the_run(imagined: InnerRun) -> None:
         """
     )
     assert result.ret == pytest.ExitCode.INTERRUPTED
-    assert imagined.notes[-2:] == [
+    assert fake_run.notes[-2:] == [
         "closed cluster of test_inner.py::test_interrupted",
         "session closed",
     ]
 
 
 @pytest.mark.parametrize("whom", [os.kill, os.killpg], ids=["the controller alone", "a terminal"])
-def test_interrupt_makes_every_worker_clean_up(imagined: InnerRun, whom: Callable[[int, int], None]) -> None:
+def test_interrupt_makes_every_worker_clean_up(fake_run: InnerRun, whom: Callable[[int, int], None]) -> None:
     """Each worker closes its cluster and session once, although it gets the signal twice in a terminal."""
-    imagined.prepare(test=STAYS)
-    with imagined.start("-n1") as run:
-        wait_for("the worker", lambda: pids_of(imagined), bool, PLENTY_REAL_S)
+    fake_run.prepare(test=STAYS)
+    with fake_run.start("-n1") as run:
+        wait_for("the worker", lambda: pids_of(fake_run), bool, PLENTY_REAL_S)
         whom(run.pid, signal.SIGINT)
         assert run.wait(PLENTY_REAL_S) == pytest.ExitCode.INTERRUPTED
-    assert imagined.notes[-2:] == ["closed cluster of test_inner.py::test_stays[1]", "session closed"]
+    assert fake_run.notes[-2:] == ["closed cluster of test_inner.py::test_stays[1]", "session closed"]
 
 
 def test_an_interrupt_reaches_workers_that_have_no_cluster_yet(inner: InnerRun) -> None:
@@ -117,7 +117,7 @@ def test_an_interrupt_reaches_workers_that_have_no_cluster_yet(inner: InnerRun) 
         test="""
         import threading
         from pathlib import Path
-        notes = Path(os.environ["IMAGINED_NOTES"])
+        notes = Path(os.environ["INNER_RUN_NOTES"])
         if "PYTEST_XDIST_WORKER" in os.environ:
             notes.write_text("pid 1\\n")
             try:

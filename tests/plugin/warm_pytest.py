@@ -1,8 +1,8 @@
-"""Inner runs of pytest that are forked from a process which has imported everything: `forks.py`.
+"""Starts inner pytest runs as forks of `pytest_fork_server.py`, which has already imported everything.
 
-A new interpreter would take most of an inner run's processor time to import pytest and the harness. The fork
-has nothing else of its parent: directory, environment, arguments, output and workers are its own, and it
-ends as any interpreter does. How an interpreter starts is tested where `subprocess` is used.
+A new interpreter would spend most of an inner run's CPU time on importing pytest and the harness. A fork has
+its own working directory, environment, arguments, output and workers. Tests of how an interpreter starts use
+`subprocess` instead.
 """
 
 import json
@@ -17,21 +17,23 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO, Self
 
-FORKS = Path(__file__).with_name("forks.py")
-WITHOUT = " ".join(f"-p no:{name}" for name in ("hypothesispytest", "schemathesis", "anyio", "platformdirs"))
-"""Plugins that an inner run never needs: importing them costs it three seconds of processor time of four."""
+FORK_SERVER = Path(__file__).with_name("pytest_fork_server.py")
+DISABLED_PLUGINS = " ".join(
+    f"-p no:{name}" for name in ("hypothesispytest", "schemathesis", "anyio", "platformdirs")
+)
+"""Inner runs never need these plugins, and importing them would take three quarters of their CPU time."""
 
-NOTHING = Path(os.devnull)
-ENDS_WITHIN_REAL_S = 600.0
-"""Ends a run that hangs. The longest takes 20 s on a quiet machine."""
+DEV_NULL = Path(os.devnull)
+RUN_TIMEOUT_REAL_S = 600.0
+"""The timeout for a run that hangs. The longest takes 20 s on a quiet machine."""
 
 
 class Run:
-    """An inner run that goes on; has what tests use of a `Popen`."""
+    """An inner run in progress, with the part of the `Popen` interface that tests use."""
 
-    def __init__(self, told: IO[bytes]) -> None:
-        self._told = told
-        self.pid = int(told.readline())
+    def __init__(self, replies: IO[bytes]) -> None:
+        self._replies = replies
+        self.pid = int(replies.readline())
         self.returncode: int | None = None
 
     def __enter__(self) -> Self:
@@ -45,11 +47,11 @@ class Run:
         self.wait()
 
     def poll(self, within_real_s: float = 0) -> int | None:
-        if self.returncode is None and connection.wait([self._told], within_real_s):
-            self.returncode = int(self._told.readline())
+        if self.returncode is None and connection.wait([self._replies], within_real_s):
+            self.returncode = int(self._replies.readline())
         return self.returncode
 
-    def wait(self, within_real_s: float = ENDS_WITHIN_REAL_S) -> int:
+    def wait(self, within_real_s: float = RUN_TIMEOUT_REAL_S) -> int:
         status = self.poll(within_real_s)
         if status is None:
             raise subprocess.TimeoutExpired(f"pytest (pid {self.pid})", within_real_s)
@@ -65,7 +67,7 @@ class Run:
 
 
 class WarmPytest:
-    """The parent of inner runs, started for the first of them; a context manager."""
+    """A context manager for the fork server, which starts when the first inner run needs it."""
 
     def __init__(self) -> None:
         self._server: subprocess.Popen[bytes] | None = None
@@ -85,26 +87,26 @@ class WarmPytest:
         *,
         directory: Path,
         environment: Mapping[str, str] = os.environ,
-        stdin: Path = NOTHING,
+        stdin: Path = DEV_NULL,
         stdout: Path,
         stderr: Path,
     ) -> Run:
         """Run pytest in a directory as `python -m pytest` would, in a session of its own.
 
-        It has to end before the next one is started.
+        The run must end before the next one starts.
         """
         self._server = self._server or self._start()
-        order = [str(directory), dict(environment), list(arguments), *map(str, [stdin, stdout, stderr])]
-        return Run(self._ask(self._server, json.dumps(order)))
+        request = [str(directory), dict(environment), list(arguments), *map(str, [stdin, stdout, stderr])]
+        return Run(self._send(self._server, json.dumps(request)))
 
     def _start(self) -> "subprocess.Popen[bytes]":
         with tempfile.TemporaryDirectory() as empty:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-            command = [sys.executable, "-P", str(FORKS), *WITHOUT.split()]
+            command = [sys.executable, "-P", str(FORK_SERVER), *DISABLED_PLUGINS.split()]
             server = subprocess.Popen(command, cwd=empty, bufsize=0, **pipes)
-            self._ask(server, "").readline()
+            self._send(server, "").readline()
         return server
 
-    def _ask(self, server: "subprocess.Popen[bytes]", order: str) -> IO[bytes]:
-        server.stdin.write(f"{order}\n".encode())
+    def _send(self, server: "subprocess.Popen[bytes]", request: str) -> IO[bytes]:
+        server.stdin.write(f"{request}\n".encode())
         return server.stdout

@@ -14,7 +14,7 @@ import pytest
 from cutheal.fixtures.settings import SETTINGS
 from cutheal.harness.processes.stall_canary import Canary
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
-from tests.plugin.warm_pytest import WITHOUT, WarmPytest
+from tests.plugin.warm_pytest import DISABLED_PLUGINS, WarmPytest
 
 HERE = Path(__file__).parent
 PHASES = ("boot", "cut", "heal", "teardown")
@@ -83,7 +83,7 @@ def test_kill_at_any_moment_leaves_nothing(
     # With this variable, the inner run would take itself for an xdist worker and kill its parent.
     inherited = {name: value for name, value in os.environ.items() if name != "PYTEST_XDIST_WORKER"}
     environment = inherited | {"TMPDIR": str(tmp_path / "tmp"), "CUTHEAL_STORM": moment}
-    arguments = [*WITHOUT.split(), "-p", "no:cacheprovider", "--color=no"]
+    arguments = [*DISABLED_PLUGINS.split(), "-p", "no:cacheprovider", "--color=no"]
     if workers:
         arguments.append(f"-n{workers}")
     output = tmp_path / "output.txt"

@@ -12,7 +12,7 @@ import pytest
 
 from cutheal import Command, ExternalProgram, Unsupported
 from cutheal.harness.programs import Capability
-from tests.plugin.warm_pytest import WITHOUT
+from tests.plugin.warm_pytest import DISABLED_PLUGINS
 from tests.programs.test_same_ports import SERVER
 
 DAEMON = [sys.executable, str(Path(__file__).with_name("daemon.py"))]
@@ -75,4 +75,4 @@ def test_cuts_are_correct_or_refused_without_cap_sys_ptrace(pytester):
         Path(__file__).with_name("uninspectable.py"),
     ]
     without = ["setpriv", "--bounding-set=-sys_ptrace", "--inh-caps=-sys_ptrace"] if os.getuid() == 0 else []
-    pytester.run(*without, *run, *WITHOUT.split()).assert_outcomes(passed=3)
+    pytester.run(*without, *run, *DISABLED_PLUGINS.split()).assert_outcomes(passed=3)

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, NodeDied
-from tests.plugin.warm_pytest import WITHOUT
+from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
 BECOMES_NOBODY = """
 import os, signal, sys
@@ -78,7 +78,14 @@ def test_code_that_runs_in_nodes_is_counted_by_coverage(tmp_path):
     (tmp_path / "shop.py").write_text(SHOP)
     (tmp_path / "test_shop.py").write_text(TESTS)
     (tmp_path / ".coveragerc").write_text("[run]\npatch = subprocess\n")
-    arguments = [*WITHOUT.split(), "-q", "-p", "no:cacheprovider", "--cov=shop", "--cov-fail-under=100"]
+    arguments = [
+        *DISABLED_PLUGINS.split(),
+        "-q",
+        "-p",
+        "no:cacheprovider",
+        "--cov=shop",
+        "--cov-fail-under=100",
+    ]
     run = subprocess.run(
         [sys.executable, "-m", "pytest", *arguments],
         cwd=tmp_path,

@@ -1,7 +1,7 @@
-"""What was released keeps working: programs and examples that were written for earlier releases."""
+"""Checks that programs and examples written for earlier releases keep working."""
 
 LAST_RELEASE = "11c6a6d9"
-"""Commit of the last release. Whoever makes one changes this, and writes the examples of its pages anew:
+"""The commit of the last release. When you make a release, change it, and record what the release offers:
 
     python -m tests.released.pages && python -m tests.released.members
 """

@@ -1,4 +1,4 @@
-"""A program with unusual answers: apart from its tests, whose imports take long in each node."""
+"""An application with unusual responses. Its tests are elsewhere, because their imports are slow."""
 
 import gzip
 import json
@@ -6,7 +6,7 @@ from typing import Any
 
 
 def make_app(_node: object) -> Any:
-    """Make an application whose answers `requests` alone reads as they are meant."""
+    """Return an application whose responses need the features of a full HTTP client."""
 
     def app(environ: dict[str, Any], start_response: Any) -> list[bytes]:
         path, headers = environ["PATH_INFO"], [("Content-Type", "application/json")]
@@ -18,13 +18,13 @@ def make_app(_node: object) -> Any:
             headers = [("Content-Type", "application/json; charset=iso-8859-1")]
             body = body.decode().encode("latin-1")
         elif path == "/session" and "HTTP_COOKIE" not in environ:
-            status = "403 Forbidden" if greeted else status
+            status = "403 Forbidden" if sessions else status
             headers.append(("Set-Cookie", "guest=1"))
-            greeted.append(path)
+            sessions.append(path)
         elif path == "/choosy" and "HTTP_ACCEPT" not in environ:
             status = "406 Not Acceptable"
         start_response(status, headers)
         return [body]
 
-    greeted: list[str] = []
+    sessions: list[str] = []
     return app

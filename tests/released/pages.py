@@ -1,4 +1,4 @@
-"""The Python examples of a release's pages, kept in a file, for a clone may lack the history.
+"""Records the Python examples of a release's documentation, because a clone may lack the Git history.
 
 python -m tests.released.pages [COMMIT]
 """
@@ -14,7 +14,7 @@ KEPT = Path(__file__).parent / "examples"
 
 
 def of_releases() -> dict[str, str]:
-    """Return the examples of all releases, each with a name that can be a file's."""
+    """Return the examples of all releases, each with a name that is a valid file name."""
     return {
         text: f"test_of_{path.stem}_{number}"
         for path in sorted(KEPT.glob("*.md"))

@@ -1,1 +1,1 @@
-"""The picture of a failed test."""
+"""Tests of failure reports: the headline, the terminal summary and the HTML page."""

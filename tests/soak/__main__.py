@@ -16,11 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.plugin.warm_pytest import WITHOUT
+from tests.plugin.warm_pytest import DISABLED_PLUGINS
 from tests.soak.census import take_census
 
 SCENARIO = Path(__file__).with_name("soak_scenario.py")
-QUIET = ("-q", "--assert=plain", "-p", "no:cacheprovider", *WITHOUT.split(), "-n", "0")
+QUIET = ("-q", "--assert=plain", "-p", "no:cacheprovider", *DISABLED_PLUGINS.split(), "-n", "0")
 IGNORE_RESOURCE_WARNINGS = ("-W", "ignore::ResourceWarning")
 """An object that an interrupt leaves to the garbage collector is no leak. The census finds real leaks."""
 

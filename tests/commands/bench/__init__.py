@@ -1,1 +1,1 @@
-"""`cutheal bench`: that it measures what it says, at the smallest sizes; how fast is no test's business."""
+"""Tests of `cutheal bench` at the smallest sizes. No test asserts how fast anything is."""

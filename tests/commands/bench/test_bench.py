@@ -1,4 +1,4 @@
-"""`cutheal bench`: what it prints, writes and draws."""
+"""The tables, JSON and charts of `cutheal bench`."""
 
 import json
 import os
@@ -43,10 +43,9 @@ SMALLEST = ("--pairs", "1", "--nodes", "2", "--instances", "10", "--workers", "1
 def test_every_benchmark_runs_and_reports_a_baseline(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A goal is met or not, a case without one is neither.
+    """Every benchmark runs at its smallest size, and each case with a goal says whether it was met.
 
-    All benches run at the smallest sizes, in one test: its suite needs no cluster here, its story is empty,
-    its clocks are fast, its samples small, and its crowd is one that Porcupine can judge.
+    The constants below shrink the workloads, so that all benchmarks fit into one test.
     """
     for module in (registry_load, tcp_traffic):
         monkeypatch.setattr(module, "ROUND_TRIPS", 10)
@@ -54,7 +53,7 @@ def test_every_benchmark_runs_and_reports_a_baseline(
     monkeypatch.setattr(tcp_traffic, "LOAD_BYTES", tcp_traffic.BLOCK_BYTES)
     for server in ("redis", "postgresql"):  # they take seconds
         monkeypatch.delitem(databases.WORKLOADS, server)
-    monkeypatch.delitem(speed.SYSTEMS, "redis with sentinels")  # so does their manual's time-out
+    monkeypatch.delitem(speed.SYSTEMS, "redis with sentinels")  # its failover takes seconds
     monkeypatch.setattr(speed, "REQUESTS", 1000)
     monkeypatch.setattr(check, "OPERATIONS", (500,))
     monkeypatch.setattr(check, "CROWD", 5)
@@ -65,7 +64,7 @@ def test_every_benchmark_runs_and_reports_a_baseline(
     document = json.loads(capsys.readouterr().out)
     assert document["bench"] == "all"
     assert document["machine"]["cores"] == os.cpu_count()
-    has_servers = shutil.which("etcd") or shutil.which("redis-benchmark")  # of which `speed` tells
+    has_servers = shutil.which("etcd") or shutil.which("redis-benchmark")  # `speed` needs one of them
     assert {case["bench"] for case in document["cases"]} == set(BENCHES) - (
         set() if has_servers else {"speed"}
     )
@@ -87,7 +86,7 @@ def test_without_a_name_it_lists_the_benches(capsys: pytest.CaptureFixture[str])
     assert all(f"\n{name} " in f"\n{listed}" for name in (*BENCHES, "all"))
 
 
-def test_links_without_a_real_toxiproxy_says_so_and_ends(
+def test_links_benchmark_fails_without_toxiproxy(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("TOXIPROXY_SERVER", "/no/such/file")
@@ -96,7 +95,7 @@ def test_links_without_a_real_toxiproxy_says_so_and_ends(
 
 
 def test_a_suite_that_fails_is_not_timed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """pytest's last lines say what failed; the command ends with them, as with whatever is not reached."""
+    """The command fails with pytest's last lines, which say what went wrong."""
     pytest_that_fails = tmp_path / "python"
     pytest_that_fails.write_text("#!/bin/sh\necho FAILED test_wrong\nexit 1\n")
     pytest_that_fails.chmod(0o755)
@@ -129,7 +128,7 @@ def test_a_table_has_medians_quartiles_and_goals_and_progress_goes_to_stderr(
 
 
 def test_each_bench_has_a_chart_with_its_cases_and_goals(tmp_path: Path) -> None:
-    """An SVG has its labels as text, so that the chart can be read back."""
+    """The labels of an SVG are text, so the test can read them."""
     written = draw(document("cut", CASES, CONDITIONS), tmp_path)
     assert [path.name for path in written] == ["bench-cut.png", "bench-cut.svg"]
     assert written[0].read_bytes().startswith(b"\x89PNG")

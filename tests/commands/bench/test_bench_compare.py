@@ -1,4 +1,4 @@
-"""`--compare FILE`: what is compared, what is said of it, and what is refused and why."""
+"""`cutheal bench --compare FILE`: the comparison with an earlier run, and the files that it rejects."""
 
 import json
 from pathlib import Path
@@ -15,14 +15,14 @@ CONDITIONS = {"cores": 2, "links": "toxiproxy 2.12.0"}
 
 
 def ran(measured: list[float], unit: str = "ms", *, stall_real_s: float = 0.0) -> dict[str, Any]:
-    """The document of a run with one case, whose baseline was always 1."""
+    """Return the JSON document of a run with one case, whose baseline is always 1."""
     baseline = [1.0] * len(measured)
     case = BenchCase("a case", unit, measured=measured, baseline=baseline, stall_real_s=stall_real_s)
     return document("cut", [case.as_json("cut")], CONDITIONS)
 
 
-def test_a_case_says_how_many_times_the_earlier_figure_it_is() -> None:
-    """Of what was measured and of the ratio, for a busier machine changes the first."""
+def test_a_case_is_reported_as_a_multiple_of_the_earlier_result() -> None:
+    """Both the measurement and the ratio are compared, because load on the machine changes the former."""
     (row,) = compared(ran([4, 4, 4]), ran([2, 2, 2]))
     assert (row["measured_before"], row["measured"], row["measured_times"]) == (4, 2, 0.5)
     assert (row["ratio_times"], row["verdict"]) == (0.5, "better")
@@ -52,7 +52,7 @@ def test_cases_that_only_one_run_has_are_left_out() -> None:
 
 
 def with_case(**fields: object) -> str:
-    """What a run printed whose one case has these fields."""
+    """Return the output of a run whose only case has these fields."""
     document = ran([1, 1, 1])
     document["cases"][0] |= fields
     return json.dumps(document)
@@ -73,7 +73,7 @@ def with_case(**fields: object) -> str:
         (json.dumps(ran([1, 1, 1])), "and this run cannot be compared: cores: "),
     ],
 )
-def test_what_cannot_be_compared_is_refused_before_anything_is_measured(
+def test_invalid_file_is_rejected_before_anything_is_measured(
     tmp_path: Path, text: str | None, reason: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     earlier = tmp_path / "earlier.json"

@@ -1,7 +1,7 @@
-"""Imagined clusters: a session that is copied into inner pytest runs, over `cutheal.harness.cluster.session`.
+"""A fake of `cutheal.harness.cluster.session`, which replaces that module in inner pytest runs.
 
-It starts nothing and can be told to fail in ways that a real session seldom does: `WORLD.leaks`,
-`WORLD.died`, `WORLD.cannot_be_asked`. What happened is written to a file, one line each, for the outer test.
+It starts no processes, and it fails on demand in ways that a real session rarely does: set `FAKE.leaks`,
+`FAKE.died` or `FAKE.is_unreachable`. It appends each event to a file, which the outer test reads.
 """
 
 import os
@@ -14,7 +14,7 @@ from cutheal.harness.faults.schedule import Schedule
 
 
 def note(line):
-    with Path(os.environ["IMAGINED_NOTES"]).open("a", encoding="utf-8") as notes:
+    with Path(os.environ["INNER_RUN_NOTES"]).open("a", encoding="utf-8") as notes:
         notes.write(line + "\n")
 
 
@@ -23,7 +23,7 @@ def keep(cluster):
     cluster.close()
 
 
-WORLD = SimpleNamespace(leaks=[], died=None, cannot_be_asked=False, crashed=None, waits=None, note=note)
+FAKE = SimpleNamespace(leaks=[], died=None, is_unreachable=False, crashed=None, waits=None, note=note)
 SessionOptions = SimpleNamespace
 
 
@@ -40,29 +40,29 @@ class Session:
         note(f"directory {options.directory}")
 
     def cluster(self, spec, *, owner, on_wait, on_made, on_took, on_progress):
-        on_progress("nothing has to be got")
+        on_progress("no image has to be pulled")
         on_took("boot", 0.25)
-        if WORLD.waits:
-            on_wait(WORLD.waits)
+        if FAKE.waits:
+            on_wait(FAKE.waits)
         note(f"cluster of {owner}: nodes={spec.nodes} profile={spec.profile} config={dict(spec.config)}")
         cluster = Cluster(self.options.directory, spec, owner, spec.time_scale or self.options.time_scale)
         on_made(cluster)
         return cluster
 
     def revive(self):
-        died, WORLD.died = WORLD.died, None
+        died, FAKE.died = FAKE.died, None
         return died
 
     def leaks(self):
-        return list(WORLD.leaks)
+        return list(FAKE.leaks)
 
     def close(self):
-        WORLD.leaks.clear()  # a real one that is closed knows of none
+        FAKE.leaks.clear()  # A real session reports no leaks after it is closed.
         note("session closed")
 
 
-class Node(str):  # noqa: SLOT000 - a handful of them
-    """A name that has what a real node is asked for when its test has failed."""
+class Node(str):  # noqa: SLOT000 - there are only a few instances
+    """A node's name, with the attributes that a failure report reads from a real node."""
 
     address = "127.0.0.1:1"
     conditions = ((2.0, "running"),)
@@ -110,8 +110,8 @@ class Cluster:
         return ""
 
     def describe(self):
-        if WORLD.cannot_be_asked:
-            raise ConnectionError("nobody answers")
+        if FAKE.is_unreachable:
+            raise ConnectionError("no node responds")
         endpoints = [
             SimpleNamespace(
                 name=name,
@@ -120,7 +120,7 @@ class Cluster:
                 log_path=self.directory / f"{name}.log",
                 last_lines=(f"{name} says goodbye",),
                 metrics="nodecore_records 7.0\n" if name == "s1" else "",
-                ended_by_itself=name == WORLD.crashed,
+                ended_by_itself=name == FAKE.crashed,
             )
             for name in self.nodes
         ]

@@ -1,4 +1,4 @@
-"""A machine on which nothing is installed, and what may lie about on it."""
+"""Fixtures that simulate a machine on which Toxiproxy is not installed."""
 
 import hashlib
 import os
@@ -21,9 +21,9 @@ from tests.doubles.peer import serving
 
 @pytest.fixture(autouse=True)
 def machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
-    """A machine without a server, and an empty cache directory; programs in its directory `bin` are on PATH.
+    """A directory with an empty cache, and a `bin` that is on a PATH without any Toxiproxy.
 
-    No installation may leave anything but servers, neither there nor among temporary files.
+    Afterwards, the cache may contain only servers, and no temporary file may remain.
     """
     go = shutil.which("go")
     if go is not None:
@@ -48,25 +48,25 @@ def machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
 
 @pytest.fixture
 def refusing() -> Iterator[str]:
-    """An address that is taken and at which nobody listens."""
+    """An address that is bound but not listening, so that connections are refused."""
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
-class Said(NamedTuple):
-    """How a command ended, and what it printed."""
+class CommandResult(NamedTuple):
+    """A command's exit code and output."""
 
     code: int
     out: str
     err: str
 
 
-def toxiproxy(*words: str) -> Said:
-    """Type `cutheal toxiproxy` and these words."""
+def toxiproxy(*arguments: str) -> CommandResult:
+    """Run `cutheal toxiproxy` with these arguments."""
     with redirect_stdout(StringIO()) as out, redirect_stderr(StringIO()) as err:
-        code = cli.main(["toxiproxy", *words])
-    return Said(code, out.getvalue(), err.getvalue())
+        code = cli.main(["toxiproxy", *arguments])
+    return CommandResult(code, out.getvalue(), err.getvalue())
 
 
 def pinned(machine: Path) -> Path:

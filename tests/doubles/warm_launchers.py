@@ -1,7 +1,7 @@
-"""Launchers that are forked from a process which has imported what they need.
+"""Launchers that are forked from a process which has already imported their modules, to save time.
 
-How a launcher starts and whom it outlives is tested with real ones: `test_processes_launcher.py`,
-`test_death_chain.py`. This file is their program too, which finds its channel as stdin.
+This file is also their main program, which receives its channel as stdin. How a launcher starts and exits is
+tested with real interpreters in `tests/processes/`.
 """
 
 import os
@@ -11,7 +11,7 @@ from tests.doubles.forked import Forked
 
 
 def warm_launcher(channel_fd: int) -> Forked:
-    """Start one in the place of an interpreter."""
+    """Fork a launcher instead of starting an interpreter."""
     return Forked([__name__], stdin=channel_fd)
 
 
