@@ -11,7 +11,7 @@ from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.roles import RoleNotResolved, assign_roles
 from cutheal.harness.faults.roles import FaultStart, roles_of, with_targets
-from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.faults.schedule import Schedule, uses_roles
 from cutheal.harness.faults.scheduled import AllPower, Clock, Disk, ExclusiveFault, Fault
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -37,7 +37,7 @@ class FaultTargets:
         self._schedule = schedule
         self._spared = spared
         self._finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
-        self._has_roles = any(roles_of(fault, schedule.nodes) for fault in schedule.faults)
+        self._has_roles = uses_roles(schedule)
         self._vacant_since_s: dict[int, float] = {}
         self._last_start: tuple[Fault, LeaderSurvey] | None = None
 

@@ -11,6 +11,7 @@ from cutheal.harness.cluster.applied_faults import applied_schedule
 from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nemesis import BLOCKS, Nemesis
 from cutheal.harness.faults import schedule as schedules
+from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import OTHERS, roles_of
 from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
 from cutheal.harness.processes.process import ProcessState
@@ -100,6 +101,7 @@ class NemesisFactory:
         explicit_kinds = plan.faults if faults else ()
         exempt = {name for kind in explicit_kinds for name in self._exempt_nodes(kind)}
         plan = replace(plan, spared=tuple(sorted(exempt)))
+        plan = replace(plan, faults=self._aimed_at_leader(plan.faults))
         if schedule is None:
             schedule = plan.generate(self._seed if seed is None else seed)
         for kind in sorted({_kind_to_check(fault) for fault in schedule.faults} - set(explicit_kinds)):
@@ -134,6 +136,15 @@ class NemesisFactory:
             BLOCKS.added_kinds = tuple(kind for kind in restarts if not (quorum and kind == "all-kill"))
             kinds += BLOCKS.added_kinds
         return kinds
+
+    def _aimed_at_leader(self, kinds: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the kinds with partitions, kills and pauses aimed at the leader, if a search asks."""
+        aim = BLOCKS.request.aim_at_leader
+        if not (aim == "always" or (aim == "if-declared" and self._leader_finder.is_declared)):
+            return kinds
+        aimed = tuple(dict.fromkeys(AIMED_AT_LEADER.get(kind, kind) for kind in kinds))
+        BLOCKS.added_kinds += tuple(kind for kind in aimed if kind not in kinds)
+        return aimed
 
     def _supported_kinds(self, *, quorum: bool | None) -> list[str]:
         """Return every fault kind that this cluster supports, and record why the others are left out."""

@@ -121,7 +121,7 @@ def _run_locally(arguments: argparse.Namespace, peers: PeerChannel | None = None
     print_result(arguments, explore_result.result_document(search), "\n".join(lines))
     if search.found:
         return ExitCode.FAILED
-    return ExitCode.INCONCLUSIVE if search.tally.set_aside_runs == search.tally.runs else ExitCode.OK
+    return ExitCode.INCONCLUSIVE if search.tally.is_inconclusive else ExitCode.OK
 
 
 def _open_runner(arguments: argparse.Namespace) -> AbstractContextManager[Runner]:
@@ -234,7 +234,7 @@ def _report_machines(arguments: argparse.Namespace, results: Sequence[MachineRes
     age = None
     if worst.bundle and (worst.bundle / SCHEDULE_FILE).exists():
         case = ReplayCase.read(worst.bundle)
-        lines += explore_result.fault_lines(case.blocks)
+        lines += explore_result.fault_lines(case.blocks, case.starts)
         age = case.age
     lines += explore_result.violation_lines(document, age)
     lines.append(f"found on {_machine_summary(worst)}")

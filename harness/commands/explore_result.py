@@ -1,12 +1,14 @@
 """Formats the result of `cutheal explore` as a JSON document and as text."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from shlex import quote
 from typing import Any
 
 import msgspec
 
+from cutheal.harness.faults.generator import AIMED_AT_LEADER
+from cutheal.harness.faults.roles import FaultStart, describe_assignment
 from cutheal.harness.faults.schedule import Kill, Schedule
 from cutheal.harness.search.age import ClusterAge
 from cutheal.harness.search.failure_rate import FailureRate
@@ -53,9 +55,9 @@ def result_lines(test: str, search: FailureSearch, *, is_deterministic: bool) ->
     document, found = result_document(search), search.found
     yield headline(test, document)
     if found is not None:
-        yield from fault_lines(found.played)
+        yield from fault_lines(found.played, found.starts)
         if added := _added_kinds_played(found):
-            own_kinds = ",".join(kind for kind in found.plans[0].faults if kind not in found.added_kinds)
+            own_kinds = ",".join(_own_kinds(found))
             yield f"  explore added {' and '.join(added)}; to use only the test's kinds: --faults {own_kinds}"
         yield from violation_lines(document, found.age)
     yield f"tried {search.tally}"
@@ -72,12 +74,19 @@ def result_lines(test: str, search: FailureSearch, *, is_deterministic: bool) ->
     yield from next_steps(document, is_deterministic=is_deterministic)
 
 
+def _own_kinds(run: RunReport) -> list[str]:
+    """Return the fault kinds of the test's first block, as they were before the search changed them."""
+    replaced = {aimed: kind for kind, aimed in AIMED_AT_LEADER.items() if aimed in run.added_kinds}
+    kinds = [replaced.get(kind, kind) for kind in run.plans[0].faults]
+    return [kind for kind in kinds if kind not in run.added_kinds]
+
+
 def _added_kinds_played(run: RunReport) -> list[str]:
     """Return the fault kinds that the search added to a test and that occur in a run.
 
     A schedule contains only single kills, so these kinds are recognized by their patterns.
     """
-    played = set()
+    played: set[str] = set()
     for schedule, plan in zip(run.played, run.plans, strict=True):
         kills = [fault for fault in schedule.faults if isinstance(fault, Kill)]
         kills_by_time = Counter(kill.at_s for kill in kills)
@@ -100,11 +109,16 @@ def headline(test: str, document: Document) -> str:
     return f"{test} fails: {message}"
 
 
-def fault_lines(schedules: Iterable[Schedule]) -> Iterator[str]:
-    """Yield a line for each fault."""
-    for schedule in schedules:
-        for fault in schedule.faults:
-            yield f"  {fault.at_s:5.1f} s to {fault.end_s:.1f} s: {fault}"
+def fault_lines(schedules: Sequence[Schedule], starts: Sequence[Sequence[FaultStart]]) -> Iterator[str]:
+    """Yield a line for each fault. One that names a role has the node, and the time at which it got one."""
+    for block, schedule in enumerate(schedules):
+        block_starts = starts[block] if block < len(starts) else ()  # Earlier releases recorded none.
+        resolved = {start.index: start for start in block_starts if start.roles}
+        for index, fault in enumerate(schedule.faults):
+            start = resolved.get(index)
+            at_s = fault.at_s if start is None else start.at_s
+            nodes = "" if start is None else f", where {describe_assignment(start.roles)}"
+            yield f"  {at_s:5.1f} s to {at_s + fault.for_s:.1f} s: {fault}{nodes}"
 
 
 def violation_lines(document: Document, age: ClusterAge | None) -> Iterator[str]:

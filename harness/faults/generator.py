@@ -37,6 +37,9 @@ MIXES = {
 FAULTS = (*(kind for kinds in MIXES.values() for kind in kinds), "clock")
 """All kinds of faults that can be generated."""
 
+AIMED_AT_LEADER = {"partition": "isolate-leader", "kill": "kill-leader", "pause": "pause-leader"}
+"""For each kind that has one, the kind that does the same to the leader."""
+
 _DISK_FAULTS: tuple[DiskFaultKind, ...] = ("full", "slow")
 """Failing syncs are left out, because many systems rightly exit when a sync fails."""
 

@@ -14,7 +14,7 @@ import msgspec
 from cutheal._compat.members import with_released_members
 from cutheal.harness.faults.fault import require_integer
 from cutheal.harness.faults.generator import FAULTS, MIXES, FaultGenerator, kinds_of
-from cutheal.harness.faults.roles import ROLES, check_roles
+from cutheal.harness.faults.roles import ROLES, check_roles, roles_of
 from cutheal.harness.faults.scheduled import (
     AllPower,
     Clock,
@@ -194,6 +194,11 @@ class SchedulePlan(msgspec.Struct, frozen=True, kw_only=True):
     def generate(self, seed: int) -> Schedule:
         """Generate the schedule for a seed."""
         return Schedule.generate(seed=seed, **msgspec.structs.asdict(self))
+
+
+def uses_roles(schedule: Schedule) -> bool:
+    """Return whether any fault of a schedule names a role."""
+    return any(roles_of(fault, schedule.nodes) for fault in schedule.faults)
 
 
 def check_length(schedule: Schedule) -> None:

@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Self
 from zlib import crc32
 
-from msgspec import DecodeError, Struct, field, json
+from msgspec import UNSET, DecodeError, Struct, field, json
+from msgspec.structs import replace
 
 from cutheal.harness.deterministic.kernel import (
     INSIDE,
@@ -126,7 +127,9 @@ class DeterministicRunner:
             yield from (future.result() for future in finished)
 
     def _run(self, request: RunRequest) -> RunReport:
-        seed = crc32(json.encode(request)) if self._seed is None else self._seed
+        # `aim_at_leader` is left out so that `explore --seed` gives the kernel the seeds of earlier releases.
+        derived_seed = crc32(json.encode(replace(request, aim_at_leader=UNSET)))
+        seed = derived_seed if self._seed is None else self._seed
         task = GuestTask(arguments=self._arguments, seed=seed, request=request)
         with temporary_directory("exact") as shared_dir:
             (shared_dir / TASK_FILE).write_bytes(json.encode(task))

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from itertools import chain, repeat
 from typing import Protocol
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
@@ -119,6 +120,7 @@ class FailureSearch:
             allow_shortcuts=not options.is_deterministic,
         )
         self._fault_free_request = replace(template, fault_free=True)
+        template = replace(template, aim_at_leader=UNSET if options.faults else "if-declared")
         self.seed = secrets.randbelow(2**32) if options.seed is None else options.seed
         self._novelty = NoveltySearch(self.seed, template=template, learns=options.seed is None)
         self._confirmations: deque[RunRequest] = deque()
@@ -231,7 +233,7 @@ class FailureSearch:
         # Learn from the other machines first: what one of them has seen is not novel here.
         for shared_run in self._peers.receive_shared():
             self._novelty.learn(shared_run)
-        if self._novelty.learn(run):
+        if self._novelty.learn(run) and not run.has_roles:  # A machine with an earlier release rejects roles.
             self._peers.share(run)
 
     def _request_confirmation(self, run: RunReport, cause: str, attempts: int) -> None:

@@ -14,6 +14,7 @@ from pathlib import Path
 from random import Random
 from zlib import crc32
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from cutheal.harness.faults.schedule import Schedule, SchedulePlan
@@ -25,6 +26,9 @@ MUTATION_PROBABILITY = 0.5
 RESTARTS_EVERY = 3
 """Only every third schedule may kill all nodes together or one node repeatedly. Most systems are unavailable
 during those faults, so clients would observe less of what the other faults do."""
+
+LEADER_EVERY = 2
+"""Every second schedule aims at the leader, if one is known. The others keep covering the followers."""
 
 MAX_CORPUS_SIZE = 20
 """The corpus keeps only the most recent novel runs."""
@@ -48,6 +52,7 @@ class NoveltySearch:
         seed: The seed for all random choices.
         template: The request from which all others are derived.
         learns: Whether to keep a corpus. Without one, the same seed always gives the same schedules.
+            Only a search that learns aims at a leader that the program does not declare with `leader=`.
 
     """
 
@@ -58,29 +63,56 @@ class NoveltySearch:
         self._learns = learns
         self._known_features: set[int] = set()
         self._corpus: deque[RunReport] = deque(maxlen=MAX_CORPUS_SIZE)
+        self._has_seen_leader = False
+        self._has_missed_leader = False
 
     def __iter__(self) -> Iterator[RunRequest]:
         """Yield requests lazily, so that each one benefits from all runs that have ended."""
         for number in count(1):
-            request = replace(self._template, client_seed=self._client_seeds.randrange(1, 2**32))
+            client_seed = self._client_seeds.randrange(1, 2**32)
+            request = replace(self._template, client_seed=client_seed, aim_at_leader=UNSET)
             if self._corpus and self._random.random() < MUTATION_PROBABILITY:
                 parent = self._random.choice(self._corpus)
                 blocks = zip(parent.played, parent.plans, strict=True)
                 schedules = tuple(_mutate(schedule, plan, self._random) for schedule, plan in blocks)
-                yield replace(request, schedules=schedules)
+                yield replace(request, schedules=schedules, aim_at_leader=parent.request.aim_at_leader)
             else:
                 add_restarts = self._template.add_restarts and number % RESTARTS_EVERY == 0
-                yield replace(request, seed=self._random.getrandbits(32), add_restarts=add_restarts)
+                request = replace(request, seed=self._random.getrandbits(32), add_restarts=add_restarts)
+                yield self._aimed(request) if number % LEADER_EVERY == 1 else request
+
+    def _aimed(self, request: RunRequest) -> RunRequest:
+        """Return a request that aims at the leader, unless the template leaves the search no choice."""
+        if (
+            self._template.aim_at_leader is not UNSET
+            and self._has_seen_leader
+            and not self._has_missed_leader
+        ):
+            return replace(request, aim_at_leader="always")
+        return replace(request, aim_at_leader=self._template.aim_at_leader)
 
     def learn(self, run: RunReport) -> bool:
         """Record the features of a run, and return whether the run was added to the corpus."""
+        self._learn_about_leader(run)
         is_novel = not self._known_features.issuperset(run.features)
         self._known_features.update(run.features)
         has_faults = any(schedule.faults for schedule in run.played)
         if not (is_novel and has_faults and self._learns):
             return False
+        if self._has_missed_leader and run.request.aim_at_leader == "always":
+            return False
         self._corpus.append(run)
         return True
+
+    def _learn_about_leader(self, run: RunReport) -> None:
+        """Start to aim at a leader that the nodes report, and stop if a fault ever waits for one in vain."""
+        if not self._learns:
+            return
+        self._has_seen_leader |= any(start.leader for starts in run.starts for start in starts)
+        if run.request.aim_at_leader == "always" and run.had_vacant_role:
+            self._has_missed_leader = True
+            kept = [parent for parent in self._corpus if parent.request.aim_at_leader != "always"]
+            self._corpus = deque(kept, maxlen=MAX_CORPUS_SIZE)
 
 
 def _mutate(schedule: Schedule, plan: SchedulePlan, random: Random) -> Schedule:

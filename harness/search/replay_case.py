@@ -14,6 +14,7 @@ import msgspec
 
 from cutheal.errors import CuthealError
 from cutheal.harness.faults import schedule
+from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.age import ClusterAge, EarlierRun, age_or_none
 from cutheal.harness.search.failure_signature import FailureSignature
@@ -43,6 +44,8 @@ class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
         time_scale: The cluster's wall-clock seconds per scaled second. Early releases did not record it.
         blocks: The schedule of each `cluster.nemesis()` block, in the order in which the blocks began. Times
             are relative to the start of the block. `cutheal replay` plays these, and users may edit them.
+        starts: For each block, when each fault began, which node led then, and which nodes its roles stood
+            for. A replay does not use this: it resolves the roles again.
         rounds: For each block, the number of iterations of its loop.
         applied: For each cluster, all faults that were injected, by a nemesis or by direct calls. Times are
             relative to the start of the cluster.
@@ -63,6 +66,7 @@ class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
     message: str = ""
     time_scale: float | None = None
     blocks: tuple[Schedule, ...] = ()
+    starts: tuple[tuple[FaultStart, ...], ...] = ()
     rounds: tuple[int, ...] = ()
     applied: tuple[Schedule, ...] = msgspec.field(default=(), name="done")
     client_seed: int = 0

@@ -7,11 +7,12 @@ stored in bundles and reports are exchanged with machines that may run another r
 
 from contextlib import suppress
 from enum import StrEnum
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Literal, TypeVar
 
-from msgspec import Struct, field, json
+from msgspec import UNSET, Struct, UnsetType, field, json
 
-from cutheal.harness.faults.schedule import Schedule, SchedulePlan
+from cutheal.harness.faults.roles import FaultStart
+from cutheal.harness.faults.schedule import MIXES, Schedule, SchedulePlan, uses_roles
 from cutheal.harness.search.age import ClusterAge
 from cutheal.harness.search.failure_signature import FailureSignature
 
@@ -63,6 +64,8 @@ class RunRequest(Struct, frozen=True, kw_only=True):
         allow_shortcuts: Whether the cluster may be reused from an earlier run, and may be accelerated.
         age: The age to which a new cluster is brought before the run.
         faults: The fault kinds that replace those of the blocks. See also `ALL_KINDS`.
+        aim_at_leader: Whether the blocks' partitions, kills and pauses target the leader: `always`, or
+            `if-declared`, which means only if the program has `leader=`.
 
     """
 
@@ -78,6 +81,7 @@ class RunRequest(Struct, frozen=True, kw_only=True):
     allow_shortcuts: bool = field(default=False, name="is_quick")
     age: ClusterAge | None = None
     faults: tuple[str, ...] = ()
+    aim_at_leader: Literal["always", "if-declared"] | UnsetType = UNSET
 
 
 UNMODIFIED = RunRequest()
@@ -96,6 +100,8 @@ class RunReport(Struct, frozen=True, kw_only=True):
         age: How the cluster differed from a new one when the run began, if it did.
         bundle: The directory with the run's logs, or "" if there is none.
         played: The schedule of each `cluster.nemesis()` block, in the order in which the blocks began.
+        starts: For each block, when and on which nodes its faults began.
+        had_vacant_role: Whether a fault could not start, because no node had the role that it names.
         plans: For each block, the plan from which other schedules can be generated.
         rounds: For each block, the number of iterations of its loop.
         function: The name of the test, including its parameters.
@@ -103,7 +109,7 @@ class RunReport(Struct, frozen=True, kw_only=True):
         module: The name under which that file is imported.
         took_real_s: The duration of the run, including teardown.
         features: Hashes of the distinct log lines and client errors, which guide the novelty search.
-        added_kinds: The fault kinds that `add_restarts` added to those of the test.
+        added_kinds: The fault kinds that `add_restarts` and `aim_at_leader` added to those of the test.
         unsupported_kinds: If all fault kinds were requested, those that were left out, with the reasons.
         fingerprint: A hash of the logs, histories and outcome of a deterministic run.
 
@@ -119,6 +125,8 @@ class RunReport(Struct, frozen=True, kw_only=True):
     age: ClusterAge | None = None
     bundle: str = ""
     played: tuple[Schedule, ...] = ()
+    starts: tuple[tuple[FaultStart, ...], ...] = ()
+    had_vacant_role: bool = False
     plans: tuple[SchedulePlan, ...] = ()
     rounds: tuple[int, ...] = ()
     function: str = ""
@@ -134,6 +142,12 @@ class RunReport(Struct, frozen=True, kw_only=True):
     def is_conclusive(self) -> bool:
         """Whether the test passed or failed."""
         return self.outcome in (RunOutcome.PASSED, RunOutcome.FAILED)
+
+    @property
+    def has_roles(self) -> bool:
+        """Whether a fault of the run named a role, or the plan of a block can generate one."""
+        is_planned = any(kind in MIXES["leader"] for plan in self.plans for kind in plan.faults)
+        return is_planned or any(map(uses_roles, self.played))
 
     @property
     def signature(self) -> FailureSignature:

@@ -5,6 +5,9 @@ from dataclasses import dataclass, field
 
 from cutheal.clock import monotonic
 from cutheal.harness.excerpt import pluralize
+from cutheal.harness.faults.generator import AIMED_AT_LEADER
+from cutheal.harness.faults.roles import LEADER, roles_of
+from cutheal.harness.faults.schedule import Fault, Schedule
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import SetAside
 
@@ -20,18 +23,28 @@ class Tally:
     set_aside: SetAside = field(default_factory=SetAside)
     set_aside_runs: int = 0
     last_set_aside_cause: str | None = None
+    _has_missed_role: bool = False
+    _has_resolved_role: bool = False
 
     def add(self, run: RunReport) -> None:
         """Count a run and its faults."""
         self.runs += 1
+        # With `always`, aiming at the leader was the search's own choice, and not the user's.
+        self._has_missed_role |= run.had_vacant_role and run.request.aim_at_leader != "always"
+        self._has_resolved_role |= any(start.roles for starts in run.starts for start in starts)
         for schedule in run.played:
-            self.faults_by_kind.update(fault.kind for fault in schedule.faults)
+            self.faults_by_kind.update(_kind_of(fault, schedule) for fault in schedule.faults)
 
     def put_aside(self, run: RunReport, cause: str) -> None:
         """Record that a run, which `add` has counted, is neither a pass nor a failure."""
         self.set_aside_runs += 1
         self.last_set_aside_cause = cause
         self.set_aside.add(cause, run.bundle)
+
+    @property
+    def is_inconclusive(self) -> bool:
+        """Whether every run was set aside, or the faults that name a role never found a target."""
+        return self.set_aside_runs == self.runs or (self._has_missed_role and not self._has_resolved_role)
 
     @property
     def elapsed_real_s(self) -> float:
@@ -48,3 +61,9 @@ class Tally:
         speed = f"in {self.elapsed_real_s:.0f} s, {self.runs_per_minute:.0f} per minute"
         set_aside = f"; {self.set_aside_runs} set aside" if self.set_aside_runs else ""
         return f"{pluralize(self.runs, 'schedule')} {speed}: {faults or 'no fault'}{set_aside}"
+
+
+def _kind_of(fault: Fault, schedule: Schedule) -> str:
+    """Return a fault's kind, which is one such as `kill-leader` if the fault names the leader."""
+    is_aimed = LEADER in roles_of(fault, schedule.nodes)
+    return AIMED_AT_LEADER.get(fault.kind, fault.kind) if is_aimed else fault.kind
