@@ -27,6 +27,7 @@ MAX_SUMMARY_BYTES = 500_000
 """GitHub rejects a whole job summary if it is larger than a megabyte."""
 
 _ASSETS = Path(__file__).parent / "page"
+_STYLES = ("colors.css", "page.css")
 _SCRIPTS = ("data.js", "timeline.js", "list.js", "controls.js")
 _LIVE_SCRIPTS = ("map.js", "live.js")
 
@@ -108,7 +109,7 @@ def environment() -> Environment:
 
 
 def _render_html(document: Document, scripts: Iterable[str]) -> str:
-    style = Markup((_ASSETS / "page.css").read_text(encoding="utf-8"))
+    style = Markup("".join((_ASSETS / name).read_text(encoding="utf-8") for name in _STYLES))
     script = Markup("\n".join((_ASSETS / name).read_text(encoding="utf-8") for name in scripts))
     return environment().get_template("page.html").render(story=document, style=style, script=script)
 
