@@ -1,0 +1,110 @@
+"""The file of accepted findings, which lets CI fail on new findings only.
+
+Users annotate this file, so cutheal only ever appends to it. Removing an entry is left to them.
+"""
+
+import codecs
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+
+from cutheal.harness.excerpt import printable
+from cutheal.harness.sweep.output.files import UnwritableFile, write_file
+from cutheal.harness.sweep.results import Finding
+from cutheal.text_files import UnreadableFile, read_bytes, read_text, read_toml
+
+DEFAULT_NAME = "cutheal-accepted.toml"
+MAX_SIZE_MIB = 16
+
+_HEADER = """\
+# Findings of `pytest --cutheal-sweep` that do not fail the run. `--cutheal-sweep-accept` adds to this file.
+# Use `reason` to say why a finding is acceptable. Delete an entry to have it reported again.
+"""
+
+
+class AcceptedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One entry of the file. Only `key` decides which finding it accepts.
+
+    Attributes:
+        key: The key of the finding.
+        kind: The kind of the finding.
+        at: The function that sends the request, as `PATH::NAME`.
+        request: The label of the request.
+        site: The key of the call site, which tells a fixed finding from one that was not tried.
+        reason: The user's note.
+
+    """
+
+    key: str
+    kind: str = ""
+    at: str = ""
+    request: str = ""
+    site: str = ""
+    reason: str = ""
+
+    def __str__(self) -> str:
+        words = [self.key, self.kind.replace("_", " "), self.at, self.request and f"({self.request})"]
+        return " ".join(filter(None, words))
+
+
+class _AcceptedFile(msgspec.Struct, forbid_unknown_fields=True):
+    accepted: list[AcceptedFinding] = []
+
+
+def read_accepted(path: Path) -> dict[str, AcceptedFinding]:
+    """Return the entries by key. A missing file has none.
+
+    Raises:
+        UnreadableFile: The file is not a valid list of accepted findings.
+
+    """
+    if not os.path.lexists(path):
+        return {}
+    try:
+        content = msgspec.convert(read_toml(path, max_mib=MAX_SIZE_MIB), _AcceptedFile)
+    except msgspec.ValidationError as error:
+        raise UnreadableFile(f"{path} is not a list of accepted findings: {printable(str(error))}") from None
+    # Merging two branches can repeat an entry. The one with a reason wins, whichever comes first.
+    ordered = sorted(content.accepted, key=lambda entry: (entry.key, entry.reason))
+    return {entry.key: entry for entry in ordered}
+
+
+def add_accepted(path: Path, findings: Iterable[Finding]) -> list[AcceptedFinding]:
+    """Append the findings that the file lacks, and return their entries. Existing text is kept.
+
+    Raises:
+        UnreadableFile: The existing file is invalid.
+        UnwritableFile: The file cannot be extended.
+
+    """
+    known = read_accepted(path)
+    missing = {finding.key: _entry_for(finding) for finding in findings if finding.key not in known}
+    entries = sorted(missing.values(), key=lambda entry: (entry.at, entry.request, entry.key))
+    if not entries:
+        return []
+    old_bytes = read_bytes(path) if path.exists() else b""
+    text = read_text(path) if old_bytes else _HEADER
+    text = text.removesuffix("\n") + "\n" + "".join(map(_as_toml, entries))
+    try:
+        msgspec.toml.decode(text)
+    except msgspec.DecodeError:
+        raise UnwritableFile(f"cannot extend {path}: write its entries as [[accepted]] tables") from None
+    # Keeping the mark and the line endings limits the diff to the new entries.
+    mark = "\ufeff" if old_bytes.startswith(codecs.BOM_UTF8) else ""
+    write_file(path, mark + (text.replace("\n", "\r\n") if b"\r\n" in old_bytes else text))
+    return entries
+
+
+def _entry_for(finding: Finding) -> AcceptedFinding:
+    site = finding.site
+    place = f"{site.frames[0].path}::{site.frames[0].function}" if site.frames else site.endpoint or ""
+    return AcceptedFinding(finding.key, finding.kind.value, printable(place), printable(site.label), site.key)
+
+
+def _as_toml(entry: AcceptedFinding) -> str:
+    # A printable string is written the same way in JSON and in TOML.
+    fields = msgspec.structs.asdict(entry).items()
+    lines = [f"{name} = {msgspec.json.encode(value).decode()}\n" for name, value in fields]
+    return "\n[[accepted]]\n" + "".join(lines)

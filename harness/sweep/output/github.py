@@ -1,0 +1,50 @@
+"""Annotations beside the code, and the job summary, for GitHub Actions."""
+
+from html import escape
+from pathlib import Path
+
+from cutheal.harness.excerpt import printable
+from cutheal.harness.report.page import MAX_SUMMARY_BYTES
+from cutheal.harness.sweep.output import phrases
+from cutheal.harness.sweep.output.review import Review
+from cutheal.harness.sweep.results import CallSite
+from cutheal.workflow_commands import annotation
+
+OTHERS_MAX = 10
+
+
+def annotations(review: Review) -> list[str]:
+    """Return an error for each cause, because GitHub shows only ten for a step, and notices for the rest."""
+    root = Path(review.result.root)
+    commands = []
+    for group in review.new_groups:
+        findings = review.new_in(group)
+        message = "\n".join(map(printable, phrases.describe_group(group, findings, OTHERS_MAX)))
+        title = printable(phrases.title(findings[0]))
+        commands.append(annotation("error", title, message, root, _location(findings[0].site)))
+    for advice in review.result.advice:
+        message = printable(advice.message)
+        commands.append(annotation("notice", "advice", message, root, _location(advice.site)))
+    for listing in [*phrases.gaps(review.result), phrases.stale_listing(review)]:
+        if listing.items:
+            message = "\n".join(map(printable, phrases.shortened(listing.items, OTHERS_MAX)))
+            commands.append(annotation("warning", printable(listing.heading), message, root, None))
+    return commands
+
+
+def job_summary(review: Review) -> str:
+    """Return the verdict and the new findings as HTML, within GitHub's size limit."""
+    summary = f"<h2>cutheal sweep: {escape(phrases.verdict(review))}</h2>\n\n"
+    for shown, group in enumerate(review.new_groups):
+        findings = review.new_in(group)
+        title = printable(phrases.title(findings[0]))
+        details = "\n".join(map(printable, phrases.describe_group(group, findings, OTHERS_MAX)))
+        section = f"<h3>{escape(title)}</h3>\n\n<pre>{escape(details)}</pre>\n\n"
+        if len((summary + section).encode()) > MAX_SUMMARY_BYTES:
+            return f"{summary}<p>and {len(review.new_groups) - shown} more causes</p>\n"
+        summary += section
+    return summary
+
+
+def _location(site: CallSite) -> tuple[str, int] | None:
+    return next(((frame.path, frame.line) for frame in site.frames if frame.in_project), None)

@@ -1,0 +1,31 @@
+"""The self-contained HTML report. Jinja2 escapes all text, which comes from the tests and is untrusted."""
+
+from pathlib import Path
+
+from jinja2 import ChoiceLoader, FileSystemLoader, StrictUndefined
+
+from cutheal.harness.report.page import environment
+from cutheal.harness.sweep.output import phrases
+from cutheal.harness.sweep.output.review import Review
+
+_ASSETS = Path(__file__).parent / "page"
+
+
+def render_html(review: Review) -> str:
+    """Return a page with the findings, the requests around each fault, and every call site."""
+    shared = environment()
+    assert shared.loader is not None
+    loader = ChoiceLoader([FileSystemLoader(_ASSETS), shared.loader])
+    templates = shared.overlay(loader=loader, undefined=StrictUndefined, lstrip_blocks=True)
+    listings = [
+        *phrases.gaps(review.result),
+        phrases.stale_listing(review),
+        phrases.unchecked_listing(review),
+    ]
+    return templates.get_template("sweep.html").render(
+        review=review,
+        result=review.result,
+        phrases=phrases,
+        listings=[listing for listing in listings if listing.items],
+        findings_by_site={finding.site.key: finding for finding in reversed(review.result.findings)},
+    )

@@ -1,0 +1,24 @@
+"""The JSON report. docs/reference/file-formats.md describes every field."""
+
+import json
+from typing import Any
+
+import msgspec
+
+from cutheal.harness.sweep.output.review import Review
+
+FORMAT = "cutheal sweep 1"
+"""Fields may be added within a version. Removing or redefining one needs a new version."""
+
+
+def render_json(review: Review) -> str:
+    """Return the whole result, with each finding marked as new or accepted."""
+    document: dict[str, Any] = {"format": FORMAT, "new_findings": len(review.new_findings)}
+    document |= msgspec.to_builtins(review.result)
+    for group in document["groups"]:
+        for finding in group["findings"]:
+            finding["is_new"] = finding["key"] not in review.accepted
+    document["stale_accepted"] = [entry.key for entry in review.stale_entries]
+    document["unchecked_accepted"] = [entry.key for entry in review.unchecked_entries]
+    # msgspec's encoder refuses the lone surrogates that stand for undecodable bytes in file names.
+    return json.dumps(document, indent=2) + "\n"

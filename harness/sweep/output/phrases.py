@@ -1,0 +1,137 @@
+"""The sentences that several output formats share. They are plain text, and each format escapes them."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from cutheal.harness.excerpt import pluralize
+from cutheal.harness.sweep.output.review import Review
+from cutheal.harness.sweep.results import (
+    Finding,
+    FindingGroup,
+    RequestOutcome,
+    RequestRecord,
+    ServerTraffic,
+    SiteStatus,
+    SweepResult,
+)
+
+WHY_NOT_TRIED = {
+    SiteStatus.NOT_REACHED: "not reached again after the reference run",
+    SiteStatus.OUT_OF_TIME: "the time ran out",
+    SiteStatus.NOT_REPEATABLE: "no test that passes reliably without a fault",
+    SiteStatus.REMOTE_SERVER: "the server is on another machine (see --cutheal-sweep-servers)",
+}
+
+_OUTCOMES = {
+    RequestOutcome.REQUEST_LOST: "request lost",
+    RequestOutcome.REPLY_LOST: "executed, reply lost",
+    RequestOutcome.REPLY_WITHHELD: "executed, no reply",
+    RequestOutcome.REPLY_LATE: "executed, reply late",
+}
+
+
+class Listing(NamedTuple):
+    """A heading and the items below it. A format may shorten the list, but never the heading."""
+
+    heading: str
+    items: list[str]
+
+
+def verdict(review: Review) -> str:
+    """Summarize a sweep, as in `3 new findings with 1 cause; 38 of 40 call sites tried in 25 s`."""
+    result = review.result
+    tried = len(result.sites_with(SiteStatus.TRIED))
+    findings = pluralize(len(review.new_findings), "new finding" if review.accepted else "finding")
+    if len(review.new_findings) > 1:
+        findings += f" with {pluralize(len(review.new_groups), 'cause')}"
+    elif not review.new_findings:
+        findings = "no new findings" if review.accepted else "no findings"
+    if not tried and not result.groups:
+        findings = "inconclusive"
+    if review.accepted_findings:
+        findings += f", {len(review.accepted_findings):,} accepted"
+    coverage = f"{tried:,} of {pluralize(len(result.sites), 'call site')} tried"
+    interrupted = "interrupted; " if result.is_interrupted else ""
+    return f"{interrupted}{findings}; {coverage} in {result.duration_real_s:,.0f} s"
+
+
+def traffic_lines(result: SweepResult) -> list[str]:
+    """Describe the traffic of the reference run in one line for each server, and count the other runs."""
+    lines = [_describe_traffic(traffic) for traffic in result.servers]
+    runs = f"{pluralize(result.fault_runs, 'run')} with a fault"
+    if len(lines) == 1 and result.servers[0].is_faulted:
+        return [f"{lines[0]}; {runs}"]
+    return [*lines, runs]
+
+
+def title(finding: Finding) -> str:
+    """Name a finding, as in `unsafe retry: shop/stock.py:60 in reserve (EXEC)`."""
+    return f"{finding.kind.heading}: {finding.site}"
+
+
+def describe_group(group: FindingGroup, findings: Sequence[Finding], others_max: int | None) -> list[str]:
+    """Explain the first of a group's findings, and list up to `others_max` of the others."""
+    example, *others = findings
+    lines = list(example.explanation)
+    if example.failure:
+        lines.append(f"failure: {example.failure}")
+    lines += [f"reproduce: {example.reproduce}", f"regression test: {example.mark}"]
+    if others:
+        cause = f" ({group.cause})" if group.cause else ""
+        lines.append(f"{pluralize(len(others), 'more finding')} with the same cause{cause}:")
+        items = [f"{title(finding)}, --cutheal-fault={finding.fault.id}" for finding in others]
+        lines += [f"  {item}" for item in shortened(items, others_max)]
+    return lines
+
+
+def shortened(items: Sequence[str], items_max: int | None) -> list[str]:
+    """Return the first items and a count of the others. The count never replaces a single item."""
+    if items_max is None or len(items) <= items_max + 1:
+        return list(items)
+    return [*items[:items_max], f"... and {len(items) - items_max:,} more"]
+
+
+def gaps(result: SweepResult) -> list[Listing]:
+    """List everything about which the sweep says nothing."""
+    listings = []
+    for status, reason in WHY_NOT_TRIED.items():
+        if sites := [str(outcome.site) for outcome in result.sites_with(status)]:
+            listings.append(Listing(f"{pluralize(len(sites), 'call site')} not tried: {reason}", sites))
+    tests_by_reason = defaultdict(list)
+    for excluded in result.excluded_tests:
+        tests_by_reason[excluded.reason].append(excluded.test)
+    for reason, tests in tests_by_reason.items():
+        listings.append(Listing(f"{pluralize(len(tests), 'test')} left out: the test {reason}", tests))
+    if result.unconfirmed:
+        heading = f"{pluralize(len(result.unconfirmed), 'suspected finding')} not confirmed by a second run"
+        items = [f"{title(finding)}, --cutheal-fault={finding.fault.id}" for finding in result.unconfirmed]
+        listings.append(Listing(heading, items))
+    return listings
+
+
+def stale_listing(review: Review) -> Listing:
+    """List the entries that can be deleted from the file of accepted findings."""
+    entries = [str(entry) for entry in review.stale_entries]
+    heading = (
+        f"{pluralize(len(entries), 'accepted finding')} no longer found, and safe to delete from the file"
+    )
+    return Listing(heading, entries)
+
+
+def unchecked_listing(review: Review) -> Listing:
+    """List the accepted findings that this sweep could not check."""
+    entries = [str(entry) for entry in review.unchecked_entries]
+    heading = f"{pluralize(len(entries), 'accepted finding')} not checked: the code was not tried, or is gone"
+    return Listing(heading, entries)
+
+
+def request_note(request: RequestRecord) -> str:
+    """Say what is special about a request. For most requests, that is nothing."""
+    return _OUTCOMES.get(request.outcome, "sent again" if request.is_repeat else "")
+
+
+def _describe_traffic(traffic: ServerTraffic) -> str:
+    requests = f"{pluralize(traffic.requests, 'request')} to {traffic.server}"
+    faulted = "" if traffic.is_faulted else " (no faults: it is on another machine)"
+    return f"{requests}, from {pluralize(traffic.call_sites, 'call site')}{faulted}"

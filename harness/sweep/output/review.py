@@ -1,0 +1,70 @@
+"""Compares the result of a sweep with the accepted findings. Every output format renders this comparison."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from cutheal.harness.sweep.output.accepted import AcceptedFinding
+from cutheal.harness.sweep.results import Finding, FindingGroup, FindingKind, SiteStatus, SweepResult
+
+_DEEP_KINDS = (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY)
+
+
+@dataclass(frozen=True)
+class Review:
+    """A result, and the entries of the file of accepted findings by key."""
+
+    result: SweepResult
+    accepted: Mapping[str, AcceptedFinding]
+
+    def is_new(self, finding: Finding) -> bool:
+        """Return whether the finding fails the run."""
+        return finding.key not in self.accepted
+
+    def new_in(self, group: FindingGroup) -> list[Finding]:
+        """Return the findings of a group that have not been accepted, with the best example first."""
+        return [finding for finding in group.findings if self.is_new(finding)]
+
+    @property
+    def new_findings(self) -> list[Finding]:
+        """The findings that fail the run."""
+        return [finding for finding in self.result.findings if self.is_new(finding)]
+
+    @property
+    def accepted_findings(self) -> list[Finding]:
+        """The findings that appeared in this sweep and are in the file."""
+        return [finding for finding in self.result.findings if not self.is_new(finding)]
+
+    @property
+    def new_groups(self) -> list[FindingGroup]:
+        """The groups that have at least one new finding."""
+        return [group for group in self.result.groups if self.new_in(group)]
+
+    @property
+    def accepted_groups(self) -> list[FindingGroup]:
+        """The groups whose findings have all been accepted."""
+        return [group for group in self.result.groups if not self.new_in(group)]
+
+    @property
+    def stale_entries(self) -> list[AcceptedFinding]:
+        """The entries whose call site was tried, and no longer shows the finding."""
+        tried = {outcome.site.key for outcome in self.result.sites_with(SiteStatus.TRIED)}
+        # A finding that appeared once but not again may still be there.
+        suspected = {finding.key for finding in self.result.unconfirmed}
+        return [
+            entry
+            for entry in self._unmatched_entries()
+            if entry.site in tried
+            and entry.key not in suspected
+            and (self.result.is_deep or entry.kind not in _DEEP_KINDS)
+        ]
+
+    @property
+    def unchecked_entries(self) -> list[AcceptedFinding]:
+        """The entries that this sweep could not check. Their code was not tried, or no longer exists."""
+        stale = set(self.stale_entries)
+        return [entry for entry in self._unmatched_entries() if entry not in stale]
+
+    def _unmatched_entries(self) -> list[AcceptedFinding]:
+        found = {finding.key for finding in self.result.findings}
+        unmatched = [entry for key, entry in self.accepted.items() if key not in found]
+        return sorted(unmatched, key=lambda entry: (entry.at, entry.request, entry.key))

@@ -1,0 +1,103 @@
+"""Prints the summary of a sweep, and the requests around a fault.
+
+Lines are never wrapped, so that a command can be copied and a log can be searched.
+"""
+
+from collections.abc import Sequence
+
+from rich.console import Console
+from rich.text import Text
+
+from cutheal.harness.excerpt import printable
+from cutheal.harness.sweep.output import phrases
+from cutheal.harness.sweep.output.review import Review
+from cutheal.harness.sweep.results import RequestOutcome, RequestRecord, SiteStatus
+from cutheal.workflow_commands import escape_on_github
+
+ITEMS_MAX = 5
+"""How many items of a list are shown without `-v`."""
+
+
+def print_line(console: Console, text: str, style: str = "") -> None:
+    """Print one line of untrusted text, which neither rich, the terminal nor GitHub Actions interprets."""
+    line = escape_on_github(printable(text)).encode(console.encoding, "backslashreplace")
+    console.print(Text(line.decode(console.encoding), style), soft_wrap=True)
+
+
+def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> None:
+    """Print the traffic, the new findings, the advice, and what was not tried.
+
+    With `-v`, lists are complete, and each finding shows its requests. With `-q`, lists are only counted.
+    """
+    items_max = None if verbosity > 0 else ITEMS_MAX
+    for line in phrases.traffic_lines(review.result):
+        print_line(console, line)
+    for group in review.new_groups:
+        findings = review.new_in(group)
+        console.line()
+        print_line(console, f"{findings[0].kind.heading.upper()}  {findings[0].site}", "bold red")
+        for line in phrases.describe_group(group, findings, items_max):
+            print_line(console, f"  {line}")
+        if verbosity > 0 and findings[0].requests:
+            print_line(console, "  requests around the fault:")
+            print_requests(findings[0].requests, console, indent="    ")
+    console.line()
+    for advice in review.result.advice:
+        print_line(console, f"advice: {advice.message}", "yellow")
+        if verbosity > 0:
+            print_line(console, f"  reproduce: {advice.reproduce}")
+    if verbosity > 0:
+        for finding in review.accepted_findings:
+            print_line(console, f"accepted: {phrases.title(finding)}")
+    for listing in [*phrases.gaps(review.result), phrases.unchecked_listing(review)]:
+        _print_listing(console, listing, 0 if verbosity < 0 else items_max)
+    _print_listing(console, phrases.stale_listing(review), None)
+
+
+def print_verdict(review: Review, console: Console) -> None:
+    """Print the last line. It is green only if every call site was tried and nothing new was found."""
+    result = review.result
+    is_complete = result.sites and all(outcome.status is SiteStatus.TRIED for outcome in result.sites)
+    color = "green" if is_complete and not result.is_interrupted else "yellow"
+    print_line(console, phrases.verdict(review), "bold red" if review.new_findings else f"bold {color}")
+
+
+def print_requests(requests: Sequence[RequestRecord], console: Console, *, indent: str = "  ") -> None:
+    """Print one aligned line for each request, and point out the faulted request and its repeats."""
+    has_several_servers = len({request.server for request in requests}) > 1
+    rows = [_request_cells(request, shows_server=has_several_servers) for request in requests]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for request, (offset, *cells) in zip(requests, rows, strict=True):
+        padded = [cell.ljust(width) for cell, width in zip(cells, widths[1:], strict=True) if width]
+        line = "  ".join([offset.rjust(widths[0]), *padded])
+        note = phrases.request_note(request)
+        style = "red" if request.outcome is not RequestOutcome.DELIVERED else "bold"
+        if note:
+            print_line(console, f"{indent}{line}  <- {note}", style)
+        else:
+            print_line(console, f"{indent}{line}".rstrip())
+        if request.body is not None:
+            print_line(console, f"{indent}{' ' * widths[0]}  {request.body}", "dim")
+
+
+def _request_cells(request: RequestRecord, *, shows_server: bool) -> list[str]:
+    return [
+        f"{request.offset_ms:+,.1f} ms",
+        f"connection {request.connection}",
+        str(request.server) if shows_server else "",
+        printable(request.label),
+        printable(str(request.frame or "")),
+    ]
+
+
+def _print_listing(console: Console, listing: phrases.Listing, items_max: int | None) -> None:
+    if not listing.items:
+        return
+    print_line(console, listing.heading, "yellow")
+    if items_max == 0:
+        return
+    lines = phrases.shortened(listing.items, items_max)
+    if len(lines) < len(listing.items):
+        lines[-1] += " (-v lists all)"
+    for line in lines:
+        print_line(console, f"  {line}")
