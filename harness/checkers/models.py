@@ -101,8 +101,8 @@ class RegisterModel(_SingleValueModel):
         require(check_linearizable(history.operations, RegisterModel(begin=0)))
     """
 
-    what = "a register"
-    takes = ("write", "cas")
+    object_name = "a register"
+    functions_with_argument = ("write", "cas")
 
     def changed(self, state: State, operation: Operation) -> tuple[bool, State]:
         """Apply a `write`, or a `cas` that must find its expected value."""
@@ -120,13 +120,14 @@ class MapModel(_SingleValueModel):
         require(check_linearizable(history.operations, MapModel()))
     """
 
-    what = "a map"
-    takes = ("write",)
+    object_name = "a map"
+    functions_with_argument = ("write",)
     other = ("delete",)
 
     def objection(self, operation: Operation) -> str:
         """See `Model.objection`. Every operation of a map needs a key."""
-        if operation.key is ABSENT and operation.f in (self.returns, *self.takes, *self.other):
+        supported = (self.returns, *self.functions_with_argument, *self.other)
+        if operation.key is ABSENT and operation.f in supported:
             return f"expected the key of a {operation.f}, got nothing"
         # super() without arguments does not work in a dataclass with slots.
         return _SingleValueModel.objection(self, operation)
@@ -173,8 +174,8 @@ class TextModel(_SingleValueModel):
 
     begin: State = ""
 
-    what = "a string"
-    takes = ("put", "append")
+    object_name = "a string"
+    functions_with_argument = ("put", "append")
     returns = "get"
 
     def changed(self, state: State, operation: Operation) -> tuple[bool, State]:

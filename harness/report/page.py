@@ -37,7 +37,7 @@ class Failed(NamedTuple):
 
     test: str
     headline: str
-    svg: str
+    chart: str
     page: Path
 
 
@@ -89,7 +89,7 @@ def github_summary(failures: Sequence[Failed]) -> str:
         section = (
             f"<h3>{escape(failure.headline)}</h3>\n"
             f"<p><code>{escape(failure.test)}</code></p>\n"
-            f"<pre>{escape(failure.svg)}</pre>\n\n"
+            f"<pre>{escape(failure.chart)}</pre>\n\n"
         )
         size += len(section.encode("utf-8", errors="replace"))
         if size > MAX_SUMMARY_BYTES:

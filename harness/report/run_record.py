@@ -89,7 +89,7 @@ class CodeExcerpt(msgspec.Struct, frozen=True):
     """The source lines around a failure, with the numbers of the first line and of the failing one."""
 
     file: str
-    first_line: int
+    first_line: int = msgspec.field(name="first")
     failed: int
     lines: tuple[str, ...]
     statement: str = ""
