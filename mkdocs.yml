@@ -88,6 +88,7 @@ nav:
           - guides/clusters.md
           - guides/disks.md
           - guides/clocks.md
+          - guides/rolling-upgrades.md
           - guides/interactive.md
       - Find and debug failures:
           - guides/consistency.md

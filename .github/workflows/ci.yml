@@ -68,5 +68,5 @@ jobs:
         with:
           path: ~/.cache/cutheal/exact
           key: kernel-${{ hashFiles('harness/deterministic/kernel/*') }}
-      - run: bash .ci/run packages install compose kernel
+      - run: bash .ci/run packages install compose nats kernel
       - run: bash .ci/run ${{ matrix.suite }}

@@ -25,6 +25,7 @@ from cutheal.harness.faults.schedule import (
     Pause,
     Power,
     Schedule,
+    Upgrade,
 )
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.topology import Edge
@@ -95,6 +96,8 @@ def _process_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[F
             interval = timeline.interval(start, end)
             if condition is ProcessState.POWERED_OFF:
                 yield Power(node=node.name, seed=next(power_seeds), **interval)
+            elif any(start <= time <= end for time in node._upgrade_times):  # noqa: SLF001 - not meant for tests
+                yield Upgrade(node=node.name, **interval)
             elif condition in _FAULT_BY_CONDITION:
                 yield _FAULT_BY_CONDITION[condition](node=node.name, **interval)
 

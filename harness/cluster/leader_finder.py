@@ -98,7 +98,7 @@ class LeaderFinder:
         return _survey(leader, [node for node in group if node in nodes], details)
 
     def _declaring_program(self, node: Node) -> ExternalProgram | None:
-        program = program_of(self._program, node.name)
+        program = node.program
         return program if isinstance(program, ExternalProgram) and program.leader is not None else None
 
     def _group(self, claims: Claims) -> list[Node]:

@@ -9,7 +9,7 @@ a restart waits for the disk fault to end, and a disk fault waits for a starting
 """
 
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import partial
 from heapq import heapify, heappop, heappush
@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.fault_targets import FaultTargets
+from cutheal.harness.cluster.rolling_upgrade import begin_upgrade
 from cutheal.harness.coroutines import ThreadedAsyncContext
 from cutheal.harness.faults import schedule as schedules
 from cutheal.harness.faults.cluster_commands import command_for
@@ -32,7 +33,7 @@ from cutheal.harness.faults.roles import FaultStart, with_targets
 from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
 from cutheal.harness.processes import ProcessDied
 from cutheal.harness.processes.process import ProcessState
-from cutheal.harness.programs.protocol import Unsupported
+from cutheal.harness.programs.protocol import Program, Unsupported
 from cutheal.harness.search.run_protocol import UNMODIFIED, RunRequest
 
 if TYPE_CHECKING:
@@ -112,8 +113,16 @@ class Nemesis(ThreadedAsyncContext):
 
     """
 
-    def __init__(self, cluster: ClusterControls, schedule: Schedule, plan: SchedulePlan) -> None:
+    def __init__(
+        self,
+        cluster: ClusterControls,
+        schedule: Schedule,
+        plan: SchedulePlan,
+        new_programs: Mapping[str, Program] | None = None,
+    ) -> None:
         self._cluster = cluster
+        self._new_programs = new_programs or {}
+        """The program to which an upgrade takes each node."""
         self.schedule = schedule
         self.plan = plan
         """The plan from which a search generates other schedules for this block."""
@@ -207,6 +216,8 @@ class Nemesis(ThreadedAsyncContext):
         fault = self._resolved(start)
         if isinstance(fault, schedules.Disk) and self._is_starting(fault.node):
             return self._next_poll_s()
+        if isinstance(fault, schedules.Upgrade) and not self._can_upgrade():
+            return self._next_poll_s()
         self._postponed.remove(index)
         self._starts.append(start)
         self._injecting = fault
@@ -252,6 +263,12 @@ class Nemesis(ThreadedAsyncContext):
         """Return a fault that has started, with names in place of its roles."""
         return with_targets(self.schedule.faults[start.index], start.roles)
 
+    def _can_upgrade(self) -> bool:
+        """Return whether the previous upgrade is over, and all restarted nodes are ready again."""
+        if any(isinstance(active.fault, schedules.Upgrade) for active in self._active.values()):
+            return False
+        return not any(map(self._is_starting, list(self._starting)))
+
     def _is_starting(self, name: str) -> bool:
         if self._now_s() >= self._starting.get(name, 0.0):
             return False
@@ -272,8 +289,12 @@ class Nemesis(ThreadedAsyncContext):
             for active in reversed(remaining):
                 stack.callback(active.end)
 
-    def _inject(self, fault: Fault) -> Callable[[], object]:
+    def _inject(self, fault: Fault) -> Callable[[], object]:  # noqa: PLR0911 - one for each kind
         """Inject a fault, and return the function that ends it."""
+        if isinstance(fault, schedules.Upgrade):
+            if fault.node not in self._new_programs:
+                raise ValueError(f"cluster.nemesis() has no new program for {fault.node}; pass upgrade_to=")
+            return begin_upgrade(self._node(fault.node), self._new_programs[fault.node])
         result = command_for(fault).call.on(self._cluster)
         match fault:
             case schedules.AllPower():
@@ -316,7 +337,7 @@ class Nemesis(ThreadedAsyncContext):
         for fault in map(self._resolved, self._starts):
             if isinstance(fault, schedules.AllPower):
                 killed.update(node.name for node in self._cluster.nodes)
-            elif isinstance(fault, schedules.Kill | schedules.Power | schedules.Rot):
+            elif isinstance(fault, schedules.Kill | schedules.Power | schedules.Rot | schedules.Upgrade):
                 killed.add(fault.node)
         for name in sorted(killed):
             self._cluster.wait_until(

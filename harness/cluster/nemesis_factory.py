@@ -10,6 +10,7 @@ from cutheal.harness.clocks.skew import CAN_SET_CLOCKS
 from cutheal.harness.cluster.applied_faults import applied_schedule
 from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nemesis import BLOCKS, Nemesis
+from cutheal.harness.cluster.rolling_upgrade import plan_upgrades
 from cutheal.harness.faults import schedule as schedules
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import OTHERS, roles_of
@@ -17,6 +18,7 @@ from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.programs.system import program_of
+from cutheal.harness.programs.upgrade import NewProgram
 from cutheal.harness.search.run_protocol import ALL_KINDS
 
 __tracebackhide__ = True  # pytest shows an error at the test's own line, unless --full-trace is given.
@@ -33,6 +35,7 @@ NODE_CAPABILITIES: dict[str, tuple[Capability, ...]] = {
     "power": _RESTARTABLE,
     "all-power": _RESTARTABLE,
     "rot": _RESTARTABLE,
+    "upgrade": (),  # `plan_upgrades` checks each node
     "kill-leader": _RESTARTABLE,
     "pause-leader": (Capability.PAUSE,),
 }
@@ -57,6 +60,7 @@ class NemesisFactory:
         dwell_s: float = schedules.DWELL_S,
         quorum: bool | None = None,
         schedule: Schedule | None = None,
+        upgrade_to: NewProgram | None = None,
     ) -> Nemesis:
         """Return a context manager that injects and heals random faults in the background.
 
@@ -80,10 +84,13 @@ class NemesisFactory:
             quorum: If True, a majority of the nodes can always communicate. If False, no majority can while
                 a fault is active.
             schedule: A schedule to play instead of a generated one.
+            upgrade_to: A program to which every node is upgraded, one at a time and between the other faults,
+                or a program for each node name. With `faults=[]`, there are no other faults.
 
         Raises:
             ValueError: A fault kind is unknown.
             Unsupported: The program or the cluster does not support a fault kind.
+            ProgramError: `upgrade_to` does not fit a node.
 
         """
         if BLOCKS.request.faults == ALL_KINDS:
@@ -91,12 +98,18 @@ class NemesisFactory:
         elif BLOCKS.request.faults:
             faults = BLOCKS.request.faults
         schedule = convert(schedule, Schedule | None)  # This rejects any value that is not a schedule.
+        new_programs = plan_upgrades(self._cluster.nodes, upgrade_to)
+        if faults is None:
+            kinds = self._default_kinds(quorum=quorum)
+        else:
+            kinds = () if new_programs and not faults else schedules.kinds_of(faults)
         plan = SchedulePlan(
             nodes=self._target_nodes(),
             for_s=for_s if schedule is None else schedule.for_s,
-            faults=self._default_kinds(quorum=quorum) if faults is None else schedules.kinds_of(faults),
+            faults=kinds,
             dwell_s=dwell_s,
             quorum=quorum,
+            upgrades=tuple(name for name in new_programs if name in self._target_nodes()),
         )
         explicit_kinds = plan.faults if faults else ()
         exempt = {name for kind in explicit_kinds for name in self._exempt_nodes(kind)}
@@ -108,7 +121,7 @@ class NemesisFactory:
             self._exempt_nodes(kind)  # This raises if no node supports the kind.
         if any(set(roles_of(fault, schedule.nodes)) - {OTHERS} for fault in schedule.faults):
             self._leader_finder.require("cluster.nemesis()")
-        return Nemesis(self._cluster, schedule, plan)
+        return Nemesis(self._cluster, schedule, plan, new_programs)
 
     def done(self) -> Schedule:
         """Return all faults that were injected into the cluster so far, by a nemesis or by direct calls.

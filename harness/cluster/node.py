@@ -23,7 +23,8 @@ from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.processes.server_owner import Holder
 from cutheal.harness.processes.waiting import wait_for
 from cutheal.harness.programs import protocol
-from cutheal.harness.programs.protocol import Capability, Program, Unsupported, View
+from cutheal.harness.programs.protocol import Capability, Unsupported, View
+from cutheal.harness.programs.upgrade import NewProgram, new_program_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -220,7 +221,7 @@ class Node(NodeBase):
         self._set_condition(ProcessState.RUNNING, resumed_at)
         self._links.set_condition(self.name, self.condition)
 
-    def restart(self, *, wipe: bool = False, program: Program | None = None) -> None:
+    def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready.
 
         A node may need the others to become ready. So while a link is cut, another node is paused or down, or
@@ -237,7 +238,8 @@ class Node(NodeBase):
                 entries that it acknowledged, which Raft does not allow for. nodecore keeps its AP data only
                 in memory, and loses it either way.
             program: Another version to run from now on, with the same data directory and addresses. A
-                container is replaced, and keeps only its volumes.
+                container is replaced, and keeps only its volumes. From a mapping, such as `Compose(...)`, the
+                node takes the program with its own name.
 
         Raises:
             ProgramError: `program` needs another network setup than the node has, or its executable is
@@ -250,12 +252,13 @@ class Node(NodeBase):
         self._start_again(wipe=wipe, program=program)
         self._await_restart()
 
-    def _start_again(self, *, wipe: bool = False, program: Program | None = None) -> None:
+    def _start_again(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Like `restart`, but return as soon as the process is running."""
         self._require(Capability.RESTART, "restart")
         self.check_disk()
-        new_program = None if program is self._program else program
-        if new_program is not None:
+        new_program = self._program if program is None else new_program_of(program, self.name)
+        is_upgrade = new_program is not self._program
+        if is_upgrade:
             self._prepare_upgrade(new_program, keeps_data=not wipe)
         if self.condition in UP:
             self.kill()
@@ -266,7 +269,7 @@ class Node(NodeBase):
             if self._disk:
                 self._disk.forget()
             empty_directory(self.data_dir)
-        if new_program is not None:
+        if is_upgrade:
             self._replace_program(new_program)
         self._log_start = self.log.mark()
         self._log_searches.clear()

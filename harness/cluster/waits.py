@@ -29,7 +29,6 @@ from cutheal.harness.processes.waiting import POLL_MIN_REAL_S, WaitTimeout, wait
 from cutheal.harness.programs.container_status import UP, ContainerReport
 from cutheal.harness.programs.nodecore import Nodecore
 from cutheal.harness.programs.protocol import Capability, Unsupported, View, view_or_reason
-from cutheal.harness.programs.system import program_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -109,7 +108,10 @@ class Waits:
         """
         alternative = "await cluster.until(observe, expected, within_s=)"
         within_real_s = self._roster.timeouts.real_s(within_s)
-        observation = Observation(observe, expected, self.program.no_answer, within_real_s, alternative)
+        # An upgraded node may have another client, with its own exceptions.
+        programs = [self.program, *(node.program for node in self._roster.nodes)]
+        no_answer = tuple({error for program in programs for error in program.no_answer})
+        observation = Observation(observe, expected, no_answer, within_real_s, alternative)
         return observation.awaited(self.wait, within_s)
 
     @overload
@@ -397,7 +399,7 @@ class Waits:
             raise
 
     def _wait_node_ready(self, node: Node, within_s: float) -> View | str:
-        program = program_of(self.program, node.name)
+        program = node.program
         members = tuple(sorted(node.plan.members))
         goal = f"{node.name} {program.ready_when}"
         if Capability.MEMBERS in program.capabilities:
@@ -468,7 +470,7 @@ class Waits:
         return {
             node: [peer for peer in running if peer.address in node.plan.members]
             for node in running
-            if Capability.MEMBERS in program_of(self.program, node.name).capabilities
+            if Capability.MEMBERS in node.program.capabilities
         }
 
     def _healthy_members(self, observers: Collection[Node]) -> dict[str, list[str]]:
@@ -476,7 +478,7 @@ class Waits:
         names = {node.address: node.name for node in self._roster.nodes}
         members = {}
         for node in observers:
-            view = view_or_reason(self.program, node, with_data=False)
+            view = view_or_reason(node.program, node, with_data=False)
             if isinstance(view, str):
                 members[node.name] = [view]
             else:

@@ -195,6 +195,7 @@ _COMMAND_BY_FAULT_KIND = {
     "join": "add_node",
     "power": "lose_power",
     "all-power": "lose_power",
+    "upgrade": "terminate",
     "rot": "kill",  # files are corrupted while their node is down
 }
 """The kinds of scheduled faults whose command has a different name."""

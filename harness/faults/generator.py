@@ -4,9 +4,11 @@ A seed must give the same schedule in every release, so the order of the calls t
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from random import Random
+
+from msgspec import structs
 
 from cutheal.harness.faults.fault import DiskFaultKind
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS
@@ -22,6 +24,7 @@ from cutheal.harness.faults.scheduled import (
     Pause,
     Power,
     Rot,
+    Upgrade,
 )
 
 MIXES = {
@@ -49,6 +52,9 @@ _SEED_COUNT = 1000
 """The number of different seeds for a power loss or a corruption."""
 
 _OVERLAP_PROBABILITY = 1 / 3
+
+_ROUNDING_MARGIN_S = 0.2
+"""Times are rounded to tenths, which must not make a fault overlap with the next upgrade."""
 
 Sides = tuple[tuple[str, ...], ...]
 
@@ -103,6 +109,27 @@ class FaultGenerator:
                 at_s += self.random.uniform(0, self.dwell_s)
             if at_s + self.dwell_s > for_s:
                 return tuple(generated)
+
+    def rolling_upgrade(self, nodes: Sequence[str], kinds: Sequence[str], for_s: float) -> tuple[Fault, ...]:
+        """Upgrade each of these nodes once, at even intervals, with other faults in between.
+
+        There is a period before the first upgrade, so that the old version writes some data, and one after
+        each upgrade, so that every number of upgraded nodes meets faults.
+        """
+        period_s = for_s / (len(nodes) + 1)
+        downtime_s = round(min(self.dwell_s, period_s) / 4, 1)
+        generated = self._faults_between(kinds, 0.0, period_s)
+        for number, node in enumerate(self.random.sample(nodes, len(nodes)), start=1):
+            upgrade = Upgrade(node=node, at_s=round(number * period_s, 1), for_s=downtime_s)
+            generated += [upgrade, *self._faults_between(kinds, upgrade.end_s, (number + 1) * period_s)]
+        return tuple(generated)
+
+    def _faults_between(self, kinds: Sequence[str], start_s: float, end_s: float) -> list[Fault]:
+        length_s = end_s - start_s - _ROUNDING_MARGIN_S
+        if not kinds or length_s <= 0:
+            return []
+        faults = replace(self).faults(kinds, length_s)  # In the copy, every node is free again.
+        return [structs.replace(fault, at_s=round(start_s + fault.at_s, 1)) for fault in faults]
 
     def faults_of_kind(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
         """Choose the targets for a fault of this kind. The result is empty if there is no suitable target."""

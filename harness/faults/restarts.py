@@ -4,9 +4,9 @@ A server that cannot start on a full or failing disk has no bug. So a restart wa
 make the start fail, and the schedule itself stays as it was generated.
 """
 
-from cutheal.harness.faults.schedule import AllPower, Disk, Fault, Kill, Power, Rot
+from cutheal.harness.faults.schedule import AllPower, Disk, Fault, Kill, Power, Rot, Upgrade
 
-Outage = Kill | Power | AllPower | Rot
+Outage = Kill | Power | AllPower | Rot | Upgrade
 """The faults that end with a restart."""
 
 

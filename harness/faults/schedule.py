@@ -28,6 +28,7 @@ from cutheal.harness.faults.scheduled import (
     Pause,
     Power,
     Rot,
+    Upgrade,
 )
 from cutheal.text_files import check_json_limits
 
@@ -48,6 +49,7 @@ __all__ = [
     "Rot",
     "Schedule",
     "SchedulePlan",
+    "Upgrade",
     "kinds_of",
 ]
 
@@ -126,6 +128,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         dwell_s: float = DWELL_S,
         quorum: bool | None = None,
         spared: Collection[str] = (),
+        upgrades: Sequence[str] = (),
     ) -> Self:
         """Generate a random schedule. The same arguments always give the same schedule.
 
@@ -141,6 +144,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
             quorum: With True, faults do not overlap, and each leaves a connected majority. With False, they
                 are chosen to leave none. With None, either can happen.
             spared: Nodes whose processes and disks get no faults.
+            upgrades: Nodes to upgrade one at a time, between the other faults. `faults` may then be empty.
 
         Raises:
             ValueError: A kind is unknown or cannot leave a majority, or a duration is out of range.
@@ -150,12 +154,16 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         _check_duration("dwell_s", dwell_s, minimum_s=DWELL_MIN_S)
         if quorum not in (None, True, False):
             raise ValueError(f"expected quorum to be True, False or None, got {quorum!r}")
-        kinds = kinds_of(faults)
+        kinds = () if upgrades and not faults else kinds_of(faults)
         for kind in kinds:
             if quorum and kind.startswith("all-"):
                 raise ValueError(f"expected faults that leave a majority (quorum=True), got {kind}")
         generator = FaultGenerator(Random(seed), list(nodes), dwell_s, quorum, spared)
-        return cls(nodes=tuple(nodes), faults=generator.faults(kinds, for_s), for_s=for_s, seed=seed)
+        if upgrades:
+            generated = generator.rolling_upgrade(upgrades, kinds, for_s)
+        else:
+            generated = generator.faults(kinds, for_s)
+        return cls(nodes=tuple(nodes), faults=generated, for_s=for_s, seed=seed)
 
     @classmethod
     def from_json(cls, text: str | bytes) -> Self:
@@ -190,6 +198,7 @@ class SchedulePlan(msgspec.Struct, frozen=True, kw_only=True):
     dwell_s: float = DWELL_S
     quorum: bool | None = None
     spared: tuple[str, ...] = ()
+    upgrades: tuple[str, ...] = ()
 
     def generate(self, seed: int) -> Schedule:
         """Generate the schedule for a seed."""

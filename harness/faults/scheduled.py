@@ -105,6 +105,10 @@ class Pause(_NodeFault, frozen=True, kw_only=True, tag="pause"):
     """A node is paused, and is resumed when the fault ends."""
 
 
+class Upgrade(_NodeFault, frozen=True, kw_only=True, tag="upgrade"):
+    """A node is shut down, and is started with the nemesis' `upgrade_to` program when the fault ends."""
+
+
 class Join(_Fault, frozen=True, kw_only=True, tag="join"):
     """A new node joins the cluster, and leaves it when the fault ends."""
 
@@ -172,9 +176,9 @@ class Clock(_NodeFault, frozen=True, kw_only=True, tag="clock"):
         return f"clock of {self.node} {self.wrong}"
 
 
-Fault = Partition | OneWay | Kill | Pause | Join | Power | AllPower | Rot | Disk | Clock
+Fault = Partition | OneWay | Kill | Pause | Join | Power | AllPower | Rot | Disk | Clock | Upgrade
 
-ExclusiveFault = Kill | Pause | Power | Rot
+ExclusiveFault = Kill | Pause | Power | Rot | Upgrade
 """The faults that need a running process. Two of them cannot overlap on the same node."""
 
 

@@ -4,7 +4,7 @@ A node's addresses, links and network namespace are set up once, for the program
 starts. Another program can take its place only if it needs the same ones.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.containers import Container, private_volumes
@@ -14,9 +14,22 @@ from cutheal.harness.programs.system import System
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
+NewProgram = Program | Mapping[str, Program]
+"""A program, or a program for each node name, such as those of a Compose file."""
+
+
+def new_program_of(new: NewProgram, node: str) -> Program:
+    """Return the program that is meant for one node. Raise ProgramError if there is none."""
+    if isinstance(new, Mapping) and node not in new:
+        raise ProgramError(f"cannot upgrade {node}: there are new programs only for {list(new)}")
+    program = new[node] if isinstance(new, Mapping) else new
+    if not protocol.is_program(program) or isinstance(program, System):
+        raise ProgramError(f"cannot upgrade {node}: {protocol.EXPECTED_PROGRAM}, got {program!r}")
+    return program
+
 
 def prepare_upgrade(
-    current: Program, new: object, plan: NodePlan, on_progress: Callable[[str], None], *, keeps_data: bool
+    current: Program, new: Program, plan: NodePlan, on_progress: Callable[[str], None], *, keeps_data: bool
 ) -> None:
     """Obtain what the new program needs, such as its image, and check that it fits the node.
 
@@ -24,8 +37,6 @@ def prepare_upgrade(
         ProgramError: It does not fit, or could not be started at all.
         NoContainers: Its image could not be obtained.
     """
-    if not protocol.is_program(new) or isinstance(new, System):
-        raise ProgramError(f"cannot upgrade {plan.name}: {protocol.EXPECTED_PROGRAM}, got {new!r}")
     problem = _different_kind(current, new)
     if problem is None:
         protocol.prepare(new, on_progress)  # The ports and volumes of a container depend on its image.

@@ -62,6 +62,7 @@ class NemesisRewriter:
             )
         statement, item, call = blocks[0]
         self._cluster_name = ast.unparse(call.func).removesuffix(".nemesis")
+        self._upgrade_keywords = [keyword for keyword in call.keywords if keyword.arg == "upgrade_to"]
         self._other_items = [other for other in statement.items if other is not item]
         self._body = statement.body
         self._loop = _find_loop(statement, item)
@@ -86,6 +87,7 @@ class NemesisRewriter:
             if block := _as_nemesis_block(node):
                 block.call.args = []
                 block.call.keywords = [ast.keyword("schedule", parse_expression(variable))]
+                block.call.keywords += copy.deepcopy(self._upgrade_keywords)
         return function
 
     def equivalent_signatures(self, original: FailureSignature, script: FaultScript) -> set[FailureSignature]:
@@ -129,6 +131,13 @@ class NemesisRewriter:
         if isinstance(fault, _HealableFault):
             call = None if is_end else _start_source(fault, self._cluster_name, index)
             return CodeStep(cut=index, call=call)
+        if is_end and isinstance(fault, schedule.Upgrade):
+            if not self._upgrade_keywords:
+                raise CannotRewrite("the nemesis block does not name its new program with `upgrade_to=`")
+            program = ast.unparse(self._upgrade_keywords[0].value)
+            return CodeStep(
+                parse_statements(f"{self._cluster_name}[{fault.node!r}].restart(program={program})")
+            )
         if is_end:
             return CodeStep(parse_statements(_end_source(fault, self._cluster_name, index)))
         return CodeStep(parse_statements(_start_source(fault, self._cluster_name, index)))
