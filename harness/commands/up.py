@@ -37,7 +37,8 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         "up",
         help="start a cluster and inject faults interactively",
         description="Start a cluster that runs until Ctrl-C. On a terminal, a prompt accepts commands such "
-        "as `partition s1 | s2 s3`, `ask s1 GET /`, `heal` and `save test_found.py`; `help` lists them. "
+        "as `partition s1 | s2 s3`, `kill leader`, `ask s1 GET /`, `heal` and `save test_found.py`; "
+        "`help` lists them. "
         "The printed control URL serves a web UI and accepts the same commands as JSON: "
         'POST URL/commands with {"command": "partition", "sides": [["s1"], ["s2", "s3"]]}.',
     )
@@ -59,6 +60,9 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         metavar="NAME",
         help="system under test, such as shop.programs:SHOP or shop/programs.py:SHOP (default: nodecore)",
     )
+    parser.add_argument(
+        "--disk", action="store_true", help="give each node a simulated disk, for `lose_power` and `disk`"
+    )
     parser.add_argument("--until-eof", action="store_true", help="exit when stdin is closed")
     parser.add_argument(
         "--speed",
@@ -77,7 +81,7 @@ def _run(arguments: argparse.Namespace) -> int:
         signal.signal(stop_signal, signal.default_int_handler)
     with command_session(arguments) as session:
         cluster = session.cluster(spec, owner="cutheal up", on_progress=print_diagnostic)
-        setup = _cluster_setup(arguments, spec, session)
+        setup = _cluster_setup(arguments, spec, cluster)
         for name, services in setup.agents.items():
             cluster.agent(name, services)
         with suppress(KeyboardInterrupt), serve_control_api(cluster, setup) as (console, control_url):
@@ -106,7 +110,7 @@ def _compose_spec(arguments: argparse.Namespace) -> ClusterSpec:
         )
     with warnings.catch_warnings(record=True) as caught_warnings:
         warnings.simplefilter("always")
-        spec = spec_of_system(Compose(*arguments.files), speed=arguments.speed)
+        spec = spec_of_system(Compose(*arguments.files), speed=arguments.speed, disk=arguments.disk)
     for warning in caught_warnings:
         print_diagnostic(str(warning.message))
     return spec
@@ -115,10 +119,17 @@ def _compose_spec(arguments: argparse.Namespace) -> ClusterSpec:
 def _program_spec(arguments: argparse.Namespace) -> ClusterSpec:
     program = _load_program(arguments)
     try:
-        return ClusterSpec(nodes=arguments.nodes, program=program, cp=arguments.cp, speed=arguments.speed)
+        return ClusterSpec(
+            nodes=arguments.nodes,
+            program=program,
+            cp=arguments.cp,
+            speed=arguments.speed,
+            disk=arguments.disk,
+        )
     except BadSpec as error:
         # The message names the Python argument, but the user typed the option.
-        raise BadSpec(str(error).replace("cp=True", "--cp")) from error
+        message = str(error).replace("cp=True", "--cp").replace("disk=True", "--disk")
+        raise BadSpec(message) from error
 
 
 def _load_program(arguments: argparse.Namespace) -> Program:
@@ -133,17 +144,19 @@ def _load_program(arguments: argparse.Namespace) -> Program:
     return program
 
 
-def _cluster_setup(arguments: argparse.Namespace, spec: ClusterSpec, session: Session) -> ClusterSetup:
+def _cluster_setup(arguments: argparse.Namespace, spec: ClusterSpec, cluster: Cluster) -> ClusterSetup:
     """Return what a saved test needs in order to start the same cluster."""
     command_line = ["cutheal up", *arguments.files]
     if arguments.program:
         command_line += ["--program", arguments.program]
-    time_scale = spec.time_scale or session.options.time_scale
+    time_scale = spec.time_scale or arguments.time_scale
     return ClusterSetup(
         mark_arguments=_mark_arguments(arguments, spec),
         program=arguments.program,
+        nodes=[node.name for node in cluster.nodes],
         agents={f"C{number}": SERVICES for number in range(1, arguments.agents + 1)},
         netns=uses_netns(spec.program),
+        has_disks=arguments.disk,
         time_scale=1 / spec.speed if spec.speed else time_scale,
         command_line=" ".join(command_line),
     )
@@ -158,6 +171,8 @@ def _mark_arguments(arguments: argparse.Namespace, spec: ClusterSpec) -> dict[st
         mark_arguments["nodes"] = str(arguments.nodes)
     if arguments.cp:
         mark_arguments["cp"] = "True"
+    if arguments.disk:
+        mark_arguments["disk"] = "True"
     if arguments.program:
         mark_arguments["program"] = arguments.program.rpartition(":")[2]
     if arguments.speed:

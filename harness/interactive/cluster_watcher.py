@@ -18,6 +18,7 @@ from cutheal.harness.cluster.waits import NodeDied
 from cutheal.harness.faults.fault import ActiveCut, ActiveFault
 from cutheal.harness.forwarding.message_log import SILENCE_NS
 from cutheal.harness.interactive.live_events import JsonObject, LiveEventLog
+from cutheal.harness.interactive.session_roles import SessionRoles
 from cutheal.harness.processes import LauncherDied, ProcessDied
 from cutheal.harness.processes.logs import LogFollower
 from cutheal.harness.processes.process import ProcessState
@@ -28,6 +29,9 @@ from cutheal.harness.report.node_logs import LoggedLine, SeenMessage
 POLL_INTERVAL_REAL_S = 0.1
 IDLE_POLL_INTERVAL_REAL_S = 0.5
 """The interval while no event stream is open. Each poll costs a third of a millisecond."""
+
+LEADER_POLL_INTERVAL_REAL_S = 0.5
+"""How often a program's `leader=` is called. Each call sends a request to every node."""
 
 LINE_CHARACTERS_MAX = 2_000
 
@@ -50,7 +54,9 @@ class ClusterWatcher:
         self.events = LiveEventLog()
         self.speed = cluster.pace.speed
         """Seconds on the nodes' clocks per wall-clock second."""
+        self.roles = SessionRoles(cluster)
         self._cluster = cluster
+        self._nodes_that_log_roles: set[str] = set()
         self._start_monotonic_s = min(node.conditions[0][0] for node in cluster.nodes)
         self._log_followers: dict[str, LogFollower] = {}
         self._lines_by_call_id: dict[str, list[LoggedLine]] = defaultdict(list)
@@ -58,18 +64,22 @@ class ClusterWatcher:
         """Calls that had finished at the previous poll. By the next one, both ends have logged them."""
         self._captured_until_ns = 0
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._poll_until_stopped, name="cutheal-watch", daemon=True)
+        self._threads = [threading.Thread(target=self._poll_until_stopped, name="cutheal-watch", daemon=True)]
+        if self.roles.is_declared:  # `leader=` may wait for a slow node, which must not delay the logs.
+            self._threads.append(threading.Thread(target=self._poll_leader, name="cutheal-lead", daemon=True))
 
     def __enter__(self) -> Self:
         self._cluster.recordings.append(self)
         for node in self._cluster.nodes:
             self.follow(node)
-        self._thread.start()
+        for thread in self._threads:
+            thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self._stopping.set()
-        self._thread.join()
+        for thread in self._threads:
+            thread.join()
         self._cluster.recordings.remove(self)
 
     def now_ms(self) -> float:
@@ -126,6 +136,18 @@ class ClusterWatcher:
             events += [("message", self._describe_message(message)) for message in self._new_messages()]
             self.events.add_all(events)
 
+    def _poll_leader(self) -> None:
+        """Publish each change of the leader that `leader=` reports, for nodes that log no roles."""
+        previous: str | None = None
+        while not self._stopping.wait(LEADER_POLL_INTERVAL_REAL_S):
+            leader = self.roles.survey_if_possible().leader
+            if leader == previous:
+                continue
+            for role, node in (("follower", previous), ("leader", leader)):
+                if node is not None and node not in self._nodes_that_log_roles:
+                    self.events.add(role, at_ms=self.now_ms(), node=node, term="")
+            previous = leader
+
     def _poll_interval_real_s(self) -> float:
         return POLL_INTERVAL_REAL_S if self.events.listeners else IDLE_POLL_INTERVAL_REAL_S
 
@@ -145,6 +167,7 @@ class ClusterWatcher:
                 yield "log", common_fields | {"level": line.level, "text": line.text}
                 is_leader = leaders.claims_leadership(line)
                 if is_leader is not None:
+                    self._nodes_that_log_roles.add(node.name)
                     role = "leader" if is_leader else "follower"
                     yield role, common_fields | {"term": leaders.term_of(line)}
 

@@ -9,12 +9,19 @@ from cutheal.harness.excerpt import excerpt
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.cluster_commands import COMMAND_TYPES, AnyClusterCommand, command_for
 from cutheal.harness.interactive.node_requests import AskNode
+from cutheal.harness.interactive.queries import ShowLeader, ShowLogs
 from cutheal.harness.interactive.saving import Save
 from cutheal.text_files import UnreadableFile, check_json_limits
 
-ConsoleCommand = AnyClusterCommand | AskNode | Save
+ConsoleCommand = AnyClusterCommand | AskNode | Save | ShowLeader | ShowLogs
 
-CONSOLE_COMMANDS: dict[str, type[ConsoleCommand]] = {**COMMAND_TYPES, "ask": AskNode, "save": Save}
+CONSOLE_COMMANDS: dict[str, type[ConsoleCommand]] = {
+    **COMMAND_TYPES,
+    "ask": AskNode,
+    "leader": ShowLeader,
+    "logs": ShowLogs,
+    "save": Save,
+}
 """The class of each command, by its name."""
 
 _TAG_FIELD = "order"

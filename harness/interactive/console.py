@@ -1,7 +1,7 @@
 """Executes commands on a running cluster, for both the prompt and the control API.
 
 Commands that change the cluster run one at a time. `ask` and `save` can be slow, so they do not block other
-commands. Every command and its result is published as an event, whichever front end sent it.
+commands. Every command except a query is published with its result as an event, whichever front end sent it.
 
 The JSON keys here are part of the control API: `order` is the command with its arguments, `by` is the front
 end, `said` is the message for the user, and `parties` are the cluster's endpoints.
@@ -9,27 +9,34 @@ end, `said` is the message for the user, and `parties` are the cluster's endpoin
 
 import threading
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from cutheal._compat.error_names import released_name
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.roles import RoleNotResolved
 from cutheal.harness.cluster.spec import BadSpec
+from cutheal.harness.cluster.waits import ConditionNotMet
 from cutheal.harness.disks.disk_control import LostPower, describe_loss
-from cutheal.harness.faults.cluster_commands import Heal
+from cutheal.harness.faults.cluster_commands import Heal, InjectDiskFault, LosePower
 from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.roles import Assignment, describe_assignment, targets_of
 from cutheal.harness.interactive.cluster_watcher import ClusterWatcher
 from cutheal.harness.interactive.command_json import ConsoleCommand, MalformedCommand
 from cutheal.harness.interactive.live_events import JsonObject
-from cutheal.harness.interactive.node_requests import AskNode, NodeResponse, send_request
+from cutheal.harness.interactive.node_requests import ALL_NODES, AskNode, NodeResponse, send_request
+from cutheal.harness.interactive.queries import ShowLeader, ShowLogs, describe_leader, read_log
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
 from cutheal.harness.interactive.saving import Save, SaveResult, save_as_test
 from cutheal.harness.programs.protocol import Unsupported
 
-USER_ERRORS = (ValueError, KeyError, Unsupported, BadSpec)
+USER_ERRORS = (ValueError, KeyError, Unsupported, BadSpec, RoleNotResolved)
 """Exceptions that reject a command before it changes anything, such as for an unknown node."""
 
 _CommandResult = ActiveFault | NodeResponse | SaveResult | Node | LostPower | Mapping[str, LostPower] | None
@@ -46,6 +53,7 @@ class Console:
         self.cluster = cluster
         self.events = watcher.events
         self._watcher = watcher
+        self._roles = watcher.roles
         self._setup = setup
         self._executed: list[ExecutedCommand] = []
         self._cluster_lock = threading.Lock()
@@ -53,28 +61,19 @@ class Console:
     def execute(self, command: ConsoleCommand, front_end: str = "http") -> JsonObject:
         """Execute a command and return its event. It raises what the same call in a test would raise."""
         event: JsonObject = {"command": command.name, "order": msgspec.to_builtins(command), "by": front_end}
-        start_ms = end_ms = self._watcher.now_ms()
+        start_ms = self._watcher.now_ms()
+        event |= {"at_ms": start_ms, "until_ms": start_ms}
+        if isinstance(command, ShowLeader | ShowLogs):
+            return event | self._answer_query(command) | {"until_ms": self._watcher.now_ms()}
         lock = nullcontext() if isinstance(command, AskNode | Save) else self._cluster_lock
         try:
             with lock:
-                result = self._dispatch(command)
-                end_ms = self._watcher.now_ms()
-                event |= self._describe_result(command, result)
+                event |= self._resolve_and_run(command)
         except Exception as error:
             event |= describe_error(error)
             raise
         finally:
-            event |= {"at_ms": start_ms, "until_ms": end_ms}
             self.events.add("order", **event)
-        if not isinstance(command, Save):
-            executed = ExecutedCommand(
-                command,
-                start_real_ms=start_ms / self._watcher.speed,
-                end_real_ms=end_ms / self._watcher.speed,
-                fault_number=event.get("fault"),
-                response=result if isinstance(result, NodeResponse) else None,
-            )
-            self._executed.append(executed)
         return event
 
     def state(self) -> JsonObject:
@@ -100,6 +99,62 @@ class Console:
 
     def _active_faults(self) -> list[ActiveFault]:
         return [fault for fault in self.cluster.faults if fault.ended is None]
+
+    def _answer_query(self, query: ShowLeader | ShowLogs) -> JsonObject:
+        if isinstance(query, ShowLeader):
+            return describe_leader(self._roles)
+        query, _ = self._roles.resolve(query)
+        return read_log(self.cluster, query)
+
+    def _resolve_and_run(self, command: ConsoleCommand) -> JsonObject:
+        """Run a command on the nodes that its roles stand for, and return the fields of its event."""
+        if isinstance(command, LosePower | InjectDiskFault) and not self._setup.has_disks:
+            raise Unsupported("the nodes have no simulated disks; run `cutheal up --disk`", call=command.name)
+        command, assignment = self._resolve(command)
+        roles = self._roles.survey_if_possible() if targets_of(command) else LeaderSurvey()
+        if isinstance(command, AskNode) and command.node == ALL_NODES and ALL_NODES not in self.cluster.names:
+            return self._ask_all_nodes(command, roles)
+        fields = self._run(command, roles)
+        if role_names := describe_assignment(assignment):
+            fields["said"] += f" ({role_names})"
+            fields["roles"] = {role: list(nodes) for role, nodes in assignment.items()}
+        return fields
+
+    def _resolve(self, command: ConsoleCommand) -> tuple[ConsoleCommand, Assignment]:
+        try:
+            return self._roles.resolve(command)
+        except ConditionNotMet as error:  # No leader was elected, so nothing has been done.
+            raise RoleNotResolved.because(str(error)) from None
+
+    def _ask_all_nodes(self, request: AskNode, roles: LeaderSurvey) -> JsonObject:
+        """Send a request to all nodes at once, so that the timeouts of paused nodes do not add up."""
+        names = [node.name for node in self.cluster.nodes]
+        with ThreadPoolExecutor(max(1, len(names)), thread_name_prefix="cutheal-ask") as pool:
+            results = pool.map(lambda name: self._run(replace(request, node=name), roles), names)
+            by_node = dict(zip(names, results, strict=True))
+        return {
+            "said": "\n".join(f"{name}: {fields['said']}" for name, fields in by_node.items()),
+            "answers": {name: fields["answer"] for name, fields in by_node.items()},
+            "until_ms": self._watcher.now_ms(),
+        }
+
+    def _run(self, command: ConsoleCommand, roles: LeaderSurvey) -> JsonObject:
+        """Run a command that names no role, and record it for `save`."""
+        start_ms = self._watcher.now_ms()
+        result = self._dispatch(command)
+        end_ms = self._watcher.now_ms()
+        fields = self._describe_result(command, result)
+        if not isinstance(command, Save):
+            executed = ExecutedCommand(
+                command,
+                start_real_ms=start_ms / self._watcher.speed,
+                end_real_ms=end_ms / self._watcher.speed,
+                fault_number=fields.get("fault"),
+                response=result if isinstance(result, NodeResponse) else None,
+                roles=roles,
+            )
+            self._executed.append(executed)
+        return fields | {"at_ms": start_ms, "until_ms": end_ms}
 
     def _dispatch(self, command: ConsoleCommand) -> _CommandResult:
         if isinstance(command, AskNode):

@@ -1,7 +1,10 @@
 """Turns the responses of several runs into assertions that hold in all of them."""
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from typing import Any
+
+from msgspec.structs import replace
 
 from cutheal.harness.interactive.node_requests import AskNode, NodeResponse
 
@@ -13,6 +16,11 @@ ASSERTION_PREFIXES = ("assert response.", "assert result.", "with pytest.raises(
 
 _PROGRAM_TIMEOUT_ERRORS = {"TimeoutExpired": "subprocess.TimeoutExpired", "WaitTimeout": "WaitTimeout"}
 """How a test refers to the errors of a program that times out. All other errors come from `requests`."""
+
+_TERM_KEY = re.compile(r"(?:^|[\W_])(?i:term|epoch|ballot)s?$|[a-z](?:Term|Epoch)$")
+"""JSON keys such as `term`, `raft_term`, `leader-epoch` and `currentTerm`."""
+
+_TERM_IN_TEXT = r"(?i:term|epoch|ballot)\W{1,3}\d"
 
 
 class _Wildcard:
@@ -65,6 +73,33 @@ def asserted_part(response: NodeResponse) -> NodeResponse:
     if is_success(response) and len(response.text) <= ASSERTED_CHARACTERS_MAX:
         return response
     return NodeResponse(status=response.status, error=response.error)
+
+
+def without_election_results(response: NodeResponse, nodes: Collection[str]) -> NodeResponse:
+    """Return a response with `ANY` in place of node names and term numbers.
+
+    They depend on the elections of a run. Trial runs do not reliably reveal that, because a few runs often
+    elect the same leader in the same term.
+    """
+    whole_names = [rf"(?<![\w-]){re.escape(node)}(?![\w-])" for node in nodes]
+    election_result = re.compile("|".join([_TERM_IN_TEXT, *whole_names]))
+
+    def mask(value: Any) -> Any:
+        if isinstance(value, str):
+            return ANY if election_result.search(value) else value
+        if isinstance(value, list):
+            return [mask(item) for item in value]
+        if not isinstance(value, dict):
+            return value
+        if any(election_result.search(key) for key in value):
+            return ANY
+        return {key: ANY if _is_term(key, item) else mask(item) for key, item in value.items()}
+
+    return replace(response, json=mask(response.json), text=mask(response.text))
+
+
+def _is_term(key: str, value: object) -> bool:
+    return bool(_TERM_KEY.search(key)) and str(value).isdecimal()  # etcd sends its numbers as strings.
 
 
 def assertion_source(request: AskNode, expression: str, expected: NodeResponse) -> str:

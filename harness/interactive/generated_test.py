@@ -4,11 +4,12 @@ import ast
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from cutheal.harness.faults.cluster_commands import Heal
+from cutheal.harness.faults.cluster_commands import ClusterCommand, Heal
 from cutheal.harness.interactive import response_recorder
 from cutheal.harness.interactive.expected_responses import assertion_source
 from cutheal.harness.interactive.node_requests import AskNode, NodeResponse, request_expression
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
+from cutheal.harness.interactive.role_variables import substitute_variables, with_role_variables
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
 from cutheal.harness.search.syntax_trees import parse_expression, parse_statements, to_source
 
@@ -45,9 +46,11 @@ class GeneratedTest:
         self._setup = setup
         self._executed = executed
         self._program_module = program_module
-        self._requests = [entry.command for entry in executed if isinstance(entry.command, AskNode)]
+        self._role_steps = with_role_variables(executed, setup.nodes)
+        self._requests = [step.command for step in self._role_steps if isinstance(step.command, AskNode)]
         self._request_expressions = [
-            to_source(request_expression(request, netns=setup.netns)) for request in self._requests
+            to_source(substitute_variables(request_expression(request, netns=setup.netns)))
+            for request in self._requests
         ]
 
     def file_source(self, pauses_s: Sequence[float], expected: Sequence[NodeResponse]) -> str:
@@ -95,9 +98,10 @@ class GeneratedTest:
     def _steps(self, pauses_s: Sequence[float], request_sources: Iterator[str]) -> Iterator[CodeStep]:
         """Yield the steps of the test. A step with a fault number but without a call heals that fault."""
         active_faults: list[int] = []
-        for entry, pause_s in zip(self._executed, pauses_s, strict=True):
+        for entry, role_step, pause_s in zip(self._executed, self._role_steps, pauses_s, strict=True):
             yield CodeStep(parse_statements(f"cluster.run_for({pause_s:g})") if pause_s else ())
-            match entry.command:
+            yield CodeStep(role_step.assignments)
+            match role_step.command:
                 case Heal(fault=requested):
                     # The newest fault is healed first, so that the faults can become nested `with` blocks.
                     for number in active_faults[::-1]:
@@ -108,8 +112,12 @@ class GeneratedTest:
                     yield CodeStep(parse_statements(next(request_sources)))
                 case command if entry.fault_number:
                     active_faults.append(entry.fault_number)
-                    yield CodeStep(cut=entry.fault_number, call=command.call.text())
+                    yield CodeStep(cut=entry.fault_number, call=_call_source(command))
                 case command:
-                    yield CodeStep(parse_statements(command.call.text()))
+                    yield CodeStep(parse_statements(_call_source(command)))
         for number in reversed(active_faults):
             yield CodeStep(cut=number)
+
+
+def _call_source(command: ClusterCommand) -> str:
+    return to_source(substitute_variables(parse_expression(command.call.text())))

@@ -24,6 +24,9 @@ from cutheal.harness.search.syntax_trees import parse_expression
 from cutheal.text_files import check_json_limits
 
 HTTP_METHODS = ("GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS")
+ALL_NODES = "all"
+"""As the target of `ask`, this means every node, unless one of them has this name."""
+
 DEFAULT_TIMEOUT_REAL_S = 10.0
 DISPLAYED_CHARACTERS_MAX = 2_000
 

@@ -14,14 +14,17 @@ from prompt_toolkit.patch_stdout import patch_stdout
 from cutheal.harness.faults.cluster_commands import PartitionNodes
 from cutheal.harness.faults.cut import kinds_between_nodes
 from cutheal.harness.faults.fault import DiskFaultKind
+from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, describe_assignment
 from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS
 from cutheal.harness.interactive.console import Console, describe_error
 from cutheal.harness.interactive.live_events import JsonObject, LiveEvent
-from cutheal.harness.interactive.node_requests import HTTP_METHODS, NodeResponse
+from cutheal.harness.interactive.node_requests import ALL_NODES, HTTP_METHODS, AskNode, NodeResponse
 from cutheal.harness.interactive.prompt_syntax import (
     HELP_COMMAND,
+    HELP_SUMMARY,
     STATUS_COMMAND,
     STATUS_SUMMARY,
+    command_help,
     help_text,
     parse_line,
     summary,
@@ -35,6 +38,7 @@ EVENT_WAIT_REAL_S = 3600.0
 """This can be long, because a new event ends the wait at once."""
 
 _ENDPOINT_FIELDS = ("node", "source", "target")
+_EXTRA_TARGETS: dict[type, tuple[str, ...]] = {PartitionNodes: (OTHERS,), AskNode: (ALL_NODES,)}
 
 
 def run_prompt(console: Console) -> None:
@@ -82,9 +86,11 @@ class CommandCompleter(Completer):
         if not preceding:
             for name, known_type in CONSOLE_COMMANDS.items():
                 yield name, summary(known_type)
-            yield HELP_COMMAND, "List the commands."
+            yield HELP_COMMAND, HELP_SUMMARY
             yield STATUS_COMMAND, STATUS_SUMMARY
             return
+        if list(preceding) == [HELP_COMMAND]:
+            yield from self._candidates([])
         command_type = CONSOLE_COMMANDS.get(preceding[0])
         if command_type is None:
             return
@@ -92,7 +98,8 @@ class CommandCompleter(Completer):
         argument_count = len(preceding) - 1
         endpoint_count = sum(field in _ENDPOINT_FIELDS for field in fields)
         if command_type is PartitionNodes or argument_count < endpoint_count:
-            yield from ((name, "") for name in self._cluster.names if name not in preceding)
+            names = [*self._cluster.names, LEADER, FOLLOWER, *_EXTRA_TARGETS.get(command_type, ())]
+            yield from ((name, "") for name in dict.fromkeys(names) if name not in preceding)
         if command_type is PartitionNodes and argument_count > 0:
             yield "|", "Begin the next side."
         for field, values in self._choices_by_field().items():
@@ -106,11 +113,15 @@ class CommandCompleter(Completer):
 
 def _execute_line(console: Console, line: str) -> str:
     """Execute a line, and return the text to print."""
+    netns = console.cluster.links.uses_namespaces
+    name, _, arguments = line.partition(" ")
     if line == HELP_COMMAND:
-        return help_text(console.cluster.names, netns=console.cluster.links.uses_namespaces)
+        return help_text(console.cluster.names, netns=netns)
     if line == STATUS_COMMAND:
         return _format_status(console.state())
     try:
+        if name == HELP_COMMAND:
+            return command_help(arguments.strip(), netns=netns)
         command = parse_line(line)
         if isinstance(command, Save):
             print("running the new test a few times, which may take a minute or two", flush=True)
@@ -137,9 +148,10 @@ def _format_result(event: JsonObject) -> str:
         return str(event["said"])
     response = NodeResponse(**event["answer"])
     latency_s = (event["until_ms"] - event["at_ms"]) / 1000
+    roles = f" ({describe_assignment(event['roles'])})" if "roles" in event else ""
     if response.error:
-        return f"{response} after {latency_s:.2g} s"
-    return f"{response.status} in {latency_s:.2g} s\n{response.displayed_body()}".strip()
+        return f"{response} after {latency_s:.2g} s{roles}"
+    return f"{response.status} in {latency_s:.2g} s{roles}\n{response.displayed_body()}".strip()
 
 
 def _print_events(console: Console) -> None:

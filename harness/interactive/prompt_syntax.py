@@ -1,6 +1,6 @@
 """The syntax of the commands that are typed at the prompt: the parser and the help text.
 
-Both are derived from the fields of the command structs, so a new command needs no code here.
+Both are derived from the fields of the command structs, so a new command needs only its examples here.
 """
 
 import re
@@ -23,6 +23,38 @@ from cutheal.harness.interactive.node_requests import HTTP_METHODS, AskNode
 HELP_COMMAND = "help"
 STATUS_COMMAND = "status"
 STATUS_SUMMARY = "Show the nodes and the active faults."
+HELP_SUMMARY = "List the commands, or explain one of them."
+
+EXAMPLES = {
+    "partition": ("partition s1 | s2 s3", "partition leader | others", "partition s1 | s2 slow(200,50)"),
+    "isolate": ("isolate s1", "isolate leader refuse"),
+    "cut": ("cut s1 s2", "cut leader follower lose_replies"),
+    "kill": ("kill s1", "kill leader"),
+    "terminate": ("terminate s1",),
+    "pause": ("pause s1", "pause leader"),
+    "resume": ("resume s1", "resume leader"),
+    "restart": ("restart s1", "restart leader", "restart s1 wipe=true"),
+    "lose_power": ("lose_power", "lose_power s1 seed=7"),
+    "clock": ("clock s1 +30s", "clock leader -1h x0.5"),
+    "disk": ("disk s1 full", "disk s1 slow 250", "disk leader fsync"),
+    "remove_node": ("remove_node s3",),
+    "heal": ("heal", "heal 2"),
+    "ask": ("ask all /health", 'ask leader POST /items {"name": "tea"}', "ask s1 redis-cli -p {port} ping"),
+    "logs": ("logs s1", "logs leader 100"),
+    "save": ("save test_found.py",),
+}
+"""The examples that `help COMMAND` shows. A command that is missing here takes no arguments."""
+
+_PROMPT_ONLY_COMMANDS = {
+    STATUS_COMMAND: (STATUS_COMMAND, STATUS_SUMMARY),
+    HELP_COMMAND: (f"{HELP_COMMAND} [COMMAND]", HELP_SUMMARY),
+}
+"""The syntax and the description of the commands that the control API does not have."""
+
+_ROLES_HELP = (
+    "A node can also be `leader` or `follower`. `partition` also takes `others`, and `ask` takes `all`."
+)
+_PORT_USAGE = " [port=N]"
 
 _PARTITION_TOKEN = re.compile(r"\||[^\s{},|()]+(?:\([^)]*\))?")
 """A bar, a name, or a kind of cut such as `slow(200,50)`. Skipping braces and commas lets you paste a
@@ -34,15 +66,19 @@ def parse_line(line: str) -> ConsoleCommand:
     if line.startswith("{"):
         return parse_json_command(line)
     name, _, arguments = line.partition(" ")
-    if name not in CONSOLE_COMMANDS:
-        similar = get_close_matches(name, CONSOLE_COMMANDS, n=1)
-        suggestion = f"Did you mean `{similar[0]}`? " if similar else ""
-        raise MalformedCommand(f"{name}: unknown command. {suggestion}`{HELP_COMMAND}` lists the commands.")
-    command_type = CONSOLE_COMMANDS[name]
+    command_type = _command_type(name)
     try:
         return msgspec.convert(_parse_fields(command_type, arguments.strip()), command_type, strict=False)
     except (msgspec.MsgspecError, ValueError) as error:
         raise MalformedCommand(f"{error}; usage: {usage(command_type)}") from None
+
+
+def _command_type(name: str) -> type[ConsoleCommand]:
+    if name not in CONSOLE_COMMANDS:
+        similar = get_close_matches(name, CONSOLE_COMMANDS, n=1)
+        suggestion = f"Did you mean `{similar[0]}`? " if similar else ""
+        raise MalformedCommand(f"{name}: unknown command. {suggestion}`{HELP_COMMAND}` lists the commands.")
+    return CONSOLE_COMMANDS[name]
 
 
 def _parse_fields(command_type: type[ConsoleCommand], arguments: str) -> dict[str, object]:
@@ -125,13 +161,28 @@ def _field_usage(field: msgspec.structs.FieldInfo) -> str:
 def help_text(endpoints: Sequence[str], *, netns: bool) -> str:
     """Return the output of `help`, with an example that uses the names of these endpoints."""
     rows = [(usage(command_type), summary(command_type)) for command_type in CONSOLE_COMMANDS.values()]
-    rows.append((STATUS_COMMAND, STATUS_SUMMARY))
+    rows += _PROMPT_ONLY_COMMANDS.values()
     rows.append(("Ctrl-D", "Stop the cluster and exit."))
     if not netns:  # Only namespace mode can cut a single port.
-        rows = [(syntax.replace(" [port=N]", ""), description) for syntax, description in rows]
+        rows = [(syntax.replace(_PORT_USAGE, ""), description) for syntax, description in rows]
     width = max(len(syntax) for syntax, _ in rows)
     table = "\n".join(f"{syntax:{width}}  {description}" for syntax, description in rows)
     kinds = ", ".join(map(syntax_of, kinds_between_nodes(netns=netns)))
     example_names = [*endpoints, "s2"]  # The extra name completes the example for a single node.
     example = f"partition {example_names[0]} | {' '.join(example_names[1:3])}"
-    return f"{table}\n\nkinds of cuts: {kinds}\n\nfor example: {example}"
+    return f"{table}\n\n{_ROLES_HELP}\nkinds of cuts: {kinds}\n\nfor example: {example}"
+
+
+def command_help(name: str, *, netns: bool) -> str:
+    """Return the output of `help NAME`. Raises `MalformedCommand` if there is no such command."""
+    if name in _PROMPT_ONLY_COMMANDS:
+        return "\n".join(_PROMPT_ONLY_COMMANDS[name])
+    command_type = _command_type(name)
+    syntax = usage(command_type) if netns else usage(command_type).replace(_PORT_USAGE, "")
+    lines = [syntax, summary(command_type)]
+    if {"node", "source", "sides"} & set(command_type.__struct_fields__):
+        lines.append(_ROLES_HELP)
+    if "cut" in command_type.__struct_fields__:
+        lines.append(f"kinds of cuts: {', '.join(map(syntax_of, kinds_between_nodes(netns=netns)))}")
+    examples = EXAMPLES.get(name, (name,))
+    return "\n".join([*lines, "for example:", *(f"  {example}" for example in examples)])

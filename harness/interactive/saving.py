@@ -1,7 +1,8 @@
 """The `save` command: writes an interactive session as a test, and checks that the test passes.
 
 1. Trial runs find out which pauses between commands the test needs (see `pause_search`).
-2. Values that differ between those runs, such as timestamps and IDs, become `ANY` in the assertions.
+2. Values that differ between those runs, such as timestamps and IDs, become `ANY` in the assertions. If the
+   cluster elects a leader, so do node names and terms, and the test names roles (see `role_variables`).
 3. The finished file runs twice, and the user is told how many of the runs passed.
 
 The command writes only new files, and only below the directory in which the cluster was started.
@@ -16,7 +17,12 @@ from typing import NamedTuple
 
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.cluster_commands import ClusterCommand
-from cutheal.harness.interactive.expected_responses import ASSERTION_PREFIXES, asserted_part, is_success
+from cutheal.harness.interactive.expected_responses import (
+    ASSERTION_PREFIXES,
+    asserted_part,
+    is_success,
+    without_election_results,
+)
 from cutheal.harness.interactive.generated_test import GeneratedTest
 from cutheal.harness.interactive.node_requests import NodeResponse
 from cutheal.harness.interactive.pause_search import PauseSearch
@@ -90,6 +96,8 @@ def save_as_test(
     program_module = _program_module(setup.program, path, project_directory) if setup.program else None
     test = GeneratedTest(path.stem, setup, executed, program_module)
     session_responses = [asserted_part(entry.response) for entry in executed if entry.response]
+    if electorate := _electorate(executed):
+        session_responses = [without_election_results(response, electorate) for response in session_responses]
     pytest_arguments = [f"{path}::{path.stem}"]
 
     # The trial runs replace the test function, but pytest needs a file to collect it from.
@@ -115,6 +123,12 @@ def save_as_test(
         suspect_line=_suspect_line(source, session_responses),
         failure=failed_runs[0].message if failed_runs else None,
     )
+
+
+def _electorate(executed: Sequence[ExecutedCommand]) -> set[str]:
+    """Return the nodes that were a leader or one of its followers at some time in the session."""
+    leaders = {entry.roles.leader for entry in executed if entry.roles.leader}
+    return leaders.union(*(entry.roles.followers for entry in executed))
 
 
 def _suspect_line(source: str, responses: Sequence[NodeResponse]) -> int | None:

@@ -20,9 +20,9 @@ from cutheal.harness.faults.cluster_commands import (
     Restart,
     SetClock,
 )
-from cutheal.harness.interactive.command_json import ConsoleCommand, MalformedCommand
+from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS, ConsoleCommand, MalformedCommand
 from cutheal.harness.interactive.node_requests import AskNode
-from cutheal.harness.interactive.prompt_syntax import parse_line
+from cutheal.harness.interactive.prompt_syntax import command_help, parse_line
 from cutheal.harness.processes.waiting import wait_for
 from tests.interactive.conftest import TIMEOUT_REAL_S, UP_COMMAND
 
@@ -64,6 +64,12 @@ def test_a_typed_line_is_parsed_into_its_command(line: str, command: ConsoleComm
 def test_a_malformed_line_gets_a_hint(line: str, hint: str) -> None:
     with pytest.raises(MalformedCommand, match=re.escape(hint)):
         parse_line(line)
+
+
+@pytest.mark.parametrize("name", CONSOLE_COMMANDS)
+def test_help_for_a_command_has_examples_that_parse(name: str) -> None:
+    examples = command_help(name, netns=False).partition("for example:\n")[2].splitlines()
+    assert {parse_line(example.strip()).name for example in examples} == {name}
 
 
 ANSI_ESCAPE = re.compile(r"\x1b\[[?\d;]*[A-Za-z]")
@@ -125,6 +131,10 @@ def test_a_session_at_the_prompt_partitions_and_heals_a_cluster(terminal: Termin
     terminal.wait_for(r"injected: partition \{s1\} \| \{s2, s3\}")
     terminal.type("ask s1 echo {port}\r")
     terminal.wait_for(r"0 in \S+ s\s+\d+")
+    terminal.type("help cut\r")
+    terminal.wait_for("cut SOURCE TARGET")
+    terminal.type("ask all echo hello\r")
+    terminal.wait_for(r"s1: 0 hello\s+s2: 0 hello\s+s3: 0 hello")
     terminal.type("heal\r")
     terminal.wait_for("no faults are active")
     os.kill(pid, signal.SIGKILL)

@@ -1,0 +1,153 @@
+"""Replaces the node names in a generated test with variables for their roles.
+
+Each run of a test elects its own leader, so `s2` of the session must become `leader`. A variable keeps
+standing for the same node: after `leader.kill()`, `leader.restart()` restarts that node, and its successor is
+`leader_2`.
+
+Nodes are interchangeable as long as every fault has treated them alike. After an election, only the variables
+of the nodes that are interchangeable with the winner are assigned again.
+"""
+
+import ast
+from collections import defaultdict
+from collections.abc import Hashable, Sequence
+from itertools import count
+from typing import NamedTuple
+
+from cutheal.harness.cluster.leader_finder import LeaderSurvey
+from cutheal.harness.cluster.roles import COMMAND_LEADER_WITHIN_S
+from cutheal.harness.faults.cluster_commands import AddNode, ClusterCommand
+from cutheal.harness.faults.roles import targets_of, with_targets
+from cutheal.harness.interactive.node_requests import AskNode
+from cutheal.harness.interactive.recorded_session import ExecutedCommand
+from cutheal.harness.search.syntax_trees import parse_expression, parse_statements
+
+_MARKER = "\0variable "
+"""Marks a node name in a command as the name of a variable. No real name contains a NUL."""
+
+
+class RoleStep(NamedTuple):
+    """A command whose targets are marked variables, and the assignments that must come before it."""
+
+    assignments: list[ast.stmt]
+    command: ClusterCommand
+
+
+def with_role_variables(executed: Sequence[ExecutedCommand], nodes: Sequence[str]) -> list[RoleStep]:
+    """Return one step for each command. Without a known leader, the commands stay as they are.
+
+    Args:
+        executed: The session's commands, in order.
+        nodes: The names of the nodes that the cluster started with.
+    """
+    variables = _RoleVariables(nodes)
+    steps = [variables.translate(entry) for entry in executed]
+    return _without_unused_assignments(steps)
+
+
+def substitute_variables(expression: ast.expr) -> ast.expr:
+    """Return the code of a command with its marked names turned into variables."""
+    substituted: ast.expr = _VariableSubstitution().visit(expression)
+    return substituted
+
+
+class _RoleVariables:
+    """Follows a session, and knows at each point which variable stands for which node."""
+
+    def __init__(self, nodes: Sequence[str]) -> None:
+        self._initial_nodes = set(nodes)
+        self._variables: dict[str, str] = {}
+        self._treatments: dict[str, list[Hashable]] = defaultdict(list)
+        """For each node, what has set it apart from the others so far."""
+        self._leader: str | None = None
+        self._leader_numbers = count(1)
+        self._follower_numbers = count(1)
+        self._command_numbers = count()
+
+    def translate(self, entry: ExecutedCommand) -> RoleStep:
+        assignments = []
+        if entry.roles.leader not in (None, self._leader):
+            assignments = self._assign_after_election(entry.roles)
+        self._record_treatment(entry.command)
+        markers = {node: (_MARKER + variable,) for node, variable in self._variables.items()}
+        return RoleStep(assignments, with_targets(entry.command, markers))
+
+    def _assign_after_election(self, roles: LeaderSurvey) -> list[ast.stmt]:
+        leader = roles.leader
+        assert leader is not None
+        group = sorted([leader, *roles.followers])
+        peers = [node for node in group if self._treatments[node] == self._treatments[leader]]
+        is_whole_cluster = not self._variables and set(peers) == self._initial_nodes
+        peers_source = "cluster.nodes" if is_whole_cluster else self._list_source(peers)
+
+        # A deposed leader may still claim to lead, so the wait must leave it out.
+        candidates = [node for node in group if node != self._leader]
+        among = f", among={self._list_source(candidates)}" if self._leader else ""
+        number = next(self._leader_numbers)
+        leader_variable = "leader" if number == 1 else f"leader_{number}"
+        source = f"{leader_variable} = cluster.wait_leader(within_s={COMMAND_LEADER_WITHIN_S:g}{among})"
+
+        followers = {node: f"follower_{next(self._follower_numbers)}" for node in peers if node != leader}
+        if followers:
+            remainder = f"[node for node in {peers_source} if node is not {leader_variable}]"
+            source += f"\n[{', '.join(followers.values())}] = {remainder}"
+        self._variables |= {leader: leader_variable, **followers}
+        self._treatments[leader].append(leader_variable)
+        self._leader = leader
+        return parse_statements(source)
+
+    def _record_treatment(self, command: ClusterCommand) -> None:
+        if isinstance(command, AddNode):
+            self._initial_nodes = (
+                set()
+            )  # `cluster.nodes` now has a node whose name the command does not give.
+        if isinstance(command, AskNode):
+            return
+        command_number = next(self._command_numbers)
+        sides = getattr(command, "sides", None) or [[node] for node in targets_of(command)]
+        for side_number, side in enumerate(sides):
+            for node in side:
+                self._treatments[node].append((command_number, side_number))
+
+    def _list_source(self, nodes: Sequence[str]) -> str:
+        expressions = [self._variables.get(node, f"cluster[{node!r}]") for node in nodes]
+        return f"[{', '.join(expressions)}]"
+
+
+def _without_unused_assignments(steps: Sequence[RoleStep]) -> list[RoleStep]:
+    """Remove the assignments that nothing reads, by a backward liveness analysis."""
+    live: set[str] = set()
+    pruned = []
+    for step in reversed(steps):
+        live.update(target.removeprefix(_MARKER) for target in targets_of(step.command) if _MARKER in target)
+        needed: list[ast.stmt] = []
+        for assignment in reversed(step.assignments):
+            names = [node for node in ast.walk(assignment) if isinstance(node, ast.Name)]
+            if any(isinstance(name.ctx, ast.Store) and name.id in live for name in names):
+                needed.insert(0, assignment)
+                live.update(name.id for name in names if isinstance(name.ctx, ast.Load))
+        live.discard("node")  # Each comprehension has its own.
+        pruned.append(RoleStep(needed, step.command))
+    return pruned[::-1]
+
+
+class _VariableSubstitution(ast.NodeTransformer):
+    """Turns `cluster[MARKED]` and `MARKED` into a variable, and `cluster.host(MARKED)` into its name."""
+
+    def visit_Subscript(self, node: ast.Subscript) -> ast.AST:
+        return _marked_variable(node.slice) or self.generic_visit(node)
+
+    def visit_Call(self, node: ast.Call) -> ast.AST:
+        is_host_call = isinstance(node.func, ast.Attribute) and node.func.attr == "host"
+        if is_host_call and (variable := _marked_variable(node.args[0])):
+            return parse_expression(f"cluster.host({variable.id}.name)")
+        return self.generic_visit(node)
+
+    def visit_Constant(self, node: ast.Constant) -> ast.AST:
+        return _marked_variable(node) or node
+
+
+def _marked_variable(node: ast.expr) -> ast.Name | None:
+    if isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value.startswith(_MARKER):
+        return ast.Name(node.value.removeprefix(_MARKER), ast.Load())
+    return None

@@ -1,0 +1,46 @@
+"""Tracks who leads during an interactive session, for commands that name a role and for `save`."""
+
+from contextlib import suppress
+
+from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.leader_finder import LeaderSurvey
+from cutheal.harness.cluster.roles import CommandRoles
+from cutheal.harness.faults.roles import FOLLOWER, LEADER, Assignment, Targeted, roles_of
+from cutheal.harness.programs.protocol import Unsupported
+
+
+class SessionRoles:
+    """Finds the leader of a cluster, from any thread."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
+        self._command_roles = CommandRoles(cluster)
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether a program has `leader=`, in which case its logs may not mention roles at all."""
+        return self._finder.is_declared
+
+    def resolve(self, command: Targeted) -> tuple[Targeted, Assignment]:
+        """Return a command with node names in place of its roles, and the nodes that each role stood for."""
+        if {LEADER, FOLLOWER} & set(roles_of(command, self._cluster.names)):
+            self._require_elections()
+        return self._command_roles.resolve(command)
+
+    def survey(self) -> LeaderSurvey:
+        """Return the current roles. Raises Unsupported if cutheal cannot tell who leads this program."""
+        self._require_elections()
+        self._finder.require_known("leader")
+        return self._finder.survey(from_test_thread=False)
+
+    def survey_if_possible(self) -> LeaderSurvey:
+        """Return the current roles, or an empty survey if they cannot be determined."""
+        # A broken `leader=` must not fail a command that names no role. The `leader` command shows its error.
+        with suppress(Exception):
+            return self.survey()
+        return LeaderSurvey()
+
+    def _require_elections(self) -> None:
+        if not self._finder.is_supported:
+            raise Unsupported("nodecore has a leader only if it runs Raft; run `cutheal up --cp`")
