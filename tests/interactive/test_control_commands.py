@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.interactive.conftest import ControlClient
+from tests.interactive.conftest import ControlClient, running_cluster
 
 SIDES = [["s1"], ["s2", "s3"]]
 
@@ -115,3 +115,10 @@ def test_every_request_without_the_secret_gets_404(client: ControlClient) -> Non
 def test_save_rejects_bad_file_names_and_paths_outside_the_project(client: ControlClient, file: str) -> None:
     response = client.post({"command": "save", "file": file})
     assert (response.status_code, response.json()["error"]) == (400, "BadFile")
+
+
+@pytest.mark.skipif(not os.access("/dev/fuse", os.R_OK | os.W_OK), reason="this user cannot use FUSE")
+def test_nodes_started_with_disks_can_lose_power() -> None:
+    with running_cluster(["--disk", "--nodes", "1"]) as client:
+        client.execute(command="lose_power", node="s1")
+        assert client.state()["nodes"][0]["condition"] == "without power"

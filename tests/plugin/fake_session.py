@@ -70,6 +70,10 @@ class Node(str):  # noqa: SLOT000 - there are only a few instances
     plan = SimpleNamespace(stage_path="/nonexistent")
 
     @property
+    def _condition_labels(self):
+        return {}
+
+    @property
     def name(self):
         return str(self)
 
@@ -104,6 +108,9 @@ class Cluster:
             )
 
     def check_alive(self):
+        pass
+
+    def _end_triggers(self, *, requires_events):
         pass
 
     def stall_warning(self, _since):

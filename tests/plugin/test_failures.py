@@ -50,7 +50,8 @@ def test_rerun_command_selects_the_test_with_the_same_options(fake_run: InnerRun
     fake_run.pytester.makepyfile(
         shop="from cutheal.harness.programs.nodecore import Nodecore\nSHOP = Nodecore()"
     )
-    fake_run.pytester.makeconftest("def pytest_addoption(parser): parser.addoption('--db')")
+    with (fake_run.pytester.path / "conftest.py").open("a") as conftest:  # It installs the fake session.
+        conftest.write("\ndef pytest_addoption(parser): parser.addoption('--db')\n")
     own = ["--db=redis", "-ctox.ini"]
     words = ["--trials=2", "--nodes=2", "--cluster-seed=3", "--program=shop.py:SHOP"]
     result = fake_run(*own, *words, test=test)
