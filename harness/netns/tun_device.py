@@ -49,9 +49,13 @@ _RTENTRY = struct.Struct("L16s16s16sHhLPhPLLH0L")
 # linux/netlink.h and linux/rtnetlink.h
 _NLMSGHDR = struct.Struct("IHHII")
 _RTMSG = struct.Struct("8BI")
-_RTM_NEWROUTE = 24
-_NLM_F_REQUEST, _NLM_F_ACK, _NLM_F_REPLACE = 0x1, 0x4, 0x100
-_RT_TABLE_MAIN, _RTPROT_KERNEL, _RT_SCOPE_LINK, _RTN_UNICAST = 254, 2, 253, 1
+_IFADDRMSG = struct.Struct("4Bi")
+_RTM_NEWADDR, _RTM_NEWROUTE = 20, 24
+_NLM_F_REQUEST, _NLM_F_ACK, _NLM_F_REPLACE, _NLM_F_CREATE = 0x1, 0x4, 0x100, 0x400
+_RT_TABLE_MAIN, _RT_TABLE_LOCAL, _RTPROT_KERNEL = 254, 255, 2
+_RT_SCOPE_UNIVERSE, _RT_SCOPE_LINK = 0, 253
+_RTN_UNICAST, _RTN_BROADCAST = 1, 3
+_IFA_LOCAL = 2
 _RTA_DST, _RTA_OIF, _RTA_PREFSRC, _RTA_METRICS = 1, 4, 7, 8
 _RTAX_LOCK, _RTAX_RTO_MIN = 1, 13
 
@@ -63,7 +67,7 @@ def make_network(addresses: Sequence[str]) -> int:
     in the same namespace, which exists for as long as the descriptor is open.
 
     Args:
-        addresses: The addresses of `eth0`. An IPv4 address gets a /24 prefix, and an IPv6 address a /64.
+        addresses: The host's addresses. Each one's /24 or /64 subnet is routed through `eth0`.
 
     Example:
         `tun_fd = make_network(["127.77.0.1", "10.99.0.1"])`
@@ -115,22 +119,15 @@ def set_rto_min(netlink: socket.socket, inet: socket.socket, address: str, rto_m
         # Without the lock, the kernel takes the value only as a hint.
         metrics = _rtattr(_RTAX_LOCK, struct.pack("I", 1 << _RTAX_RTO_MIN))
         metrics += _rtattr(_RTAX_RTO_MIN, struct.pack("I", rto_min_real_ms))
-        route = _RTMSG.pack(
-            socket.AF_INET, 24, 0, 0, _RT_TABLE_MAIN, _RTPROT_KERNEL, _RT_SCOPE_LINK, _RTN_UNICAST, 0
-        )
-        route += _rtattr(_RTA_DST, socket.inet_aton(_in_subnet_of(address, 0)))
-        route += _rtattr(_RTA_OIF, interface_index)
-        route += _rtattr(_RTA_PREFSRC, socket.inet_aton(address))
-        route += _rtattr(_RTA_METRICS, metrics)
-        flags = _NLM_F_REQUEST | _NLM_F_ACK | _NLM_F_REPLACE
-        netlink.send(_NLMSGHDR.pack(_NLMSGHDR.size + len(route), _RTM_NEWROUTE, flags, 1, 0) + route)
-        (negative_errno,) = struct.unpack_from("i", netlink.recv(1024), _NLMSGHDR.size)
-        if negative_errno:
-            raise OSError(-negative_errno, os.strerror(-negative_errno))
+        route = _subnet_route(address, interface_index) + _rtattr(_RTA_METRICS, metrics)
+        _send_request(netlink, _RTM_NEWROUTE, _NLM_F_REPLACE, route)
 
 
 def _configure(addresses: Sequence[str]) -> None:
-    ipv4_addresses = [address for address in addresses if ":" not in address]
+    loopback_addresses = [address for address in addresses if address.startswith("127.")]
+    private_addresses = [
+        address for address in addresses if ":" not in address and address not in loopback_addresses
+    ]
     ipv6_addresses = [address for address in addresses if ":" in address]
     up = struct.pack("H", _IFF_UP | _IFF_RUNNING)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as inet:
@@ -143,7 +140,7 @@ def _configure(addresses: Sequence[str]) -> None:
             # The kernel has assigned 127.0.0.1/8. A /16 leaves the rest of that range to the other hosts.
             set_property(_SIOCSIFNETMASK, "lo", _sockaddr_in("255.255.0.0"))
         _set_sysctls()
-        for index, address in enumerate(ipv4_addresses):
+        for index, address in enumerate(private_addresses):
             with _step(f"assign the address {address} to eth0"):
                 alias = f"eth0:{index}" if index else "eth0"
                 set_property(_SIOCSIFADDR, alias, _sockaddr_in(address))
@@ -153,10 +150,56 @@ def _configure(addresses: Sequence[str]) -> None:
             set_property(_SIOCSIFFLAGS, "eth0", up)
         for address in ipv6_addresses:
             _assign_ipv6(address)
-        for address in ipv4_addresses:
-            if not address.startswith("127."):
-                with _step(f"add a default route from {address}"):
-                    fcntl.ioctl(inet, _SIOCADDRT, _default_route(address))
+        for address in loopback_addresses:
+            _assign_loopback_address(address)
+        for address in private_addresses:
+            with _step(f"add a default route from {address}"):
+                fcntl.ioctl(inet, _SIOCADDRT, _default_route(address))
+
+
+def _assign_loopback_address(address: str) -> None:
+    """Put an address in 127.0.0.0/8 on `lo`, and route the rest of its /24 through `eth0`.
+
+    On `eth0`, it would be a second private address to programs such as Consul, which then refuse to start.
+    """
+    with (
+        _step(f"assign the address {address} to lo"),
+        socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink,
+    ):
+        # With a shorter prefix, the kernel would take the whole subnet for local.
+        request = _IFADDRMSG.pack(socket.AF_INET, 32, 0, _RT_SCOPE_UNIVERSE, socket.if_nametoindex("lo"))
+        request += _rtattr(_IFA_LOCAL, socket.inet_aton(address))
+        _send_request(netlink, _RTM_NEWADDR, _NLM_F_CREATE, request)
+        eth0 = struct.pack("i", socket.if_nametoindex("eth0"))
+        _send_request(netlink, _RTM_NEWROUTE, _NLM_F_CREATE, _subnet_route(address, eth0))
+        broadcast = _RTMSG.pack(
+            socket.AF_INET, 32, 0, 0, _RT_TABLE_LOCAL, _RTPROT_KERNEL, _RT_SCOPE_LINK, _RTN_BROADCAST, 0
+        )
+        broadcast += _route_attributes(_in_subnet_of(address, 255), eth0, address)
+        _send_request(netlink, _RTM_NEWROUTE, _NLM_F_CREATE, broadcast)
+
+
+def _subnet_route(address: str, interface_index: bytes) -> bytes:
+    """Return the rtnetlink request for `ip route add SUBNET/24 dev INTERFACE src ADDRESS`."""
+    route = _RTMSG.pack(
+        socket.AF_INET, 24, 0, 0, _RT_TABLE_MAIN, _RTPROT_KERNEL, _RT_SCOPE_LINK, _RTN_UNICAST, 0
+    )
+    return route + _route_attributes(_in_subnet_of(address, 0), interface_index, address)
+
+
+def _route_attributes(destination: str, interface_index: bytes, source: str) -> bytes:
+    attributes = _rtattr(_RTA_DST, socket.inet_aton(destination))
+    attributes += _rtattr(_RTA_OIF, interface_index)
+    return attributes + _rtattr(_RTA_PREFSRC, socket.inet_aton(source))
+
+
+def _send_request(netlink: socket.socket, kind: int, flags: int, body: bytes) -> None:
+    """Send one rtnetlink request, and raise OSError if the kernel rejects it."""
+    flags |= _NLM_F_REQUEST | _NLM_F_ACK
+    netlink.send(_NLMSGHDR.pack(_NLMSGHDR.size + len(body), kind, flags, 1, 0) + body)
+    (negative_errno,) = struct.unpack_from("i", netlink.recv(1024), _NLMSGHDR.size)
+    if negative_errno:
+        raise OSError(-negative_errno, os.strerror(-negative_errno))
 
 
 def _assign_ipv6(address: str) -> None:

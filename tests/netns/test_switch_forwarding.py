@@ -207,3 +207,13 @@ def test_an_address_outside_the_cluster_is_unreachable(switch: Lab, s1: LabHost)
     sender.send(b"what is the address of...")
     with pytest.raises(ConnectionRefusedError):
         sender.recv(100)
+
+
+def test_a_broadcast_to_either_subnet_reaches_the_other_hosts(switch: Lab, s1: LabHost, s2: LabHost) -> None:
+    receiver = s2.new_socket(socket.SOCK_DGRAM)
+    receiver.bind(("", 7004))
+    sender = s1.new_socket(socket.SOCK_DGRAM)
+    sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+    for address in (s1.address, s1.private):
+        sender.sendto(b"anyone?", (f"{address.rpartition('.')[0]}.255", 7004))
+        assert receiver.recvfrom(100)[1][0] == address
