@@ -3,7 +3,8 @@
 Each fault is recorded with the interval in which it was certainly active, relative to the cluster's start.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+import re
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import pairwise, permutations
 from typing import TypedDict
@@ -27,6 +28,8 @@ from cutheal.harness.faults.schedule import (
     Schedule,
     Upgrade,
 )
+from cutheal.harness.faults.scheduled import SelectedRequests
+from cutheal.harness.faults.selector import Selector, Times
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.topology import Edge
 
@@ -36,6 +39,8 @@ _FAULT_BY_CONDITION: dict[ProcessState, type[Kill | Pause]] = {
     ProcessState.PAUSED: Pause,
 }
 """A crash is not listed here, because it is not a fault that we injected."""
+
+_INLINE_FLAGS = {re.IGNORECASE: "i", re.MULTILINE: "m", re.DOTALL: "s", re.VERBOSE: "x"}
 
 
 class _Interval(TypedDict):
@@ -84,7 +89,7 @@ def _healable_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[
             case ClockFault():
                 yield Clock(node=fault.node, wrong=fault.text, **interval)
             case ActiveCut():
-                yield from _network_faults(fault.edges, fault.cut, interval)
+                yield from _network_faults(fault, interval)
             case _:  # `_process_faults` derives the others from the nodes' conditions.
                 pass
 
@@ -102,8 +107,10 @@ def _process_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[F
                 yield _FAULT_BY_CONDITION[condition](node=node.name, **interval)
 
 
-def _network_faults(edges: Collection[Edge], cut: Cut, interval: _Interval) -> Iterator[Fault]:
+def _network_faults(fault: ActiveCut, interval: _Interval) -> Iterator[Fault]:
     """Yield the partition that cuts exactly these edges or, if there is none, one fault for each edge."""
+    edges, cut = fault.edges, fault.cut
+    requests = UNSET if fault.selector is None else _selected_requests(fault.selector)
     cut_text = str(Cut(cut.kind, cut.amounts))  # A schedule has a separate field for the port.
     port = UNSET if cut.port is None else cut.port
     sides = _sides(edges)
@@ -111,10 +118,19 @@ def _network_faults(edges: Collection[Edge], cut: Cut, interval: _Interval) -> I
         (source, target) for side, other in permutations(sides, 2) for source in side for target in other
     }
     if len(sides) > 1 and between_sides == set(edges):
-        yield Partition(sides=tuple(sides), cut=cut_text, port=port, **interval)
+        yield Partition(sides=tuple(sides), cut=cut_text, port=port, requests=requests, **interval)
         return
     for source, target in edges:
-        yield OneWay(source=source, target=target, cut=cut_text, port=port, **interval)
+        yield OneWay(source=source, target=target, cut=cut_text, port=port, requests=requests, **interval)
+
+
+def _selected_requests(selector: Selector) -> SelectedRequests:
+    pattern = None
+    if selector.pattern is not None and selector.literal is None:
+        flags = "".join(letter for flag, letter in _INLINE_FLAGS.items() if selector.pattern.flags & flag)
+        pattern = (f"(?{flags})" if flags else "") + selector.pattern.pattern.decode("latin-1")
+    times: Times = "all" if selector.times is None else selector.times
+    return SelectedRequests(matching=selector.literal, pattern=pattern, after=selector.after, times=times)
 
 
 def _sides(edges: Iterable[Edge]) -> list[tuple[str, ...]]:

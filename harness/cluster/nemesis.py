@@ -24,13 +24,15 @@ from cutheal.clock import monotonic
 from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.fault_targets import FaultTargets
 from cutheal.harness.cluster.rolling_upgrade import begin_upgrade
+from cutheal.harness.cluster.scheduled_triggers import ScheduledTriggers
 from cutheal.harness.coroutines import ThreadedAsyncContext
 from cutheal.harness.faults import schedule as schedules
-from cutheal.harness.faults.cluster_commands import command_for
 from cutheal.harness.faults.fault import mark_block_exit
+from cutheal.harness.faults.fault_calls import call_for
 from cutheal.harness.faults.restarts import Outage, delays_restart
 from cutheal.harness.faults.roles import FaultStart, with_targets
 from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
+from cutheal.harness.faults.scheduled import TimedFault
 from cutheal.harness.processes import ProcessDied
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Program, Unsupported
@@ -78,12 +80,17 @@ class NemesisBlocks:
     @property
     def played(self) -> tuple[Schedule, ...]:
         """The schedules of the blocks that have started, in order."""
-        return tuple(block.schedule for block in self.entered)
+        return tuple(block._triggers.as_played(block.schedule) for block in self.entered)  # noqa: SLF001
 
     @property
     def starts(self) -> tuple[tuple[FaultStart, ...], ...]:
         """For each block that has started, when and on which nodes its faults began."""
-        return tuple(tuple(block._starts) for block in self.entered)  # noqa: SLF001 - not meant for tests
+        return tuple(block._actual_starts() for block in self.entered)  # noqa: SLF001 - not meant for tests
+
+    def new_log_texts(self) -> Iterator[str]:
+        """Yield what each node has logged since the first block began."""
+        for block in self.entered[:1]:
+            yield from block._triggers.new_log_texts()  # noqa: SLF001 - not meant for tests
 
 
 BLOCKS = NemesisBlocks()
@@ -133,6 +140,7 @@ class Nemesis(ThreadedAsyncContext):
         """The number of iterations of the test's loop so far."""
         self._active: dict[int, _PlayingFault] = {}
         self._starts: list[FaultStart] = []
+        self._triggers = ScheduledTriggers(cluster, plan.spared, lambda name: self._mark_starting([name]))
         self._postponed: set[int] = set()
         """The indexes of the faults that are due but have not started."""
         self._starting: dict[str, float] = {}
@@ -147,6 +155,7 @@ class Nemesis(ThreadedAsyncContext):
         if self._thread.ident is not None:
             raise RuntimeError("a nemesis can be used only once; call cluster.nemesis() again for this block")
         BLOCKS.enter(self)
+        self._triggers.mark_logs()
         self._started = monotonic()
         self._thread.start()
         return self
@@ -214,7 +223,8 @@ class Nemesis(ThreadedAsyncContext):
         if start is None:
             return self._next_poll_s()
         fault = self._resolved(start)
-        if isinstance(fault, schedules.Disk) and self._is_starting(fault.node):
+        is_reserved = self._triggers.reserve(index, fault)
+        if not is_reserved or (isinstance(fault, schedules.Disk) and self._is_starting(fault.node)):
             return self._next_poll_s()
         if isinstance(fault, schedules.Upgrade) and not self._can_upgrade():
             return self._next_poll_s()
@@ -222,7 +232,10 @@ class Nemesis(ThreadedAsyncContext):
         self._starts.append(start)
         self._injecting = fault
         try:
-            end = self._inject(fault)
+            if isinstance(fault, schedules.OnLog):
+                end: Callable[[], object] = self._triggers.arm(index, fault, self.schedule.nodes)
+            else:
+                end = self._inject(fault)
         except (KeyError, ValueError) as error:  # The node does not exist, or is in the wrong state.
             raise Unsupported(f"{fault}: {error.args[0]}") from error
         ends_at_s = self._now_s() + fault.for_s
@@ -237,12 +250,21 @@ class Nemesis(ThreadedAsyncContext):
         if ends_s := [other.ends_at_s for other in others if delays_restart(other.fault, active.fault)]:
             self._active[index] = replace(active, ends_at_s=max(ends_s))
             return max(ends_s)
+        if isinstance(active.fault, Outage | schedules.Pause):
+            self._triggers.release(index)  # The node's very first line may be the one that is awaited.
         self._active.pop(index).end()
-        if isinstance(active.fault, Outage) and not self._cluster.links.no_faults_active():
+        self._triggers.release(index)
+        has_other_faults = self._triggers.has_any or not self._cluster.links.no_faults_active()
+        if isinstance(active.fault, Outage) and has_other_faults:
             # Under other faults, `restart` returns without waiting for the node to be ready.
-            names = active.fault.nodes or self.schedule.nodes
-            self._starting |= dict.fromkeys(names, self._now_s() + self._ready_within_s)
+            self._mark_starting(active.fault.nodes or self.schedule.nodes)
         return None
+
+    def _mark_starting(self, names: Iterable[str]) -> None:
+        self._starting.update(dict.fromkeys(names, self._now_s() + self._ready_within_s))
+
+    def _actual_starts(self) -> tuple[FaultStart, ...]:
+        return tuple(self._triggers.as_started(start, self._started) for start in self._starts)
 
     def _postponed_until(self, index: int) -> float | None:
         """Return when to try again to begin a fault, or None if it can begin now."""
@@ -285,17 +307,18 @@ class Nemesis(ThreadedAsyncContext):
         """End every fault, even if one of them cannot be ended. Restarts come last."""
         remaining = sorted(self._active.values(), key=lambda active: _restart_rank(active.fault))
         self._active.clear()
+        self._triggers.cancel()
         with ExitStack() as stack:
             for active in reversed(remaining):
                 stack.callback(active.end)
 
-    def _inject(self, fault: Fault) -> Callable[[], object]:  # noqa: PLR0911 - one for each kind
+    def _inject(self, fault: TimedFault) -> Callable[[], object]:  # noqa: PLR0911 - one for each kind
         """Inject a fault, and return the function that ends it."""
         if isinstance(fault, schedules.Upgrade):
             if fault.node not in self._new_programs:
                 raise ValueError(f"cluster.nemesis() has no new program for {fault.node}; pass upgrade_to=")
             return begin_upgrade(self._node(fault.node), self._new_programs[fault.node])
-        result = command_for(fault).call.on(self._cluster)
+        result = call_for(fault).on(self._cluster)
         match fault:
             case schedules.AllPower():
                 return partial(self._restart, result)
@@ -333,7 +356,7 @@ class Nemesis(ThreadedAsyncContext):
 
     def _await_restarted_nodes(self) -> None:
         """Wait until restarted nodes are ready, so that the test does not run into a booting node."""
-        killed: set[str] = set()
+        killed = set(self._triggers.killed)
         for fault in map(self._resolved, self._starts):
             if isinstance(fault, schedules.AllPower):
                 killed.update(node.name for node in self._cluster.nodes)

@@ -204,4 +204,6 @@ class NemesisFactory:
 
 def _kind_to_check(fault: Fault) -> str:
     """Return the kind whose requirements apply to a fault. All network faults have the same ones."""
+    if isinstance(fault, schedules.OnLog):
+        return "partition" if fault.action == "isolate" else fault.action
     return "partition" if isinstance(fault, schedules.Partition | schedules.OneWay) else fault.kind

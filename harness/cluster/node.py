@@ -214,12 +214,13 @@ class Node(NodeBase):
             s1.pause()
             s1.resume()
         """
-        with self._clock.lock:
-            resumed_at = monotonic()
-            self.process.resume()
-            self._clock.is_paused = False
-        self._set_condition(ProcessState.RUNNING, resumed_at)
-        self._links.set_condition(self.name, self.condition)
+        with self._waking:
+            with self._clock.lock:
+                resumed_at = monotonic()
+                self.process.resume()
+                self._clock.is_paused = False
+            self._set_condition(ProcessState.RUNNING, resumed_at)
+            self._links.set_condition(self.name, self.condition)
 
     def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready.
@@ -275,8 +276,9 @@ class Node(NodeBase):
         self._log_searches.clear()
         if self._links.uses_namespaces:
             self._links.require_hosts("restart").power_on(self.name)
-        self.adopt_process(self._launcher.spawn(self.launch()))
-        self._links.node_started(self.name)
+        with self._waking:
+            self.adopt_process(self._launcher.spawn(self.launch()))
+            self._links.node_started(self.name)
 
     def clock(self, wrong: str) -> ClockFault:
         """Skew the node's wall clock, until the returned fault is healed or the node exits.

@@ -88,8 +88,8 @@ class NodeBase:
         """The directory in which the process starts, or None for pytest's own."""
         self.on_progress = on_progress
         """Receives progress messages during a slow start."""
-        self._triggers: set[object] = set()
-        """The triggered faults that may hit this node or its peers at any moment."""
+        self._triggers: set[object] = set()  # the armed faults that may hit any node at any moment
+        self._waking = Lock()  # held during a start or resume, when the process runs before its state says so
         self._condition_labels: dict[float, str] = {}
         """A description of each change of state, such as "s1 killed when s2 logged 'x'", by its time."""
         self._local_plan = plan

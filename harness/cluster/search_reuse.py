@@ -23,6 +23,7 @@ from cutheal.harness.processes.waiting import WaitTimeout
 from cutheal.harness.programs.protocol import Capability, Unsupported, names_of_container, shortest_timeout_s
 from cutheal.harness.programs.system import program_of
 from cutheal.harness.search.age import AGING, ClusterAge, EarlierRun, age_or_none
+from cutheal.harness.search.rare_lines import with_optional_triggers
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.cluster import Cluster
@@ -127,7 +128,8 @@ class SearchReuse:
         except _REUSE_ERRORS as error:
             return str(error) or type(error).__name__
         client_seed = BLOCKS.request.client_seed
-        self._earlier.append(EarlierRun(blocks=BLOCKS.played, client_seed=client_seed, restored=restores))
+        blocks = with_optional_triggers(BLOCKS.played)  # An earlier run only has to age the cluster.
+        self._earlier.append(EarlierRun(blocks=blocks, client_seed=client_seed, restored=restores))
         return None
 
     def health_problem(self) -> str | None:

@@ -13,6 +13,12 @@ if TYPE_CHECKING:
     from cutheal.harness.cluster.controls import ClusterControls
 
 
+def settled_condition(node: Node) -> ProcessState:
+    """Return the state of a node, after waiting for another thread that is starting or resuming it."""
+    with node._waking:  # noqa: SLF001 - not for users
+        return node.condition
+
+
 class _BaseAction:
     def accepts(self, event: Event) -> bool:  # noqa: ARG002 - required by the protocol
         """Accept every event."""
@@ -33,7 +39,7 @@ class _ProcessAction(_BaseAction):
         self._node = self._node or {node.name: node for node in self._cluster.nodes}.get(event.node)
         if self._node is None:
             raise FaultNotApplied.because(f"cannot {verb} {event.node} {event.cause}: it is not a node")
-        if self._node.condition not in allowed:
+        if settled_condition(self._node) not in allowed:
             raise FaultNotApplied.because(
                 f"cannot {verb} {self._node.name} {event.cause}: it was already {self._node.condition}"
             )

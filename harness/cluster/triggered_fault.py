@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, Self
 
+from cutheal.clock import monotonic
 from cutheal.harness.cluster.waits import ConditionNotMet
 from cutheal.harness.coroutines import ThreadedAsyncContext
 from cutheal.harness.faults.cause import caused_by
@@ -68,7 +69,10 @@ class TriggeredFault(ThreadedAsyncContext):
         self._action = action
         self._for_real_s = None if for_s is None else for_s * cluster.time_scale
         self._is_active = False
+        self._active_since = 0.0
         self._is_healed = False
+        self._is_cancelled = False
+        """Whether it ends early through no fault of its own, so that a missing event is no error."""
         self._is_reported = False
         """Whether the test has had its chance to learn that the fault did not start."""
         self._problem: Exception | None = None
@@ -154,7 +158,7 @@ class TriggeredFault(ThreadedAsyncContext):
             self._disarm(ends_fault=True)
         finally:
             self._is_healed = True
-        if requires_event or self._problem is not None:
+        if (requires_event and not self._is_cancelled) or self._problem is not None:
             self._require_started()
         self._is_reported = True
         if self.has_started:
@@ -206,6 +210,7 @@ class TriggeredFault(ThreadedAsyncContext):
                     with caused_by(event.cause):
                         self._action.start(event)
                     self._is_active = True
+                    self._active_since = monotonic()
                     self.node = event.node
                     return
             if is_stopped:

@@ -28,6 +28,7 @@ from cutheal.harness.processes.cpu_quota import usable_cores
 from cutheal.harness.search.deterministic_runner import DeterministicRunner
 from cutheal.harness.search.failure_search import DEFAULT_BUDGET_REAL_S, FailureSearch, Runner, SearchOptions
 from cutheal.harness.search.pytest_runner import CannotRun, throttled_runner
+from cutheal.harness.search.rare_lines import ON_LOG
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
 from cutheal.harness.search.run_protocol import ALL_KINDS, RunOutcome, RunReport
 from cutheal.harness.search.run_throttle import MAX_WORKERS_PER_CORE
@@ -57,7 +58,8 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         type=_parse_fault_kinds,
         default=(),
         metavar="KINDS",
-        help="fault kinds to use instead of the test's, such as kill,pause, or all for every supported kind",
+        help="fault kinds to use instead of the test's, such as kill,pause, or all for every supported kind; "
+        f"{ON_LOG} starts some faults at rare log lines",
     )
     parser.add_argument(
         "--exhaustive",
@@ -81,9 +83,12 @@ def _parse_fault_kinds(text: str) -> tuple[str, ...]:
     if names == ALL_KINDS:
         return ALL_KINDS
     try:
-        return kinds_of(names)
+        if ON_LOG not in names:
+            return kinds_of(names)
+        timed = [name for name in names if name != ON_LOG]
+        return (*kinds_of(timed), ON_LOG) if timed else (ON_LOG,)
     except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{error}; use `all` for every supported kind") from None
+        raise argparse.ArgumentTypeError(f"{error}; also valid are {ON_LOG} and `all`") from None
 
 
 def _run(arguments: argparse.Namespace) -> int:
@@ -107,6 +112,9 @@ def _run_locally(arguments: argparse.Namespace, peers: PeerChannel | None = None
             f"--exhaustive only tries partitions and kills, but --faults is {','.join(arguments.faults)}"
         )
         return ExitCode.USAGE_ERROR
+    if ON_LOG in arguments.faults and (arguments.exhaustive or arguments.deterministic):
+        print_diagnostic(f"--faults {ON_LOG} cannot be combined with --exhaustive or --deterministic")
+        return ExitCode.USAGE_ERROR
     try:
         search = _search(arguments, peers)
     except (CannotRun, NoKernel, ValueError) as error:
@@ -117,6 +125,11 @@ def _run_locally(arguments: argparse.Namespace, peers: PeerChannel | None = None
         return _report_unexplorable(arguments, search.baseline)
     if search.baseline is not None:
         _report_unsupported_kinds(search.baseline.unsupported_kinds)
+    if ON_LOG in arguments.faults and not search.found and not search.tally.faults_by_kind[ON_LOG]:
+        print_diagnostic(
+            f"no {ON_LOG} fault started; it needs nodes that log under faults, a nemesis with kills, pauses "
+            "or partitions and without quorum=True, and time for several runs"
+        )
     lines = explore_result.result_lines(arguments.test, search, is_deterministic=arguments.deterministic)
     print_result(arguments, explore_result.result_document(search), "\n".join(lines))
     if search.found:

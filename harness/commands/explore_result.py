@@ -9,7 +9,7 @@ import msgspec
 
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import FaultStart, describe_assignment
-from cutheal.harness.faults.schedule import Kill, Schedule
+from cutheal.harness.faults.schedule import Kill, OnLog, Schedule
 from cutheal.harness.search.age import ClusterAge
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_search import FailureSearch
@@ -114,11 +114,22 @@ def fault_lines(schedules: Sequence[Schedule], starts: Sequence[Sequence[FaultSt
     for block, schedule in enumerate(schedules):
         block_starts = starts[block] if block < len(starts) else ()  # Earlier releases recorded none.
         resolved = {start.index: start for start in block_starts if start.roles}
+        triggered = {start.index: start for start in block_starts if start.node}
         for index, fault in enumerate(schedule.faults):
+            if isinstance(fault, OnLog):
+                if index in triggered:
+                    yield _triggered_line(fault, triggered[index])
+                continue
             start = resolved.get(index)
             at_s = fault.at_s if start is None else start.at_s
             nodes = "" if start is None else f", where {describe_assignment(start.roles)}"
             yield f"  {at_s:5.1f} s to {at_s + fault.for_s:.1f} s: {fault}{nodes}"
+
+
+def _triggered_line(fault: OnLog, start: FaultStart) -> str:
+    end_s = fault.end_s if fault.lasts_s is None else min(fault.end_s, start.at_s + fault.lasts_s)
+    description = f"{fault.action} {start.node} when it logged {fault.pattern!r}"
+    return f"  {start.at_s:5.1f} s to {end_s:.1f} s: {description}"
 
 
 def violation_lines(document: Document, age: ClusterAge | None) -> Iterator[str]:

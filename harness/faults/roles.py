@@ -36,12 +36,14 @@ class FaultStart(Struct, frozen=True, kw_only=True, omit_defaults=True):
         at_s: When it really began, which is later than planned if it had to wait for a leader.
         roles: The nodes that its roles stood for.
         leader: The leader at that time, if one was known.
+        node: For a fault that waited for a log line, the node that logged it.
     """
 
     index: int
     at_s: float
     roles: dict[str, tuple[str, ...]] = {}
     leader: str | None = None
+    node: str | None = None
 
 
 def targets_of(targeted: Struct) -> list[str]:

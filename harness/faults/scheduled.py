@@ -3,12 +3,22 @@
 Tags and field names are stored in schedule files and bundles, and must not change.
 """
 
+import re
 from math import isfinite
+from typing import Literal
 
 import msgspec
 
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.fault import SLOW_MAX_MS, ClockSkew, DiskFaultKind
+from cutheal.harness.faults.events import compile_log_pattern, describe_log_event
+from cutheal.harness.faults.fault import SLOW_MAX_MS, ClockSkew, DiskFaultKind, require_integer
+from cutheal.harness.faults.selector import (
+    Matching,
+    Times,
+    check_selective_kind,
+    describe_selector,
+    make_selector,
+)
 from cutheal.harness.topology import groups
 
 
@@ -37,6 +47,35 @@ class _Fault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
         return round(self.at_s + self.for_s, 6)
 
 
+class SelectedRequests(
+    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """The `matching=`, `after=` and `times=` of a cut."""
+
+    matching: str | None = None
+    pattern: str | None = None
+    """A regular expression in place of `matching`. Each of its characters stands for one byte (Latin-1)."""
+    after: int = 0
+    times: Times = 1
+
+    def __post_init__(self) -> None:
+        if self.matching is not None and self.pattern is not None:
+            raise ValueError("expected either matching or pattern, got both")
+        try:
+            make_selector(self.as_matching(), self.times, self.after)
+        except re.error as error:
+            raise ValueError(f"pattern: {self.pattern!r} is not a regular expression: {error}") from None
+
+    def as_matching(self) -> Matching | None:
+        """Return the value for `matching=`."""
+        return self.matching if self.pattern is None else re.compile(self.pattern.encode("latin-1"))
+
+    def __str__(self) -> str:
+        selector = make_selector(self.as_matching(), self.times, self.after)
+        assert selector is not None
+        return describe_selector(selector, self.as_matching())
+
+
 class Partition(_Fault, frozen=True, kw_only=True, tag="partition"):
     """A network partition. A node that is on two sides is a bridge."""
 
@@ -44,6 +83,8 @@ class Partition(_Fault, frozen=True, kw_only=True, tag="partition"):
     cut: str = "blackhole"
     port: int | msgspec.UnsetType = msgspec.UNSET
     """The only port that is cut. It is left out of the JSON if all ports are."""
+    requests: SelectedRequests | msgspec.UnsetType = msgspec.UNSET
+    """The only requests that are cut. It is left out of the JSON if all traffic is."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -60,7 +101,7 @@ class Partition(_Fault, frozen=True, kw_only=True, tag="partition"):
 
     def __str__(self) -> str:
         sides = " | ".join("{" + ", ".join(side) + "}" for side in self.sides)
-        return f"partition {sides} ({self.cut}{_port_suffix(self)})"
+        return f"partition {sides} ({self.cut}{_scope_suffix(self)})"
 
 
 class OneWay(_Fault, frozen=True, kw_only=True, tag="one-way"):
@@ -70,6 +111,7 @@ class OneWay(_Fault, frozen=True, kw_only=True, tag="one-way"):
     target: str
     cut: str = "blackhole"
     port: int | msgspec.UnsetType = msgspec.UNSET
+    requests: SelectedRequests | msgspec.UnsetType = msgspec.UNSET
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -83,7 +125,7 @@ class OneWay(_Fault, frozen=True, kw_only=True, tag="one-way"):
         return {self.source, self.target}
 
     def __str__(self) -> str:
-        return f"cut {self.source} -> {self.target} ({self.cut}{_port_suffix(self)})"
+        return f"cut {self.source} -> {self.target} ({self.cut}{_scope_suffix(self)})"
 
 
 class _NodeFault(_Fault, frozen=True, kw_only=True):
@@ -176,10 +218,44 @@ class Clock(_NodeFault, frozen=True, kw_only=True, tag="clock"):
         return f"clock of {self.node} {self.wrong}"
 
 
-Fault = Partition | OneWay | Kill | Pause | Join | Power | AllPower | Rot | Disk | Clock | Upgrade
+LogAction = Literal["kill", "pause", "isolate"]
+
+
+class OnLog(_Fault, frozen=True, kw_only=True, tag="on-log"):
+    """The first node that logs a matching line between `at_s` and the end is killed, paused or isolated."""
+
+    pattern: str
+    action: LogAction = "kill"
+    after: int = 0
+    """How many matching lines are ignored first."""
+    lasts_s: float | None = None
+    """How long the node stays down or cut off. With None, that lasts until the end."""
+    optional: bool = False
+    """Whether the line may fail to come. In a bundle, a fault that is still optional did not start."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        compile_log_pattern(self.pattern)
+        require_integer("after", self.after, least=0)
+        if self.lasts_s is not None and not (isfinite(self.lasts_s) and self.lasts_s >= 0):
+            raise ValueError(f"expected lasts_s of 0 or more scaled seconds, got {self.lasts_s}")
+
+    def __str__(self) -> str:
+        duration = "" if self.lasts_s is None else f" for {self.lasts_s:g} s"
+        return f"{self.action} the node{duration} {describe_log_event(self.pattern, None, self.after)}"
+
+
+TimedFault = Partition | OneWay | Kill | Pause | Join | Power | AllPower | Rot | Disk | Clock | Upgrade
+
+Fault = TimedFault | OnLog
 
 ExclusiveFault = Kill | Pause | Power | Rot | Upgrade
 """The faults that need a running process. Two of them cannot overlap on the same node."""
+
+
+def never_started(fault: Fault) -> bool:
+    """Return whether a fault of a schedule that has been played waited for its log line in vain."""
+    return isinstance(fault, OnLog) and fault.optional
 
 
 def _check_cut(fault: Partition | OneWay) -> None:
@@ -187,10 +263,13 @@ def _check_cut(fault: Partition | OneWay) -> None:
     cut = Cut.parse(fault.cut)
     if fault.port is not msgspec.UNSET:
         Cut(cut.kind, cut.amounts, fault.port)
+    if fault.requests is not msgspec.UNSET:
+        check_selective_kind(cut)
 
 
-def _port_suffix(fault: Partition | OneWay) -> str:
-    return "" if fault.port is msgspec.UNSET else f" on port {fault.port}"
+def _scope_suffix(fault: Partition | OneWay) -> str:
+    port = "" if fault.port is msgspec.UNSET else f" on port {fault.port}"
+    return port if fault.requests is msgspec.UNSET else f"{port} for {fault.requests}"
 
 
 def _seed_suffix(seed: int | None) -> str:

@@ -17,10 +17,12 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
+from cutheal.harness.faults.scheduled import OnLog
 from cutheal.harness.search.exhaustive import exhaustive_requests
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.novelty import NoveltySearch
-from cutheal.harness.search.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.search.rare_lines import DEFAULT_SHARE, ON_LOG, SELECTED_SHARE, RareLineSearch
+from cutheal.harness.search.run_protocol import ALL_KINDS, RunOutcome, RunReport, RunRequest
 from cutheal.harness.search.tally import Tally
 
 DEFAULT_BUDGET_REAL_S = 300.0
@@ -74,6 +76,19 @@ class SearchOptions:
     is_exhaustive: bool = False
     is_deterministic: bool = False
 
+    @property
+    def timed_kinds(self) -> tuple[str, ...]:
+        """The kinds that replace those of the test. `on-log` is none, because it only adds to the others."""
+        return tuple(kind for kind in self.faults if kind != ON_LOG)
+
+    @property
+    def trigger_share(self) -> float:
+        """The share of schedules with a fault at a rare log line. Such schedules depend on earlier runs."""
+        if ON_LOG in self.faults:
+            return SELECTED_SHARE
+        is_repeatable = self.seed is not None or self.is_deterministic
+        return DEFAULT_SHARE if self.faults in ((), ALL_KINDS) and not is_repeatable else 0.0
+
 
 @dataclass(slots=True)
 class _Unconfirmed:
@@ -115,14 +130,15 @@ class FailureSearch:
         default_budget_real_s = math.inf if options.is_exhaustive else DEFAULT_BUDGET_REAL_S
         self._budget_real_s = options.budget_real_s or default_budget_real_s
         template = RunRequest(
-            faults=options.faults,
-            add_restarts=not options.faults,
+            faults=options.timed_kinds,
+            add_restarts=not options.timed_kinds,
             allow_shortcuts=not options.is_deterministic,
         )
         self._fault_free_request = replace(template, fault_free=True)
-        template = replace(template, aim_at_leader=UNSET if options.faults else "if-declared")
+        template = replace(template, aim_at_leader=UNSET if options.timed_kinds else "if-declared")
         self.seed = secrets.randbelow(2**32) if options.seed is None else options.seed
         self._novelty = NoveltySearch(self.seed, template=template, learns=options.seed is None)
+        self._rare_lines = RareLineSearch(self.seed, options.trigger_share)
         self._confirmations: deque[RunRequest] = deque()
         self._unconfirmed: dict[RunRequest, _Unconfirmed] = {}
         """The key is the request that tries to reproduce the failure."""
@@ -180,7 +196,7 @@ class FailureSearch:
             yield baseline
             requests = exhaustive_requests(baseline.plans)
         else:
-            requests = chain([self._fault_free_request], self._novelty)
+            requests = chain([self._fault_free_request], self._rare_lines.mix_into(self._novelty))
         # However small the budget is, it allows one run without faults and one with them.
         requests = _until(requests, self.tally.started + self._budget_real_s, at_least=2)
         yield from self._runner.run_all(self._confirmations_first(requests))
@@ -227,13 +243,16 @@ class FailureSearch:
         return False
 
     def _learn(self, run: RunReport) -> None:
+        self._rare_lines.learn(run)
         if self._peers is None:
             self._novelty.learn(run)
             return
         # Learn from the other machines first: what one of them has seen is not novel here.
         for shared_run in self._peers.receive_shared():
             self._novelty.learn(shared_run)
-        if self._novelty.learn(run) and not run.has_roles:  # A machine with an earlier release rejects roles.
+        has_triggers = any(isinstance(fault, OnLog) for schedule in run.played for fault in schedule.faults)
+        # A machine with an earlier release rejects roles and triggers.
+        if self._novelty.learn(run) and not (run.has_roles or has_triggers):
             self._peers.share(run)
 
     def _request_confirmation(self, run: RunReport, cause: str, attempts: int) -> None:

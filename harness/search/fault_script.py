@@ -10,6 +10,7 @@ from itertools import chain, pairwise
 
 from cutheal.harness.faults.restarts import delays_restart
 from cutheal.harness.faults.schedule import Fault, Schedule
+from cutheal.harness.faults.scheduled import never_started
 from cutheal.harness.search.delta_debugging import candidate_subsets
 
 MAX_ROUNDS_PER_PHASE = 50
@@ -204,6 +205,7 @@ def script_from_schedule(
     runs once, in the middle phase.
     """
     events = _timed_events(schedule.faults)
+    events = [(at_s, index) for at_s, index in events if not never_started(schedule.faults[index])]
     times_s = [0.0, *(at_s for at_s, _ in events), schedule.for_s]
     durations_s = [max(0.0, end_s - start_s) for start_s, end_s in pairwise(times_s)]
     middle = _middle_first(len(durations_s))[0]

@@ -34,7 +34,8 @@ def render_schedule(schedule: Schedule) -> str:
     without_faults = msgspec.json.encode(msgspec.structs.replace(schedule, faults=())).decode()
     faults = ",\n".join(msgspec.json.encode(fault).decode() for fault in schedule.faults)
     document = without_faults.replace('"faults":[]', f'"faults":[{faults}]')
-    return f'Schedule.from_json("""{document}""")'
+    prefix = "r" if "\\" in document else ""  # A pattern can contain backslashes.
+    return f'Schedule.from_json({prefix}"""{document}""")'
 
 
 def render_imports(function: ast.FunctionDef, module: ast.Module, module_name: str) -> str:
@@ -50,9 +51,9 @@ def render_imports(function: ast.FunctionDef, module: ast.Module, module_name: s
         missing -= {_bound_name(alias) for alias in kept.names}
         if kept.names:
             lines.append(to_source(kept))
-    if "pytest" in missing:
-        lines.insert(0, "import pytest")
-        missing.discard("pytest")
+    for name in sorted(missing & {"pytest", "re"}):  # The generated calls may be the first to need them.
+        lines.insert(0, f"import {name}")
+        missing.discard(name)
     if from_module := sorted(missing & _top_level_names(module)):
         lines.append(f"from {module_name} import {', '.join(from_module)}")
     return "\n".join(lines)

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeVar, cast
 
 from cutheal._compat.signatures import CHECK_METHODS
 from cutheal.harness.faults import schedule
-from cutheal.harness.faults.cluster_commands import command_for
+from cutheal.harness.faults.fault_calls import source_for
 from cutheal.harness.faults.restarts import Outage
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
 from cutheal.harness.search.failure_signature import FailureSignature
@@ -32,7 +32,7 @@ Tree = TypeVar("Tree", bound=ast.AST)
 READY_WITHIN_S = 200
 """How long a generated test waits for restarted nodes, in scaled seconds."""
 
-_HealableFault = schedule.Partition | schedule.OneWay | schedule.Disk | schedule.Clock
+_HealableFault = schedule.Partition | schedule.OneWay | schedule.Disk | schedule.Clock | schedule.OnLog
 """The faults whose call returns a context manager with a `heal` method."""
 
 
@@ -105,7 +105,7 @@ class NemesisRewriter:
     def _replacement(self, script: FaultScript) -> list[ast.stmt]:
         """Return the statements that replace the nemesis block."""
         statements = nest_cuts(list(self._steps(script)))
-        if any(isinstance(script.faults[index], Outage) for index in script.events):
+        if any(_restarts_a_node(script.faults[index]) for index in script.events):
             statements += parse_statements(f"{self._cluster_name}.wait_ready(within_s={READY_WITHIN_S})")
         if script.repetitions > 1:
             counter = parse_expression(f"range({script.repetitions})")
@@ -236,9 +236,13 @@ def _find_loop(block: ast.With, item: ast.withitem) -> ast.For | None:
     return loops[0] if loops else None
 
 
+def _restarts_a_node(fault: schedule.Fault) -> bool:
+    return isinstance(fault, Outage) or (isinstance(fault, schedule.OnLog) and fault.action == "kill")
+
+
 def _start_source(fault: schedule.Fault, cluster: str, index: int) -> str:
     """Return the source code that injects a fault."""
-    call = command_for(fault).call.text(cluster)
+    call = source_for(fault, cluster)
     match fault:
         case schedule.Join():
             return f"joined_{index} = {call}"

@@ -109,6 +109,7 @@ class RunReport(Struct, frozen=True, kw_only=True):
         module: The name under which that file is imported.
         took_real_s: The duration of the run, including teardown.
         features: Hashes of the distinct log lines and client errors, which guide the novelty search.
+        rare_phrases: How often each rare phrase was logged under the nemesis. See `rare_lines.py`.
         added_kinds: The fault kinds that `add_restarts` and `aim_at_leader` added to those of the test.
         unsupported_kinds: If all fault kinds were requested, those that were left out, with the reasons.
         fingerprint: A hash of the logs, histories and outcome of a deterministic run.
@@ -127,6 +128,7 @@ class RunReport(Struct, frozen=True, kw_only=True):
     played: tuple[Schedule, ...] = ()
     starts: tuple[tuple[FaultStart, ...], ...] = ()
     had_vacant_role: bool = False
+    rare_phrases: dict[str, int] = field(default_factory=dict)
     plans: tuple[SchedulePlan, ...] = ()
     rounds: tuple[int, ...] = ()
     function: str = ""

@@ -6,7 +6,7 @@ from itertools import combinations, islice
 
 from msgspec.structs import replace
 
-from cutheal.harness.faults.schedule import AllPower, Fault, Join, OneWay, Partition, Schedule
+from cutheal.harness.faults.schedule import AllPower, Fault, Join, OneWay, OnLog, Partition, Schedule
 from cutheal.harness.search.delta_debugging import candidate_subsets
 from cutheal.harness.search.fault_script import FaultScript
 from cutheal.harness.search.run_protocol import RunRequest
@@ -78,7 +78,7 @@ def _rename_nodes(fault: Fault, new_names: dict[str, str]) -> Fault | None:
             if fault.source not in new_names or fault.target not in new_names:
                 return None
             return replace(fault, source=new_names[fault.source], target=new_names[fault.target])
-        case AllPower() | Join():
+        case AllPower() | Join() | OnLog():
             return fault
         case _:
             return replace(fault, node=new_names[fault.node]) if fault.node in new_names else None

@@ -8,6 +8,7 @@ from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import LEADER, roles_of
 from cutheal.harness.faults.schedule import Fault, Schedule
+from cutheal.harness.faults.scheduled import never_started
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import SetAside
 
@@ -33,7 +34,9 @@ class Tally:
         self._has_missed_role |= run.had_vacant_role and run.request.aim_at_leader != "always"
         self._has_resolved_role |= any(start.roles for starts in run.starts for start in starts)
         for schedule in run.played:
-            self.faults_by_kind.update(_kind_of(fault, schedule) for fault in schedule.faults)
+            self.faults_by_kind.update(
+                _kind_of(fault, schedule) for fault in schedule.faults if not never_started(fault)
+            )
 
     def put_aside(self, run: RunReport, cause: str) -> None:
         """Record that a run, which `add` has counted, is neither a pass nor a failure."""

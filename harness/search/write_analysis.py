@@ -15,8 +15,9 @@ _QUERIES = {"nodes", "topology", "minority", "majority", "names", "name", "time_
 _WAITS = {"wait_until", "wait_ready", "run_for", "is_active"}
 _NETWORK_FAULTS = {"nemesis", "grudge", "partition", "isolate", "cut", "heal"}
 _PROCESS_FAULTS = {"kill", "terminate", "pause", "resume", "restart"}
+_TRIGGERS = {"on_log", "on_message", "has_started"}
 
-SAFE_ATTRIBUTES = _QUERIES | _WAITS | _NETWORK_FAULTS | _PROCESS_FAULTS
+SAFE_ATTRIBUTES = _QUERIES | _WAITS | _TRIGGERS | _NETWORK_FAULTS | _PROCESS_FAULTS
 """The attributes of clusters, nodes, clients and faults that write no data."""
 
 SAFE_FUNCTIONS = {
