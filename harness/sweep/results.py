@@ -59,8 +59,6 @@ class SiteStatus(StrEnum):
     """The time budget ran out, or the sweep was interrupted."""
     NOT_REPEATABLE = "not_repeatable"
     """The tests that reach it do not pass reliably without a fault."""
-    REMOTE_SERVER = "remote_server"
-    """Its server is on another machine, and the user has not named it."""
 
 
 class RequestOutcome(StrEnum):

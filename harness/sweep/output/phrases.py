@@ -20,7 +20,6 @@ WHY_NOT_TRIED = {
     SiteStatus.NOT_REACHED: "not reached again after the reference run",
     SiteStatus.OUT_OF_TIME: "the time ran out",
     SiteStatus.NOT_REPEATABLE: "no test that passes reliably without a fault",
-    SiteStatus.REMOTE_SERVER: "the server is on another machine (see --cutheal-sweep-servers)",
 }
 
 _OUTCOMES = {
@@ -132,6 +131,7 @@ def request_note(request: RequestRecord) -> str:
 
 
 def _describe_traffic(traffic: ServerTraffic) -> str:
+    if not traffic.is_faulted:
+        return f"connections to {traffic.server.address} were not intercepted, and got no faults"
     requests = f"{pluralize(traffic.requests, 'request')} to {traffic.server}"
-    faulted = "" if traffic.is_faulted else " (no faults: it is on another machine)"
-    return f"{requests}, from {pluralize(traffic.call_sites, 'call site')}{faulted}"
+    return f"{requests}, from {pluralize(traffic.call_sites, 'call site')}"

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
@@ -13,9 +14,24 @@ from cutheal.harness.sweep.output.accepted import add_accepted
 from cutheal.harness.sweep.output.files import UnwritableFile, write_file
 from cutheal.harness.sweep.output.publish import OutputOptions, check_output_options
 from cutheal.harness.sweep.results import (
+    AdviceKind,
+    FaultKind,
+    FindingKind,
+    RequestOutcome,
+    SiteStatus,
     SweepResult,
 )
+from tests.pages import ROOT
 from tests.sweep.output.samples import UNTRUSTED, finding, full_sweep, published, sweep
+
+
+def field_names(value: object) -> Iterator[str]:
+    if isinstance(value, dict):
+        yield from value
+        value = list(value.values())
+    if isinstance(value, list):
+        for member in value:
+            yield from field_names(member)
 
 
 def junit_suite(result: SweepResult, directory: Path) -> ET.Element:
@@ -37,6 +53,14 @@ def test_json_keeps_untrusted_text_unchanged(tmp_path: Path) -> None:
     published(full_sweep(UNTRUSTED), json_path=tmp_path / "sweep.json")
     report = json.loads((tmp_path / "sweep.json").read_bytes())
     assert report["sites"][0]["site"]["frames"][0]["function"] == UNTRUSTED
+
+
+def test_every_json_field_and_value_is_documented(tmp_path: Path) -> None:
+    published(full_sweep(), json_path=tmp_path / "sweep.json")
+    names = set(field_names(json.loads((tmp_path / "sweep.json").read_text())))
+    names |= {*FaultKind, *FindingKind, *AdviceKind, *SiteStatus, *RequestOutcome}
+    section = (ROOT / "docs/reference/file-formats.md").read_text().partition("\n## Sweep reports\n")[2]
+    assert names - set(re.findall(r"`(\w+)`", section)) == set()
 
 
 def test_junit_fails_new_causes_and_skips_what_is_accepted_untried_or_unconfirmed(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from rich.console import Console
 
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
-from cutheal.harness.sweep.results import SiteStatus
+from cutheal.harness.sweep.results import Server, ServerTraffic, SiteStatus
 from tests.sweep.output.samples import UNTRUSTED, finding, full_sweep, published, sweep, untried
 
 
@@ -59,6 +59,11 @@ def test_untried_call_sites_are_counted_and_listed(status: SiteStatus) -> None:
     output = published(sweep([finding("reserve")], other_sites=(untried("refund", status),))).output
     assert "  shop/stock.py:60 in refund (EXEC)\n" in output
     assert "1 of 2" in output.splitlines()[-1]
+
+
+def test_a_server_that_got_no_faults_is_named() -> None:
+    remote = ServerTraffic(Server("unknown", "192.0.2.7:5432"), 0, 0, is_faulted=False)
+    assert "192.0.2.7:5432" in published(sweep(servers=(remote,))).output
 
 
 def test_a_sweep_that_tried_nothing_does_not_claim_success() -> None:
