@@ -45,11 +45,14 @@ class Trigger:
         cluster: "ClusterControls",
         deployment: "Deployment",
         event: str,
+        event_node: str | None,
         open_watch: Callable[[], EventWatch],
     ) -> None:
         self._cluster = cluster
         self._deployment = deployment
         self._event = event
+        self._event_node = event_node
+        """The node at which the event happens, or None if it can be any."""
         self._open_watch = open_watch
 
     def __repr__(self) -> str:
@@ -64,7 +67,8 @@ class Trigger:
         """
         self._deployment.require(f"kill {self._event}", Capability.KILL)
         target = None if node is None else self._deployment.node(node)
-        return self._arm(f"kill {_name_or_default(target)}", KillAction(self._cluster, target), for_s)
+        description = self._describe("kill", target.name if target else None)
+        return self._arm(description, KillAction(self._cluster, target), for_s)
 
     def pause(self, node: Node | str | None = None, *, for_s: float | None = None) -> TriggeredFault:
         """Pause a node at the event, and resume it when the fault ends.
@@ -75,7 +79,8 @@ class Trigger:
         """
         self._deployment.require(f"pause {self._event}", Capability.PAUSE)
         target = None if node is None else self._deployment.node(node)
-        return self._arm(f"pause {_name_or_default(target)}", PauseAction(self._cluster, target), for_s)
+        description = self._describe("pause", target.name if target else None)
+        return self._arm(description, PauseAction(self._cluster, target), for_s)
 
     def isolate(
         self, node: Endpoint | None = None, cut: Cut | str = Cut.BLACKHOLE, *, for_s: float | None = None
@@ -89,7 +94,7 @@ class Trigger:
         name = None if node is None else self._endpoint_name(node)
         kind = self._parse_cut(cut)
         action = CutAction(lambda event_node: self._cluster.isolate(name or event_node, kind))
-        return self._arm(f"isolate {name or _name_or_default(None)} ({kind})", action, for_s)
+        return self._arm(self._describe("isolate", name, f" ({kind})"), action, for_s)
 
     def partition(
         self, *sides: Collection[Endpoint], cut: Cut | str = Cut.BLACKHOLE, for_s: float | None = None
@@ -105,7 +110,7 @@ class Trigger:
         label = " | ".join("{" + ", ".join(side) + "}" for side in names)
         kind = self._parse_cut(cut)
         action = CutAction(lambda _: self._cluster.partition(*names, cut=kind))
-        return self._arm(f"partition {label} ({kind})", action, for_s)
+        return self._arm(f"partition {label} ({kind}) {self._event}", action, for_s)
 
     def cut(
         self,
@@ -125,7 +130,7 @@ class Trigger:
         one_way([source_name], [target_name])  # This rejects a cut from an endpoint to itself.
         kind = self._parse_cut(cut)
         action = CutAction(lambda _: self._cluster.cut(source_name, target_name, kind))
-        return self._arm(f"cut {source_name} -> {target_name} ({kind})", action, for_s)
+        return self._arm(f"cut {source_name} -> {target_name} ({kind}) {self._event}", action, for_s)
 
     def _endpoint_name(self, endpoint: Endpoint) -> str:
         return _endpoint_name(self._cluster, self._deployment, endpoint)
@@ -134,10 +139,15 @@ class Trigger:
         self._deployment.require(f"a cut {self._event}", Capability.DIAL_MAP)
         return Cut.parse(cut)
 
-    def _arm(self, fault: str, action: Action, for_s: float | None) -> TriggeredFault:
+    def _describe(self, verb: str, name: str | None, detail: str = "") -> str:
+        if target := name or self._event_node:
+            return f"{verb} {target}{detail} {self._event}"
+        return f"{verb} a node{detail} {self._event.replace('a node', 'it', 1)}"
+
+    def _arm(self, description: str, action: Action, for_s: float | None) -> TriggeredFault:
         if for_s is not None:
             self._deployment.timeouts.real_s(for_s, "for_s")  # This rejects an invalid duration.
-        armed = TriggeredFault(self._cluster, f"{fault} {self._event}", self._open_watch, action, for_s)
+        armed = TriggeredFault(self._cluster, description, self._open_watch, action, for_s)
         self._cluster._triggered_faults.append(armed)  # noqa: SLF001 - not for users
         return armed
 
@@ -158,8 +168,8 @@ def log_trigger(
         nodes = cluster.nodes if only is None else [only]
         return LogWatch({node.name: node.log for node in nodes}, expression, after)
 
-    event = describe_log_event(expression.pattern, only.name if only else None, after)
-    return Trigger(cluster, deployment, event, open_watch)
+    name = only.name if only else None
+    return Trigger(cluster, deployment, describe_log_event(expression.pattern, name, after), name, open_watch)
 
 
 def message_trigger(
@@ -192,7 +202,7 @@ def message_trigger(
     if selector.after:
         event += f", after the first {selector.after:,}"
     open_watch = partial(MessageWatch, switch, edges, selector, scope.port, message)
-    return Trigger(cluster, deployment, event, open_watch)
+    return Trigger(cluster, deployment, event, None if target is None else targets[0], open_watch)
 
 
 def _endpoint_name(cluster: "ClusterControls", deployment: "Deployment", endpoint: Endpoint) -> str:
@@ -200,7 +210,3 @@ def _endpoint_name(cluster: "ClusterControls", deployment: "Deployment", endpoin
     if name not in cluster.names:
         raise ValueError(f"expected one of {', '.join(cluster.names)}, got {name}")
     return name
-
-
-def _name_or_default(node: Node | None) -> str:
-    return "the node" if node is None else node.name

@@ -202,7 +202,13 @@ _COMMAND_BY_FAULT_KIND = {
 
 
 def command_for(fault: schedule.Fault) -> AnyClusterCommand:
-    """Return the command that starts a scheduled fault. `fault_calls.py` covers what no command can do."""
+    """Return the command that starts a scheduled fault.
+
+    Raises:
+        ValueError: The fault waits for a log line or selects requests. `fault_calls.py` covers those.
+    """
+    if isinstance(fault, schedule.OnLog) or getattr(fault, "requests", UNSET) is not UNSET:
+        raise ValueError(f"there is no command for `{fault}`; inject it from a test or a schedule")
     command_type = COMMAND_TYPES[_COMMAND_BY_FAULT_KIND.get(fault.kind, fault.kind)]
     fields: dict[str, Any] = {name: getattr(fault, name, UNSET) for name in command_type.__struct_fields__}
     return command_type(**{name: value for name, value in fields.items() if value is not UNSET})

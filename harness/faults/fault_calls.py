@@ -3,6 +3,7 @@
 from typing import Any
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from cutheal.harness.faults.cluster_commands import MethodCall, command_for
 from cutheal.harness.faults.scheduled import Fault, OneWay, OnLog, Partition, SelectedRequests
@@ -10,10 +11,10 @@ from cutheal.harness.faults.scheduled import Fault, OneWay, OnLog, Partition, Se
 
 def call_for(fault: Fault) -> MethodCall:
     """Return the call that starts a timed fault."""
-    call = command_for(fault).call
     if isinstance(fault, Partition | OneWay) and fault.requests is not UNSET:
+        call = command_for(replace(fault, requests=UNSET)).call
         return call._replace(keywords={**call.keywords, **_selection_keywords(fault.requests)})
-    return call
+    return command_for(fault).call
 
 
 def source_for(fault: Fault, cluster: str) -> str:

@@ -242,7 +242,7 @@ class OnLog(_Fault, frozen=True, kw_only=True, tag="on-log"):
 
     def __str__(self) -> str:
         duration = "" if self.lasts_s is None else f" for {self.lasts_s:g} s"
-        return f"{self.action} the node{duration} {describe_log_event(self.pattern, None, self.after)}"
+        return f"{self.action} a node{duration} {describe_log_event(self.pattern, 'it', self.after)}"
 
 
 TimedFault = Partition | OneWay | Kill | Pause | Join | Power | AllPower | Rot | Disk | Clock | Upgrade

@@ -50,7 +50,7 @@ def parse_json_command(text: str | bytes) -> ConsoleCommand:
         if not isinstance(name, str) or name not in CONSOLE_COMMANDS:
             raise _unknown_command(name)
         command: ConsoleCommand = msgspec.convert(document, CONSOLE_COMMANDS[name])
-    except (msgspec.MsgspecError, UnreadableFile, UnicodeError) as error:
+    except (msgspec.MsgspecError, UnreadableFile, ValueError) as error:
         raise MalformedCommand(str(error)) from None
     return command
 

@@ -45,7 +45,7 @@ def describe_traffic(counts: WatchCounts, noun: str) -> str:
         return f"no {noun} passed"
     summary = f"{pluralize(counts.examined, noun)} passed"
     if counts.matches:
-        summary = f"only {counts.matches:,} counted toward after=. {summary}"
+        summary = f"the matches ({counts.matches:,}) did not exceed after=, and {summary}"
     elif any(map(is_tls, counts.samples)):
         summary = f"TLS hides the content, so use after= instead of matching=. {summary}"
     lines = [f"{summary}:"]

@@ -2,7 +2,10 @@
 
 import pytest
 
+from tests.plugin.conftest import inner, link_server
 from tests.triggers.traffic import RECORDER
+
+__all__ = ["inner", "link_server"]
 
 
 @pytest.fixture(scope="module")

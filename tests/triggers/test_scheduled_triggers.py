@@ -8,6 +8,7 @@ from cutheal import FaultNotApplied, Schedule
 from cutheal.harness.cluster.nemesis import BLOCKS
 from cutheal.harness.cluster.scheduled_triggers import ScheduledTriggers
 from cutheal.harness.faults.schedule import Kill, OneWay, OnLog
+from cutheal.harness.interactive.command_json import MalformedCommand, parse_json_command
 from tests.triggers.traffic import connect, request, tell
 
 
@@ -91,3 +92,15 @@ def test_an_invalid_entry_is_refused_with_its_place(fields):
     text = f'{{"nodes": ["s1", "s2"], "for_s": 9, "faults": [{{"at_s": 0, "for_s": 1, {fields}}}]}}'
     with pytest.raises(ValueError, match=r"faults\[0\]"):
         Schedule.from_json(text)
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        '{"fault": "on-log", "pattern": "x"}',
+        '{"fault": "one-way", "source": "s1", "target": "s2", "cut": "reset", "requests": {"matching": "x"}}',
+    ],
+)
+def test_the_control_api_refuses_an_entry_rather_than_inject_another_fault(entry):
+    with pytest.raises(MalformedCommand):
+        parse_json_command(entry)

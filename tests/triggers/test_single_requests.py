@@ -192,3 +192,16 @@ def test_proxy_links_refuse_to_look_at_messages(cluster):
         cluster.cut("s1", "s2", "reset", matching="x")
     with pytest.raises(Unsupported, match="netns=True"):
         cluster.on_message("x")
+
+
+def test_a_tls_handshake_is_not_counted_as_a_request(shared, mark):
+    """The recorder replies to each line, as a TLS server replies to each flight of records."""
+    hello, finished, data = (bytes([record_type, 3, 3, 0, 2]) + b"x\n" for record_type in (22, 23, 23))
+    with shared.cut("app", "s1", "reset", times=1), connect(shared) as client:
+        for record in (hello, finished):
+            client.sendall(record)
+            assert client.recv(100) == OK
+        client.sendall(data)
+        with pytest.raises(ConnectionResetError):
+            client.recv(100)
+    assert len(received(shared["s1"], mark)) == 2

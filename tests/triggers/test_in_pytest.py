@@ -1,0 +1,41 @@
+"""What a pytest run reports about triggers."""
+
+from cutheal.harness.search.replay_case import ReplayCase
+
+
+def test_a_trigger_that_is_left_waiting_is_an_error_unless_the_test_is_skipped(inner):
+    result = inner(
+        test="""
+        pytestmark = pytest.mark.cluster(nodes=1)
+
+        def test_left_armed(cluster):
+            cluster.on_log("never logged").kill()
+
+        def test_skipped(cluster):
+            cluster.on_log("never logged").kill()
+            pytest.skip("for another reason")
+        """
+    )
+    result.assert_outcomes(passed=1, errors=1, skipped=1)
+    result.stdout.fnmatch_lines(["*ERROR at teardown of test_left_armed*", "*'never logged'*"])
+
+
+def test_the_report_and_the_bundle_show_a_triggered_kill(inner):
+    bundles = inner.pytester.path / "bundles"
+    result = inner(
+        f"--cutheal-bundles={bundles}",
+        test="""
+        @pytest.mark.cluster(nodes=2)
+        def test_fails(cluster):
+            with cluster.on_log(r"\\w", node="s1").kill("s2") as fault:
+                cluster["s1"].restart()
+                fault.wait(within_s=600)
+                assert cluster["s2"].is_running
+        """,
+    )
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines(["* s: s2 killed when s1 logged *"])
+    [schedule_file] = bundles.rglob("schedule.json")
+    [applied] = ReplayCase.read(schedule_file).applied
+    assert [str(fault) for fault in applied.faults] == ["kill s1", "kill s2"]
+    assert "s2 killed when s1 logged" in schedule_file.with_name("report.html").read_text()
