@@ -53,6 +53,9 @@ _SEED_COUNT = 1000
 
 _OVERLAP_PROBABILITY = 1 / 3
 
+_NODES_FOR_TWO_FAULTS = 5
+"""The smallest cluster that keeps a majority without two of its nodes."""
+
 _ROUNDING_MARGIN_S = 0.2
 """Times are rounded to tenths, which must not make a fault overlap with the next upgrade."""
 
@@ -99,16 +102,35 @@ class FaultGenerator:
             kind = self.random.choice(kinds)
             if kind == "kill-often":  # The bugs that it finds take many kills, so it gets all remaining time.
                 duration_s = for_s - at_s
+            if kind in MIXES["leader"]:
+                duration_s = self._failover_duration_s(for_s - at_s)
             generated += self.faults_of_kind(kind, round(at_s, 1), round(duration_s, 1))
-            # A node's refusal of its corrupted files can only be observed if nothing else keeps it down.
-            overlaps = self.quorum is None and self.random.random() < _OVERLAP_PROBABILITY and kind != "rot"
-            if overlaps:
+            if (
+                self.quorum is None
+                and self.random.random() < _OVERLAP_PROBABILITY
+                and self._may_overlap(kind)
+            ):
                 at_s += duration_s * self.random.uniform(0.2, 1)
             else:
                 at_s += duration_s
                 at_s += self.random.uniform(0, self.dwell_s)
             if at_s + self.dwell_s > for_s:
                 return tuple(generated)
+
+    def _failover_duration_s(self, remaining_s: float) -> float:
+        """Return a duration for a fault at the leader.
+
+        What such a fault tests is the election and the old leader's return while clients are at work. So it
+        lasts only a little longer than an election, and ends before the schedule does if there is time.
+        """
+        duration_s = min(self.random.uniform(self.dwell_s, 2 * self.dwell_s), remaining_s - self.dwell_s / 2)
+        return max(duration_s, min(self.dwell_s, remaining_s))
+
+    def _may_overlap(self, kind: str) -> bool:
+        if kind in MIXES["leader"]:  # With a second node out, a small cluster would elect no successor.
+            return len(self.nodes) >= _NODES_FOR_TWO_FAULTS
+        # A node's refusal of its corrupted files can only be observed if nothing else keeps it down.
+        return kind != "rot"
 
     def rolling_upgrade(self, nodes: Sequence[str], kinds: Sequence[str], for_s: float) -> tuple[Fault, ...]:
         """Upgrade each of these nodes once, at even intervals, with other faults in between.

@@ -1,6 +1,7 @@
 """`cluster.leader()`, and faults and commands that name a role, on a store that really elects its leader."""
 
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -193,3 +194,12 @@ def test_leader_kinds_leave_no_majority_if_asked() -> None:
     nodes = ["s1", "s2", "s3", "s4", "s5"]
     schedule = Schedule.generate(seed=1, nodes=nodes, for_s=10, faults=["kill-leader"], quorum=False)
     assert list(map(str, schedule.faults)) == ["kill follower", "kill follower", "kill leader"]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_leader_faults_leave_a_small_cluster_a_majority_and_time_to_recover(seed: int) -> None:
+    schedule = Schedule.generate(seed=seed, nodes=["s1", "s2", "s3"], for_s=60, faults=["leader"], dwell_s=3)
+    for fault, following in pairwise(schedule.faults):
+        assert round(fault.end_s - following.at_s, 1) <= 0.1  # Times are rounded to tenths.
+    last = schedule.faults[-1]
+    assert last.for_s == 3 or last.end_s <= 58.6
