@@ -19,6 +19,7 @@ from cutheal.harness.commands.search_arguments import (
     bundle_directory,
     parse_duration,
 )
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.search.age import ClusterAge
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_signature import FailureSignature
@@ -69,11 +70,7 @@ def _add_arguments(parser: argparse.ArgumentParser, spelling: str) -> None:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    try:
-        return _minimize(arguments, _read_case(arguments))
-    except NotReproduced as error:
-        output.print_diagnostic(str(error))
-        return ExitCode.INCONCLUSIVE
+    return _minimize(arguments, _read_case(arguments))
 
 
 def _read_case(arguments: argparse.Namespace) -> ReplayCase:
@@ -113,25 +110,44 @@ def _minimize(arguments: argparse.Namespace, case: ReplayCase) -> int:
         write = partial(_write_test, path, progress.log)
         try:
             result = Minimizer(case, location, oracle, progress.log, write).minimize()
-        except NotReproduced:
+        except NotReproduced as error:
             path.unlink(missing_ok=True)
+            progress.log(f"cutheal: {error}")
+            progress.log(_reproduction_line(oracle.reproductions))
+            return ExitCode.INCONCLUSIVE
+        except (KeyboardInterrupt, CannotRun):
+            progress.log(_reproduction_line(oracle.reproductions))
             raise
     if not result.tests:
-        return _write_schedule(arguments, case, result, oracle.rate)
+        return _write_schedule(arguments, case, result, oracle)
+    all_rates = [oracle.reproductions]
 
     def measure() -> FailureRate:
         """Run the generated file in a new pytest process, as the user will."""
         pytest_arguments = [f"{path.absolute()}::{location.function}", *case.arguments[1:]]
         with open_runner(pytest_arguments, bundles_dir=bundles_dir / "last") as final_runner:
             runs = final_runner.run_all(repeat(UNMODIFIED, arguments.runs), deadline)
-            return _failure_rate(runs, oracle.signature)
+            all_rates.append(_failure_rate(runs, oracle.signature))
+        return all_rates[-1]
 
     sources = list(dict.fromkeys(test.source for test in result.tests))
     source, rate = choose_test(sources, write, measure, deadline)
     reason = oracle.signature.key if oracle.signature else ""
     document = {"file": str(path), "failed": rate.failed, "runs": rate.runs, "reason": reason}
-    output.print_result(arguments, document, f"{source}\n{path}: {_describe(result, source, rate)}")
+    overall = FailureRate(sum(part.failed for part in all_rates), sum(part.runs for part in all_rates))
+    document["reproduced"] = overall.failed > 0
+    lines = [source, f"{path}: {_describe(result, source, rate)}", _reproduction_line(overall)]
+    output.print_result(arguments, document, "\n".join(lines))
     return ExitCode.OK if rate.failed else ExitCode.INCONCLUSIVE
+
+
+def _reproduction_line(rate: FailureRate) -> str:
+    """Say whether the failure came back at all. Without that, a generated test is only a guess."""
+    if not rate.runs:
+        return "no run finished, so it is unknown whether the failure comes back"
+    if not rate.failed:
+        return f"the failure did not come back in {pluralize(rate.runs, 'run')}"
+    return f"the failure came back in {rate.failed} of {pluralize(rate.runs, 'run')} of all variants"
 
 
 def _describe(result: ShrinkResult, source: str, rate: FailureRate) -> str:
@@ -196,21 +212,28 @@ def _failure_rate(runs: Iterable[RunReport], expected: FailureSignature | None) 
 
 
 def _write_schedule(
-    arguments: argparse.Namespace, case: ReplayCase, result: ShrinkResult, rate: FailureRate
+    arguments: argparse.Namespace, case: ReplayCase, result: ShrinkResult, oracle: ShrinkOracle
 ) -> int:
     """Write the smallest schedule into the bundle, for a failure that has no standalone test."""
-    if not rate.failed:
+    if not oracle.rate.failed:
         output.print_diagnostic(f"the budget ran out before {case.test} failed again")
+        output.print_diagnostic(_reproduction_line(oracle.reproductions))
         return ExitCode.INCONCLUSIVE
     path = bundle_directory(arguments.bundle) / f"{arguments.spelling}d.json"
     age = result.age or ClusterAge()
     smaller = replace(case, blocks=result.schedules, earlier=age.earlier, speed=age.speed, applied=())
     path.write_text(smaller.to_json(), encoding="utf-8")
-    document = {"schedule": str(path), "reason": case.reason, "why_not": result.why_no_test or ""}
+    document = {
+        "schedule": str(path),
+        "reason": case.reason,
+        "why_not": result.why_no_test or "",
+        "reproduced": True,
+    }
     remaining = f"{count_faults(smaller.schedules)} of {count_faults(case.schedules)} faults"
     lines = [
         f"wrote a schedule instead of a standalone test: {result.why_no_test}",
         f"it fails with {remaining}: cutheal replay {quote(str(path))}",
+        _reproduction_line(oracle.reproductions),
     ]
     output.print_result(arguments, document, "\n".join(lines))
     return ExitCode.OK

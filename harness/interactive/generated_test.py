@@ -9,8 +9,9 @@ from cutheal.harness.interactive import response_recorder
 from cutheal.harness.interactive.expected_responses import assertion_source
 from cutheal.harness.interactive.node_requests import AskNode, NodeResponse, request_expression
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
-from cutheal.harness.interactive.role_variables import substitute_variables, with_role_variables
+from cutheal.harness.interactive.role_variables import with_role_variables
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
+from cutheal.harness.search.node_variables import substitute_variables
 from cutheal.harness.search.syntax_trees import parse_expression, parse_statements, to_source
 
 _STANDARD_IMPORTS = {"subprocess": "import subprocess", "ANY": "from unittest.mock import ANY"}

@@ -20,10 +20,8 @@ from cutheal.harness.faults.cluster_commands import AddNode, ClusterCommand
 from cutheal.harness.faults.roles import targets_of, with_targets
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.recorded_session import ExecutedCommand
-from cutheal.harness.search.syntax_trees import parse_expression, parse_statements
-
-_MARKER = "\0variable "
-"""Marks a node name in a command as the name of a variable. No real name contains a NUL."""
+from cutheal.harness.search.node_variables import VARIABLE_MARKER
+from cutheal.harness.search.syntax_trees import parse_statements
 
 
 class RoleStep(NamedTuple):
@@ -45,12 +43,6 @@ def with_role_variables(executed: Sequence[ExecutedCommand], nodes: Sequence[str
     return _without_unused_assignments(steps)
 
 
-def substitute_variables(expression: ast.expr) -> ast.expr:
-    """Return the code of a command with its marked names turned into variables."""
-    substituted: ast.expr = _VariableSubstitution().visit(expression)
-    return substituted
-
-
 class _RoleVariables:
     """Follows a session, and knows at each point which variable stands for which node."""
 
@@ -69,7 +61,7 @@ class _RoleVariables:
         if entry.roles.leader not in (None, self._leader):
             assignments = self._assign_after_election(entry.roles)
         self._record_treatment(entry.command)
-        markers = {node: (_MARKER + variable,) for node, variable in self._variables.items()}
+        markers = {node: (VARIABLE_MARKER + variable,) for node, variable in self._variables.items()}
         return RoleStep(assignments, with_targets(entry.command, markers))
 
     def _assign_after_election(self, roles: LeaderSurvey) -> list[ast.stmt]:
@@ -119,7 +111,11 @@ def _without_unused_assignments(steps: Sequence[RoleStep]) -> list[RoleStep]:
     live: set[str] = set()
     pruned = []
     for step in reversed(steps):
-        live.update(target.removeprefix(_MARKER) for target in targets_of(step.command) if _MARKER in target)
+        live.update(
+            target.removeprefix(VARIABLE_MARKER)
+            for target in targets_of(step.command)
+            if VARIABLE_MARKER in target
+        )
         needed: list[ast.stmt] = []
         for assignment in reversed(step.assignments):
             names = [node for node in ast.walk(assignment) if isinstance(node, ast.Name)]
@@ -129,25 +125,3 @@ def _without_unused_assignments(steps: Sequence[RoleStep]) -> list[RoleStep]:
         live.discard("node")  # Each comprehension has its own.
         pruned.append(RoleStep(needed, step.command))
     return pruned[::-1]
-
-
-class _VariableSubstitution(ast.NodeTransformer):
-    """Turns `cluster[MARKED]` and `MARKED` into a variable, and `cluster.host(MARKED)` into its name."""
-
-    def visit_Subscript(self, node: ast.Subscript) -> ast.AST:
-        return _marked_variable(node.slice) or self.generic_visit(node)
-
-    def visit_Call(self, node: ast.Call) -> ast.AST:
-        is_host_call = isinstance(node.func, ast.Attribute) and node.func.attr == "host"
-        if is_host_call and (variable := _marked_variable(node.args[0])):
-            return parse_expression(f"cluster.host({variable.id}.name)")
-        return self.generic_visit(node)
-
-    def visit_Constant(self, node: ast.Constant) -> ast.AST:
-        return _marked_variable(node) or node
-
-
-def _marked_variable(node: ast.expr) -> ast.Name | None:
-    if isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value.startswith(_MARKER):
-        return ast.Name(node.value.removeprefix(_MARKER), ast.Load())
-    return None

@@ -25,6 +25,9 @@ START_DELAYS_S = (0.3, 0.6, 0.9)
 REPETITIONS = (3, 9)
 """How many times a script that rarely fails may repeat its faults."""
 
+RECOVERY_FRACTION = 0.25
+"""In a loop around a fault, the wait after it as a fraction of its duration."""
+
 ROUND_TO_SECONDS_FROM_S = 2.0
 """Shorter durations keep one decimal place."""
 
@@ -68,6 +71,7 @@ class FaultScript:
 
     Args:
         faults: All faults of the original schedule, including those that shrinking has removed.
+        nodes: The nodes of the original schedule. Any other name in a fault is a role.
         events: Indexes into `faults`. Each occurs twice: first the fault starts, and then it ends.
         phases: One phase before each event, and one after the last.
         workload_size: The upper limit for the test's clients and keys.
@@ -77,6 +81,7 @@ class FaultScript:
     """
 
     faults: tuple[Fault, ...]
+    nodes: tuple[str, ...] = ()
     events: tuple[int, ...]
     phases: tuple[Phase, ...]
     workload_size: WorkloadSize = WorkloadSize()
@@ -118,6 +123,23 @@ class FaultScript:
         yield self._with_phase(self.phases.index(longest), doubled)
         for repetitions in REPETITIONS:
             yield replace(self, repetitions=repetitions)
+
+    def repeated(self, within_s: float, *, has_loop: bool) -> Iterator["FaultScript"]:
+        """Yield loops around each fault alone, and then around all of them, that fit into some time."""
+        groups = sorted(self._simultaneous_faults(), key=lambda group: -self.faults[group[0]].for_s)
+        bodies = [self.with_only(group)._as_loop_body(has_loop=has_loop) for group in groups]  # noqa: SLF001
+        for body in [*bodies, self] if len(bodies) > 1 else bodies:
+            duration_s = max(SHORT_WAIT_S, sum(phase.wait_s for phase in body.phases))
+            repetitions = int(min(max(REPETITIONS), within_s / duration_s))
+            if repetitions >= min(REPETITIONS):
+                yield replace(body, repetitions=repetitions)
+
+    def _as_loop_body(self, *, has_loop: bool) -> "FaultScript":
+        """Return a script that begins with its first fault, and ends with a short time for recovery."""
+        _, *during, last = self.phases
+        recovery_s = max(SHORT_WAIT_S, round(RECOVERY_FRACTION * sum(phase.wait_s for phase in during)))
+        rounds = min(last.rounds, len(self.nodes)) if has_loop else 0
+        return replace(self, phases=(Phase(), *during, Phase(rounds, recovery_s)))
 
     def with_other_start_times(self, *, has_clients: bool) -> Iterator["FaultScript"]:
         """Yield variants whose first fault comes right after an acknowledged write, or slightly later."""
@@ -180,15 +202,19 @@ class FaultScript:
 
     def _with_fewer_faults(self) -> Iterator["FaultScript"]:
         """Yield subsets of the faults. Simultaneous faults stay together until nothing else is left."""
-        by_interval: dict[tuple[float, float], list[int]] = {}
-        for index in dict.fromkeys(self.events):
-            fault = self.faults[index]
-            by_interval.setdefault((fault.at_s, fault.end_s), []).append(index)
-        groups = list(by_interval.values())
+        groups = self._simultaneous_faults()
         if len(groups) == 1:
             groups = [[index] for index in groups[0]]
         for kept in candidate_subsets(groups, priority=lambda group: self.faults[group[0]].for_s):
             yield self.with_only(list(chain.from_iterable(kept)))
+
+    def _simultaneous_faults(self) -> list[list[int]]:
+        """Group the script's faults by the time during which they are active."""
+        by_interval: dict[tuple[float, float], list[int]] = {}
+        for index in dict.fromkeys(self.events):
+            fault = self.faults[index]
+            by_interval.setdefault((fault.at_s, fault.end_s), []).append(index)
+        return list(by_interval.values())
 
     def _with_phase(self, position: int, phase: Phase) -> "FaultScript":
         phases = list(self.phases)
@@ -220,6 +246,7 @@ def script_from_schedule(
         phases.append(Phase(phase_rounds, round_duration(duration_s)))
     return FaultScript(
         faults=schedule.faults,
+        nodes=schedule.nodes,
         events=tuple(index for _, index in events),
         phases=tuple(phases),
         workload_size=workload_size,

@@ -5,7 +5,8 @@ any run, and each smaller version that fails overwrites it, so an interrupted se
 """
 
 import ast
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -17,20 +18,20 @@ from cutheal.errors import CuthealError
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.age import ClusterAge
 from cutheal.harness.search.aged_failures import smaller_aged_runs
-from cutheal.harness.search.fault_script import FaultScript, script_from_schedule
+from cutheal.harness.search.fault_script import FaultScript
 from cutheal.harness.search.generated_file import render_docstring, render_imports, render_schedule
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter
 from cutheal.harness.search.replay_case import ReplayCase
-from cutheal.harness.search.run_protocol import RunReport, RunRequest
+from cutheal.harness.search.role_form import role_form, with_actual_times
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport, RunRequest
 from cutheal.harness.search.schedule_shrinker import (
     Schedules,
     count_faults,
-    on_fewer_nodes,
     with_fewer_faults,
 )
+from cutheal.harness.search.script_shrinker import ScriptShrinker
 from cutheal.harness.search.shrink_oracle import (
-    ACCEPTABLE_RATE,
-    RELIABLE_RATE,
+    ATTEMPTS_PER_WORKER,
     Candidate,
     ShrinkOracle,
     Variant,
@@ -103,9 +104,9 @@ class Minimizer:
 
     def minimize(self) -> ShrinkResult:
         """Shrink the test, or raise `NotReproduced` if it no longer fails."""
-        if self._case.age is not None and (result := self._shrink_age(self._case.age)):
-            return result
         source = Path(self._location.file).read_text(encoding="utf-8")
+        if self._case.age is not None and (result := self._shrink_aged_failure(source, self._case.age)):
+            return result
         try:
             if not count_faults(self._case.blocks):
                 return self._shrink_source(source)
@@ -116,10 +117,10 @@ class Minimizer:
 
     def _shrink_nemesis_test(self, rewriter: NemesisRewriter) -> ShrinkResult:
         # Write a test before the first run, so that even the smallest budget produces one.
-        self._save_script(rewriter, self._script(rewriter, self._case.blocks[0]))
+        self._save_script(rewriter, self._scripts(rewriter).script_for(self._sequential_forms()[0]))
         if self._oracle.signature is None:  # Bundles of early releases do not record it.
             self._reproduce_original()
-        if result := self._try_direct_calls(rewriter, self._case.blocks[0]):
+        if result := self._try_direct_calls(rewriter, self._sequential_forms()):
             return result
         if self._oracle.is_out_of_time and not self._oracle.rate.failed:
             return self._result(self._case.blocks)
@@ -129,7 +130,7 @@ class Minimizer:
         # Some faults do not work as sequential calls. For example, a request to a paused node blocks, so the
         # call that resumes the node is never reached. Such a fault may be irrelevant, so remove faults first.
         schedules = self._shrink_schedules()
-        if result := self._try_direct_calls(rewriter, schedules[0]):
+        if result := self._try_direct_calls(rewriter, schedules[:1]):
             return result
         if not self._oracle.rate.failed:
             return self._result(self._case.blocks)
@@ -140,24 +141,32 @@ class Minimizer:
         summary = f"{count_faults(schedules)} of {count_faults(self._case.blocks)} faults"
         return ShrinkResult(schedules=schedules, tests=(GeneratedTest(source, summary),))
 
+    def _shrink_aged_failure(self, source: str, age: ClusterAge) -> ShrinkResult | None:
+        """Shrink a failure of a reused cluster. Most such failures do not need its age, and are just rare."""
+        if count_faults(self._case.blocks) and self._oracle.signature is not None:
+            with suppress(CannotRewrite):
+                rewriter = NemesisRewriter(source, self._function_name)
+                if result := self._try_direct_calls(rewriter, self._sequential_forms(), attempts=1):
+                    return result
+        return self._shrink_age(age)
+
     def _shrink_age(self, age: ClusterAge) -> ShrinkResult | None:
         """Shrink a failure that needs a reused or accelerated cluster. Return None if it needs neither."""
         self._log("running the test on a new cluster")
         has_faults = count_faults(self._case.blocks + self._case.applied) > 0
-        if has_faults and self._oracle.most_reliable([_unshrunk(self._original_request)]):
+        if has_faults and self._oracle.most_reliable(self._unshrunk_forms()):
             return None
         self._log(f"running the test on a new cluster {age}")
         request = replace(self._original_request, age=age)
-        if self._reproduce(_unshrunk(request)):
-            request = self._oracle.shrink(request, smaller_aged_runs)
+        if failing := self._reproduce(self._unshrunk_forms(age)):
+            request = self._oracle.shrink(failing.request, smaller_aged_runs)
         why_no_test = f"it was only reproduced {request.age or 'with this schedule'}"
         return ShrinkResult(schedules=request.schedules or (), why_no_test=why_no_test, age=request.age)
 
     def _shrink_schedules(self) -> Schedules:
         """Return the smallest schedules under which the unmodified test fails."""
-        self._reproduce_original()
         smaller = partial(with_fewer_faults, client_seed=self._case.client_seed)
-        return self._oracle.shrink(self._case.blocks, smaller)
+        return self._oracle.shrink(self._reproduce_original(), smaller)
 
     def _shrink_source(self, module_source: str) -> ShrinkResult:
         """Shrink a test that already injects its faults with direct calls."""
@@ -174,67 +183,51 @@ class Minimizer:
 
         save(original)
         self._log("running the test again")
-        if self._reproduce(self._source_candidate(original)):
+        if self._reproduce([self._source_candidate(original)]):
             save(original)  # The docstring can now quote the error.
             self._oracle.shrink(original, smaller, on_step=save)
         self._log_if_out_of_time()
         return self._result(())
 
-    def _try_direct_calls(self, rewriter: NemesisRewriter, schedule: Schedule) -> ShrinkResult | None:
-        """Rewrite a schedule as direct calls and shrink those. Return None if they do not fail."""
+    def _try_direct_calls(
+        self, rewriter: NemesisRewriter, forms: Sequence[Schedule], attempts: int = ATTEMPTS_PER_WORKER
+    ) -> ShrinkResult | None:
+        """Rewrite the forms of a schedule as direct calls and shrink those. Return None if none fails."""
         self._log("running the test with direct fault calls")
-        scripts = [self._script(rewriter, schedule)]
-        if not rewriter.has_loop and not rewriter.has_empty_body:
-            # A body that runs only once may have to run during another phase.
-            scripts += scripts[0].with_body_moved()
-        failing = self._oracle.most_reliable([self._script_candidate(rewriter, script) for script in scripts])
-        return None if failing is None else self._shrink_script(rewriter, failing.variant)
-
-    def _shrink_script(self, rewriter: NemesisRewriter, script: FaultScript) -> ShrinkResult:
+        scripts = self._scripts(rewriter)
+        script = scripts.find_failing(forms, attempts)
+        if script is None:
+            return None
         self._log_failure_rate()
         save = partial(self._save_script, rewriter)
         save(script)
-        smallest = self._oracle.shrink(script, partial(self._smaller_scripts, rewriter), on_step=save)
-        if self._oracle.rate.fraction < ACCEPTABLE_RATE and (rewriter.has_empty_body or rewriter.has_loop):
-            self._make_more_reliable(rewriter, smallest)
+        smallest = scripts.shrink(script, on_step=save)
         self._log_if_out_of_time()
         faults = tuple(smallest.faults[index] for index in dict.fromkeys(smallest.events))
         return self._result((replace(self._case.blocks[0], faults=faults),))
 
-    def _smaller_scripts(
-        self, rewriter: NemesisRewriter, script: FaultScript
-    ) -> Iterator[Candidate[FaultScript]]:
-        variants = list(script.smaller(has_loop=rewriter.has_loop))
-        variants += on_fewer_nodes(script, self._case.blocks[0].nodes)
-        for variant in variants:
-            # A wait that is barely long enough here would be too short on the next machine, so a variant
-            # that removes no fault has to fail reliably.
-            has_same_faults = set(variant.events) == set(script.events)
-            yield self._script_candidate(rewriter, variant, RELIABLE_RATE if has_same_faults else 0.0)
+    def _scripts(self, rewriter: NemesisRewriter) -> ScriptShrinker:
+        return ScriptShrinker(self._case, rewriter, self._oracle, self._log)
 
-    def _make_more_reliable(self, rewriter: NemesisRewriter, script: FaultScript) -> None:
-        """Save a slightly longer variant of a flaky script, if there is one that fails often enough."""
-        variants = list(script.with_other_start_times(has_clients=rewriter.clients_name is not None))
-        variants += script.amplified()
-        candidates = [self._script_candidate(rewriter, variant, ACCEPTABLE_RATE) for variant in variants]
-        if (reliable := self._oracle.first_failing(candidates)) is not None:
-            self._save_script(rewriter, reliable.variant)
-
-    def _script(self, rewriter: NemesisRewriter, schedule: Schedule) -> FaultScript:
-        rounds = self._case.rounds[0] if self._case.rounds else 0
-        return script_from_schedule(schedule, rounds, rewriter.workload_size, has_loop=rewriter.has_loop)
-
-    def _script_candidate(
-        self, rewriter: NemesisRewriter, script: FaultScript, min_rate: float = 0.0
-    ) -> Candidate[FaultScript]:
-        signature = self._oracle.signature
-        return Candidate(
-            variant=script,
-            request=_script_request(rewriter, script),
-            control=_script_request(rewriter, script.without_faults()),
-            other_signatures=rewriter.equivalent_signatures(signature, script) if signature else set(),
-            min_rate=min_rate,
+    def _forms(self) -> list[Schedules]:
+        """Return the bundle's schedules in terms of roles, and then as they were recorded if that differs."""
+        blocks = self._case.blocks
+        with_roles = tuple(
+            role_form(block, self._case.starts_of(index)) for index, block in enumerate(blocks)
         )
+        return list(dict.fromkeys([with_roles, blocks]))
+
+    def _sequential_forms(self) -> list[Schedule]:
+        """Return the forms of the first block, with the times at which its faults really began."""
+        return [with_actual_times(blocks[0], self._case.starts_of(0)) for blocks in self._forms()]
+
+    def _unshrunk_forms(self, age: ClusterAge | None = None) -> list[Candidate[Schedules]]:
+        """Return candidates that run the test's own source code."""
+        control = RunRequest(fault_free=True)
+        requests = {
+            blocks: replace(self._original_request, schedules=blocks, age=age) for blocks in self._forms()
+        }
+        return [Candidate(variant=blocks, request=requests[blocks], control=control) for blocks in requests]
 
     def _source_candidate(self, source: str) -> Candidate[str]:
         control = RunRequest(source=remove_faults(source, self._failed_statement))
@@ -248,19 +241,25 @@ class Minimizer:
     def _original_request(self) -> RunRequest:
         return RunRequest(schedules=self._case.blocks, client_seed=self._case.client_seed)
 
-    def _reproduce_original(self) -> None:
+    def _reproduce_original(self) -> Schedules:
+        """Return the form of the bundle's schedules under which the test fails most often."""
         self._log("running the test again under the same faults")
-        self._reproduce(_unshrunk(self._original_request))
+        failing = self._reproduce(self._unshrunk_forms())
+        return self._case.blocks if failing is None else failing.variant
 
-    def _reproduce(self, candidate: Candidate[Variant]) -> bool:
-        """Return True if a candidate fails and False if the time ran out. Raise if it does not fail."""
-        if self._oracle.most_reliable([candidate]) is not None:
+    def _reproduce(self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
+        """Return the candidate that fails most often, or None if the time ran out. Raise if none fails."""
+        if (failing := self._oracle.most_reliable(candidates)) is not None:
             self._log_failure_rate()
-            return True
+            return failing
         if self._oracle.is_out_of_time:
-            return False
-        cause = self._oracle.why_inconclusive() or f"no failure in {len(self._oracle.runs)} runs"
-        raise self._not_reproduced(cause)
+            return None
+        runs = self._oracle.runs
+        other_failures = [run for run in runs if run.outcome is RunOutcome.FAILED]
+        cause = f"no failure in {len(runs)} runs"
+        if other_failures:
+            cause = f"it only failed in another way, with {other_failures[-1].reason}"
+        raise self._not_reproduced(self._oracle.why_inconclusive() or cause)
 
     def _not_reproduced(self, cause: str) -> NotReproduced:
         return NotReproduced(f"{self._case.test} did not fail again under the same faults: {cause}")
@@ -278,7 +277,8 @@ class Minimizer:
 
     def _save_script(self, rewriter: NemesisRewriter, script: FaultScript) -> None:
         summary = f"{len(set(script.events))} of {len(self._case.blocks[0].faults)} faults"
-        self._save(rewriter.rewrite(script), rewriter.module, _script_request(rewriter, script), summary)
+        request = self._scripts(rewriter).request_for(script)
+        self._save(rewriter.rewrite(script), rewriter.module, request, summary)
 
     def _save(self, function: ast.FunctionDef, module: ast.Module, request: RunRequest, summary: str) -> None:
         self._error_message = self._oracle.last_error_message(request) or self._error_message
@@ -304,15 +304,6 @@ class Minimizer:
         if self._oracle.signature is not None:
             return f"{origin}. It fails with {self._oracle.signature.error_type}"
         return origin
-
-
-def _unshrunk(request: RunRequest) -> Candidate[None]:
-    """Return a candidate that runs the test's own source code."""
-    return Candidate(variant=None, request=request, control=RunRequest(fault_free=True))
-
-
-def _script_request(rewriter: NemesisRewriter, script: FaultScript) -> RunRequest:
-    return RunRequest(source=to_source(rewriter.rewrite(script)), node_count=script.node_count)
 
 
 def _count_body_lines(function_source: str) -> int:

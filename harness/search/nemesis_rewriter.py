@@ -17,6 +17,7 @@ from cutheal.harness.faults.restarts import Outage
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
 from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.harness.search.fault_script import FaultScript, WorkloadSize
+from cutheal.harness.search.role_steps import RoleSteps
 from cutheal.harness.search.syntax_trees import (
     CannotRewrite,
     called_method,
@@ -121,26 +122,35 @@ class NemesisRewriter:
 
     def _steps(self, script: FaultScript) -> Iterator[CodeStep]:
         """Yield the phases of a script, alternating with the starts and ends of its faults."""
+        names = {node.id for node in ast.walk(self._function) if isinstance(node, ast.Name)}
+        roles = RoleSteps(self._cluster_name, script.nodes[: script.node_count or None], names)
         yield CodeStep(self._phase_statements(script, 0))
         for position, index in enumerate(script.events):
-            is_end = index in script.events[:position]
-            yield self._fault_step(script.faults[index], index, is_end=is_end)
+            if index in script.events[:position]:
+                yield self._end_step(roles.end(index, script.faults[index]), index, roles)
+            else:
+                assignments, fault = roles.start(index, script.faults[index])
+                yield CodeStep(assignments)
+                yield self._start_step(fault, index, roles)
             yield CodeStep(self._phase_statements(script, position + 1))
 
-    def _fault_step(self, fault: schedule.Fault, index: int, *, is_end: bool) -> CodeStep:
+    def _start_step(self, fault: schedule.Fault, index: int, roles: RoleSteps) -> CodeStep:
+        source = roles.finish(_start_source(fault, self._cluster_name, index), fault)
         if isinstance(fault, _HealableFault):
-            call = None if is_end else _start_source(fault, self._cluster_name, index)
-            return CodeStep(cut=index, call=call)
-        if is_end and isinstance(fault, schedule.Upgrade):
+            return CodeStep(cut=index, call=source)
+        return CodeStep(parse_statements(source))
+
+    def _end_step(self, fault: schedule.Fault, index: int, roles: RoleSteps) -> CodeStep:
+        if isinstance(fault, _HealableFault):
+            return CodeStep(cut=index)
+        if isinstance(fault, schedule.Upgrade):
             if not self._upgrade_keywords:
                 raise CannotRewrite("the nemesis block does not name its new program with `upgrade_to=`")
             program = ast.unparse(self._upgrade_keywords[0].value)
-            return CodeStep(
-                parse_statements(f"{self._cluster_name}[{fault.node!r}].restart(program={program})")
-            )
-        if is_end:
-            return CodeStep(parse_statements(_end_source(fault, self._cluster_name, index)))
-        return CodeStep(parse_statements(_start_source(fault, self._cluster_name, index)))
+            source = f"{self._cluster_name}[{fault.node!r}].restart(program={program})"
+        else:
+            source = _end_source(fault, self._cluster_name, index)
+        return CodeStep(parse_statements(roles.finish(source, fault)))
 
     def _phase_statements(self, script: FaultScript, position: int) -> list[ast.stmt]:
         phase = script.phases[position]

@@ -118,6 +118,10 @@ class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
             return Path.cwd()
         return recorded
 
+    def starts_of(self, block: int) -> tuple[FaultStart, ...]:
+        """Return how the faults of a block began. Bundles of earlier releases do not record that."""
+        return self.starts[block] if block < len(self.starts) else ()
+
     def to_json(self) -> str:
         """Return the case as indented JSON that a user can edit."""
         # JSON cannot represent a path that is not valid UTF-8.

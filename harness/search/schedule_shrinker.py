@@ -6,6 +6,7 @@ from itertools import combinations, islice
 
 from msgspec.structs import replace
 
+from cutheal.harness.faults.roles import ROLES
 from cutheal.harness.faults.schedule import AllPower, Fault, Join, OneWay, OnLog, Partition, Schedule
 from cutheal.harness.search.delta_debugging import candidate_subsets
 from cutheal.harness.search.fault_script import FaultScript
@@ -62,7 +63,7 @@ def on_fewer_nodes(script: FaultScript, original_nodes: tuple[str, ...]) -> Iter
 
 def _on_node_subsets(script: FaultScript, nodes: tuple[str, ...], node_count: int) -> Iterator[FaultScript]:
     for kept in combinations(nodes, node_count):
-        new_names = dict(zip(kept, nodes, strict=False))
+        new_names = dict(zip(kept, nodes, strict=False)) | {role: role for role in ROLES}
         faults = [renamed for fault in script.faults if (renamed := _rename_nodes(fault, new_names))]
         if len(faults) == len(script.faults):
             yield dataclasses.replace(script, faults=tuple(faults), node_count=node_count)

@@ -34,6 +34,12 @@ RUNS_PER_ESTIMATE = 4
 ATTEMPTS_PER_WORKER = 3
 """How many times each worker runs a test before we conclude that it does not fail."""
 
+RUNS_TO_TRUST = 5
+"""The number of runs after which a candidate that rarely failed alone counts as reliable in a loop."""
+
+AFFORDABLE_RUN_FRACTION = 0.1
+"""The share of the whole budget that one run may take."""
+
 FINAL_RUNS_MARGIN = 1.5
 """The factor by which the final runs may be slower than those during the search."""
 
@@ -72,6 +78,7 @@ class ShrinkOracle:
     Attributes:
         runs: All runs so far.
         rate: The failure rate of the candidate that was accepted last.
+        always_fails_differently: Whether the last runs of `most_reliable` all failed, but in another way.
         startup_real_s: How long a new pytest process takes to start. The caller measures this.
 
     """
@@ -95,25 +102,47 @@ class ShrinkOracle:
         self._failing_run_real_s = 0.0
         """A decaying maximum of the durations of failed runs."""
         self._last_conclusive: dict[RunRequest, RunReport] = {}
+        self._equivalent_signatures: set[FailureSignature] = set()
         self.signature = signature
         self.runs: list[RunReport] = []
         self.rate = FailureRate(0, 0)
+        self.always_fails_differently = False
         self.startup_real_s = 0.0
 
-    def most_reliable(self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
+    def most_reliable(
+        self, candidates: Sequence[Candidate[Variant]], attempts: int = ATTEMPTS_PER_WORKER
+    ) -> Candidate[Variant] | None:
         """Return the candidate that fails most often, or None if none fails before the time is up."""
+        self.always_fails_differently = False
         copies = ceil(self._workers / len(candidates))  # This keeps every worker busy.
         requests = [candidate.request for candidate in candidates] * copies
-        for _ in range(ATTEMPTS_PER_WORKER):
+        for _ in range(attempts):
             runs = self._run(requests)
             self.signature = self.signature or _most_common_signature(runs)
             if failing := [candidate for candidate in candidates if self._count_failures(runs, candidate)]:
                 best, self.rate = max(self._estimate_rates(failing, runs), key=lambda pair: pair[1].fraction)
                 return best
             outcomes = {run.outcome for run in runs if run.is_conclusive}
-            always_fails_differently = outcomes == {RunOutcome.FAILED}
-            if self.is_out_of_time or always_fails_differently:
+            self.always_fails_differently = outcomes == {RunOutcome.FAILED}
+            if self.is_out_of_time or self.always_fails_differently:
                 break
+        return None
+
+    def first_reliable(self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
+        """Return a candidate that reaches its `min_rate`. This needs fewer runs than `first_failing`."""
+        copies = ceil(self._workers / len(candidates))
+        runs = self._run([candidate.request for candidate in candidates] * copies)
+        for candidate in sorted(
+            candidates, key=lambda candidate: -self._failure_rate(runs, candidate).fraction
+        ):
+            rate = self._failure_rate(runs, candidate)
+            if not rate.failed or self.is_out_of_time:
+                break
+            runs += self._run([candidate.control, *repeat(candidate.request, RUNS_TO_TRUST - rate.runs)])
+            rate = self._failure_rate(runs, candidate)
+            if self._is_acceptable(candidate, rate):
+                self.rate = rate
+                return candidate
         return None
 
     def first_failing(self, candidates: Iterable[Candidate[Variant]]) -> Candidate[Variant] | None:
@@ -145,6 +174,17 @@ class ShrinkOracle:
     def is_out_of_time(self) -> bool:
         """Whether the remaining time is needed for the final runs."""
         return monotonic() >= self._search_deadline
+
+    @property
+    def affordable_run_real_s(self) -> float:
+        """How long a variant may take, so that there is time to confirm it and for the final runs."""
+        return AFFORDABLE_RUN_FRACTION * (self._deadline - self._started)
+
+    @property
+    def reproductions(self) -> FailureRate:
+        """In how many of all runs so far the original failure came back."""
+        signatures = self._equivalent_signatures | ({self.signature} if self.signature else set())
+        return FailureRate(sum(_fails_with(run, signatures) for run in self.runs), len(self.runs))
 
     def last_error_message(self, request: RunRequest) -> str | None:
         """Return the message of the latest failed run of a request, if there was one."""
@@ -236,16 +276,18 @@ class ShrinkOracle:
 
     def _count_failures(self, runs: Iterable[RunReport], candidate: Candidate[Variant]) -> int:
         """Count the runs in which a candidate reproduced the original failure."""
+        self._equivalent_signatures |= candidate.other_signatures
         signatures = set(candidate.other_signatures)
         if self.signature is not None:
             signatures.add(self.signature)
         return sum(
-            run.outcome is RunOutcome.FAILED
-            and run.request == candidate.request
-            and any(run.signature.matches(signature) for signature in signatures)
-            and _has_requested_size(run)
+            run.request == candidate.request and _fails_with(run, signatures) and _has_requested_size(run)
             for run in runs
         )
+
+
+def _fails_with(run: RunReport, signatures: Iterable[FailureSignature]) -> bool:
+    return run.outcome is RunOutcome.FAILED and any(map(run.signature.matches, signatures))
 
 
 def _has_requested_size(run: RunReport) -> bool:

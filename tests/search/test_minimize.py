@@ -62,7 +62,7 @@ def test_a_failure_becomes_a_short_test_that_passes_once_the_bug_is_fixed(
     ]
     assert cli.main([*argv, "--json"]) == ExitCode.OK
     result = json.loads(capsys.readouterr().out)
-    assert (result["runs"], result["failed"]) == (RUNS, RUNS)
+    assert (result["runs"], result["failed"], result["reproduced"]) == (RUNS, RUNS, True)
     minimized = Path(result["file"])
     text = minimized.read_text()
     assert len(text.splitlines()) <= 15
@@ -125,7 +125,9 @@ def test_a_failure_that_no_longer_reproduces_is_reported_and_leaves_no_file(
     with (examples / "noticeboard.py").open("a") as file:
         file.write(BOARD_FIX)
     assert cli.main(["minimize", str(failed), "-n", "1"]) == ExitCode.INCONCLUSIVE
-    assert "no failure" in capsys.readouterr().err
+    stderr = capsys.readouterr().err
+    assert "no failure" in stderr
+    assert "did not come back" in stderr.strip().splitlines()[-1]
     assert not list(examples.glob("*minimized*"))
     for taken in ("test_board.py", "no directory/test_small.py"):
         assert cli.main(["minimize", str(failed), "--out", str(examples / taken)]) == ExitCode.USAGE_ERROR
@@ -139,7 +141,7 @@ def test_a_budget_too_small_for_one_run_still_produces_a_failing_test(
     argv = ["minimize", str(failed), "-n", "1", "--budget", "1s", "--json"]
     assert cli.main(argv) == ExitCode.INCONCLUSIVE
     result = json.loads(capsys.readouterr().out)
-    assert result["runs"] == 0
+    assert (result["runs"], result["reproduced"]) == (0, False)
     minimized = Path(result["file"])
     assert "pause()" in minimized.read_text()
     inner(minimized.name).assert_outcomes(failed=1)

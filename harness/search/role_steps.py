@@ -1,0 +1,107 @@
+"""Writes the statements with which a minimized test finds the nodes for the roles that its faults name."""
+
+import ast
+from collections.abc import Collection
+from itertools import chain, count
+
+from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, roles_of, with_targets
+from cutheal.harness.faults.scheduled import Fault, Partition
+from cutheal.harness.search.node_variables import VARIABLE_MARKER, substitute_variables
+from cutheal.harness.search.syntax_trees import parse_expression, parse_statements
+
+LEADER_WITHIN_S = 60
+"""How long a generated test waits for a leader, in scaled seconds."""
+
+
+class RoleSteps:
+    """Assigns a variable to each role of a fault, and keeps it until the fault ends.
+
+    Args:
+        cluster: The name of the cluster's variable.
+        nodes: The names of the cluster's nodes.
+        taken: The names that the test already uses.
+    """
+
+    def __init__(self, cluster: str, nodes: Collection[str], taken: Collection[str]) -> None:
+        self._cluster = cluster
+        self._nodes = nodes
+        self._taken = taken
+        self._held: dict[int, dict[str, str]] = {}
+        """For each active fault, the variable of each of its roles."""
+        self._last_leader: tuple[float, str] | None = None
+        """The start of the fault for which the leader was last looked up, and the variable that holds it."""
+
+    def start(self, index: int, fault: Fault) -> tuple[list[ast.stmt], Fault]:
+        """Return the assignments that come before a fault, and the fault with marked variables as targets."""
+        roles = roles_of(fault, self._nodes)
+        lines: list[str] = []
+        variables: dict[str, str] = {}
+        if LEADER in roles or FOLLOWER in roles:
+            leader = self._leader_variable(fault, lines)
+            if LEADER in roles:
+                variables[LEADER] = leader
+            if FOLLOWER in roles:
+                variables[FOLLOWER] = self._unused(FOLLOWER)
+                lines.append(f"{variables[FOLLOWER]} = {self._follower_source(leader)}")
+        self._held[index] = variables
+        return parse_statements("\n".join(lines)), _marked(fault, variables)
+
+    def end(self, index: int, fault: Fault) -> Fault:
+        """Return a fault with the same marked variables as at its start, and release them."""
+        self._last_leader = None
+        return _marked(fault, self._held.pop(index))
+
+    def finish(self, source: str, fault: Fault) -> str:
+        """Return the source of a marked fault's call with real variables, and with `others` spelled out."""
+        statements = ast.parse(source)
+        if isinstance(fault, Partition) and OTHERS in roles_of(fault, self._nodes):
+            self._spell_out_others(statements, fault)
+        for statement in statements.body:
+            if isinstance(statement, ast.Expr):
+                statement.value = substitute_variables(statement.value)
+        return ast.unparse(statements)
+
+    def _leader_variable(self, fault: Fault, lines: list[str]) -> str:
+        """As in the nemesis, faults that start together see the same leader."""
+        if self._last_leader is None or self._last_leader[0] != fault.at_s:
+            variable = self._unused(LEADER)
+            lines.append(f"{variable} = {self._cluster}.wait_leader(within_s={LEADER_WITHIN_S})")
+            self._last_leader = (fault.at_s, variable)
+        return self._last_leader[1]
+
+    def _follower_source(self, leader: str) -> str:
+        """Pick a node that no active fault has singled out if there are enough, and else any running one."""
+        excluded = list(dict.fromkeys([leader, *self._held_variables()]))
+        if len(excluded) == 1:
+            condition = f"node is not {leader}"
+        elif len(excluded) < len(self._nodes):
+            condition = f"node not in ({', '.join(excluded)})"
+        else:
+            condition = f"node is not {leader} and node.is_running"
+        return f"[node for node in {self._cluster}.nodes if {condition}][0]"
+
+    def _spell_out_others(self, statements: ast.Module, partition: Partition) -> None:
+        """Rewrite a call of `partition` in place. Cutting one node off from the others becomes `isolate`."""
+        call = next(node for node in ast.walk(statements) if isinstance(node, ast.Call))
+        named = [name for name in dict.fromkeys(chain(*partition.sides)) if name != OTHERS]
+        if len(named) == 1 and sorted(partition.sides) == sorted([(OTHERS,), (named[0],)]):
+            call.func = parse_expression(f"{self._cluster}.isolate")
+            call.args = [ast.Constant(named[0])]
+            return
+        excluded = ", ".join(f"{self._cluster}[{name!r}]" for name in named)
+        others = f"[node for node in {self._cluster}.nodes if node not in [{excluded}]]"
+        for position, side in enumerate(partition.sides):
+            if OTHERS in side:
+                rest = [name for name in side if name != OTHERS]
+                call.args[position] = parse_expression(f"{rest!r} + {others}" if rest else others)
+
+    def _held_variables(self) -> list[str]:
+        return [variable for variables in self._held.values() for variable in variables.values()]
+
+    def _unused(self, role: str) -> str:
+        names = chain([role], (f"{role}_{number}" for number in count(2)))
+        return next(name for name in names if name not in {*self._taken, *self._held_variables()})
+
+
+def _marked(fault: Fault, variables: dict[str, str]) -> Fault:
+    return with_targets(fault, {role: (VARIABLE_MARKER + name,) for role, name in variables.items()})

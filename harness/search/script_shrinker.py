@@ -1,0 +1,118 @@
+"""Finds the smallest fault script under which a test fails reliably, as direct calls without a nemesis.
+
+The steps are: find a script that fails, preferring roles to node names; repeat its faults if it fails only
+sometimes, because shrinking cannot tell a worse variant from bad luck; and then shrink it.
+"""
+
+import dataclasses
+from collections.abc import Callable, Iterator, Sequence
+
+from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.search.fault_script import FaultScript, script_from_schedule
+from cutheal.harness.search.nemesis_rewriter import NemesisRewriter
+from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.harness.search.run_protocol import RunRequest
+from cutheal.harness.search.schedule_shrinker import on_fewer_nodes
+from cutheal.harness.search.shrink_oracle import ACCEPTABLE_RATE, RELIABLE_RATE, Candidate, ShrinkOracle
+from cutheal.harness.search.syntax_trees import to_source
+
+MAX_REPEATED_SCRIPTS = 4
+"""How many ways of repeating faults are tried. Each of those runs is long."""
+
+
+class ScriptShrinker:
+    """Searches among the scripts of one test.
+
+    Args:
+        case: The failure, as its bundle recorded it.
+        rewriter: Turns a script into a test function.
+        oracle: Decides whether a variant still fails.
+        log: Receives a line about each stage.
+    """
+
+    def __init__(
+        self, case: ReplayCase, rewriter: NemesisRewriter, oracle: ShrinkOracle, log: Callable[[str], object]
+    ) -> None:
+        self._case = case
+        self._rewriter = rewriter
+        self._oracle = oracle
+        self._log = log
+        self._can_repeat = rewriter.has_empty_body or rewriter.has_loop
+
+    def script_for(self, schedule: Schedule) -> FaultScript:
+        """Return the script that approximates a schedule."""
+        rounds = self._case.rounds[0] if self._case.rounds else 0
+        rewriter = self._rewriter
+        return script_from_schedule(schedule, rounds, rewriter.workload_size, has_loop=rewriter.has_loop)
+
+    def request_for(self, script: FaultScript) -> RunRequest:
+        """Return the request that runs the test with a script."""
+        return RunRequest(source=to_source(self._rewriter.rewrite(script)), node_count=script.node_count)
+
+    def find_failing(self, schedules: Sequence[Schedule], attempts: int) -> FaultScript | None:
+        """Return a script that fails, given the forms of one schedule in order of preference."""
+        scripts = [self.script_for(schedule) for schedule in schedules]
+        if not self._can_repeat:  # A body that runs only once may have to run during another phase.
+            scripts += list(scripts[0].with_body_moved())
+        candidates = [self._candidate(script) for script in scripts]
+        failing = self._oracle.most_reliable(candidates, attempts=1)
+        if failing is None or self._oracle.rate.fraction < RELIABLE_RATE:
+            failing = self._find_repeated(scripts[0]) or failing
+        if failing is None and not self._oracle.always_fails_differently:
+            failing = self._oracle.most_reliable(candidates, attempts=attempts - 1)
+        return None if failing is None else failing.variant
+
+    def shrink(self, script: FaultScript, on_step: Callable[[FaultScript], object]) -> FaultScript:
+        """Return the smallest script that still fails. `on_step` receives each better one."""
+        smallest = self._oracle.shrink(script, self._smaller, on_step)
+        if self._oracle.rate.fraction < ACCEPTABLE_RATE and self._can_repeat:
+            variants = list(
+                smallest.with_other_start_times(has_clients=self._rewriter.clients_name is not None)
+            )
+            variants += smallest.amplified()
+            candidates = [self._candidate(variant, ACCEPTABLE_RATE) for variant in variants]
+            if (reliable := self._oracle.first_failing(candidates)) is not None:
+                on_step(reliable.variant)
+        return smallest
+
+    def _find_repeated(self, script: FaultScript) -> Candidate[FaultScript] | None:
+        """Give a race many chances in one run, with a loop around one of the faults or around all of them."""
+        oracle = self._oracle
+        if not self._can_repeat or oracle.is_out_of_time or oracle.why_inconclusive():
+            return None
+        if oracle.always_fails_differently:
+            return None
+        within_s = oracle.affordable_run_real_s / (self._case.time_scale or 1.0)
+        repeated = script.repeated(within_s, has_loop=self._rewriter.has_loop)
+        by_request = {self.request_for(variant): variant for variant in repeated}
+        variants = list(by_request.values())[:MAX_REPEATED_SCRIPTS]
+        if not variants:
+            return None
+        self._log("it does not fail every time; running the test with its faults repeated")
+        return oracle.first_reliable([self._candidate(variant, ACCEPTABLE_RATE) for variant in variants])
+
+    def _smaller(self, script: FaultScript) -> Iterator[Candidate[FaultScript]]:
+        variants = list(script.smaller(has_loop=self._rewriter.has_loop))
+        if script.repetitions > 1:
+            # Shorter waits would save no line, and a few runs cannot show that they fail less often.
+            yield self._candidate(dataclasses.replace(script, repetitions=1), RELIABLE_RATE)
+            for variant in variants:
+                if set(variant.events) != set(script.events):
+                    yield self._candidate(variant, ACCEPTABLE_RATE)
+            return
+        variants += on_fewer_nodes(script, self._case.blocks[0].nodes)
+        for variant in variants:
+            # A wait that is barely long enough here would be too short on the next machine, so a variant
+            # that removes no fault has to fail reliably.
+            has_same_faults = set(variant.events) == set(script.events)
+            yield self._candidate(variant, RELIABLE_RATE if has_same_faults else 0.0)
+
+    def _candidate(self, script: FaultScript, min_rate: float = 0.0) -> Candidate[FaultScript]:
+        signature = self._oracle.signature
+        return Candidate(
+            variant=script,
+            request=self.request_for(script),
+            control=self.request_for(script.without_faults()),
+            other_signatures=self._rewriter.equivalent_signatures(signature, script) if signature else set(),
+            min_rate=min_rate,
+        )
