@@ -62,29 +62,35 @@ class Relay:
     Args:
         loop: the proxy's event loop.
         client: the accepted socket.
-        server: where to connect to.
+        server: where to connect to, or a socket that is connected already.
         random: draws the jitter of delays.
         on_data: called with the sending side for all bytes before they are forwarded. It may change the
-            pipes' effects, or stop the relay.
+            pipes' effects, or stop the relay. If it returns True, the bytes are its own to `forward`.
         on_end: called with the end of a stream when that is due, unless that is a plain FIN,
             and with FIN when both streams have finished. It must stop the relay.
+        on_eof: called with a side as soon as it has closed or reset the connection. It may stop the relay.
     """
 
     def __init__(
         self,
         loop: EventLoop,
         client: socket.socket,
-        server: SocketAddress,
+        server: SocketAddress | socket.socket,
         random: Random,
-        on_data: Callable[[Side, memoryview], None],
+        on_data: Callable[[Side, memoryview], bool | None],
         on_end: Callable[[End], None],
+        on_eof: Callable[[Side], None] | None = None,
     ) -> None:
         self._loop = loop
-        self._server_address = server
+        self._on_eof = on_eof
         self._on_data = on_data
         self._on_end = on_end
         self.client = Side(client, Pipe(random), is_connected=True)
-        self.server = Side(socket.socket(family_of(server)), Pipe(random), is_connected=False)
+        if isinstance(server, socket.socket):
+            self.server = Side(server, Pipe(random), is_connected=True)
+        else:
+            self._server_address = server
+            self.server = Side(socket.socket(family_of(server)), Pipe(random), is_connected=False)
         self.is_connecting = False
         self._is_running = False
         self._timer_at: float | None = None
@@ -115,6 +121,14 @@ class Relay:
                 if not can_read or not self._receive(sender, receiver):
                     break
         self._advance()
+
+    def forward(self, sender: Side, data: bytes | memoryview) -> None:
+        """Pass on one side's bytes. Outside the relay's callbacks, call `run` afterward."""
+        receiver = self.server if sender is self.client else self.client
+        if sender.pipe.is_clear and receiver.is_connected:
+            data = data[self._send(receiver, sender, data) :]
+        if data:
+            sender.pipe.put(bytes(data), self._loop.now())
 
     def reset(self, side: Side) -> None:
         """Close one side's socket with a reset."""
@@ -176,19 +190,17 @@ class Relay:
             self._note_reset(sender, receiver, errno.ECONNRESET)
             size_bytes = 0
         if not size_bytes:
+            if self._on_eof is not None:
+                self._on_eof(sender)
             sender.pipe.put_end(sender.final_end or End.FIN, self._loop.now())
             return False
         data = buffer[:size_bytes]
-        self._on_data(sender, data)
-        if not self._is_running:
-            return False
-        if sender.pipe.is_clear and receiver.is_connected:
-            data = data[self._send(receiver, sender, data) :]
-        if data:
-            sender.pipe.put(bytes(data), self._loop.now())
-        return True
+        is_taken = self._on_data(sender, data)
+        if self._is_running and not is_taken:
+            self.forward(sender, data)
+        return self._is_running
 
-    def _send(self, receiver: Side, sender: Side, data: memoryview) -> int:
+    def _send(self, receiver: Side, sender: Side, data: bytes | memoryview) -> int:
         try:
             return receiver.socket.send(data)
         except BlockingIOError:
