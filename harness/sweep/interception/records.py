@@ -92,7 +92,7 @@ class Request:
         call_ids: If requested, a number for each frame of `stack`, which is equal in two requests if and only
             if the frame is the same invocation. It is 0, or the tuple is empty, where that is not known.
         label: The distinct labels of the commands, such as "MULTI+INCRBY+EXEC" or "INSERT orders".
-        commands: The first `COMMANDS_MAX` commands. `effect` and `digest` cover all of them.
+        commands: The first 100 commands. `effect` and `digest` cover all of them.
         expects_reply: If not, the only fault that applies is `LOSE_REQUEST`.
         is_delivered: Whether the server was sent the request.
         found_connection_closed: It was sent on a connection that `close_connection` had closed.
@@ -120,8 +120,6 @@ class Request:
     reaction: ClientReaction | None = None
     preview: str | None = None
 
-
-COMMANDS_MAX = 100
 
 FaultChooser = Callable[[Request], RequestFault | None]
 """Called in the proxy's thread with each request, before any of it is forwarded. It must not block."""

@@ -1,0 +1,352 @@
+"""One redirected connection: splits the client's bytes into requests, records them, and applies faults.
+
+A request ends where a send of the client ends together with a message of the protocol. That does not depend
+on timing, so a test makes the same requests in every run. The bytes are carried by the relay of `link`.
+"""
+
+import socket
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from random import Random
+
+from cutheal.clock import monotonic_ns
+from cutheal.harness.faults.effects import Effect, EffectKind
+from cutheal.harness.forwarding.event_loop import EventLoop
+from cutheal.harness.forwarding.preview import preview
+from cutheal.harness.server_link.proxy.closing import LingeringClose
+from cutheal.harness.server_link.proxy.commands import Message
+from cutheal.harness.server_link.proxy.pipe import End
+from cutheal.harness.server_link.proxy.relay import Relay, Side
+from cutheal.harness.server_link.proxy.transcript import HEAD_BYTES
+from cutheal.harness.sweep.interception.journal_reader import JournalReader
+from cutheal.harness.sweep.interception.records import (
+    ClientReaction,
+    ConnectionRecord,
+    FaultChooser,
+    Request,
+    RequestFault,
+)
+from cutheal.harness.sweep.interception.redirector import Redirection
+from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
+from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.sweep.protocols.conversation import Conversation
+from cutheal.harness.sweep.protocols.exchange import Exchange
+
+HELD_BYTES_MAX = 32 * 1024 * 1024
+STALLED_REQUEST_S = 1.0
+"""While a fault is armed, a request is held until it is complete, unless it grows too large or stalls."""
+
+UNFINISHED_REPLY_S = 10.0
+"""A lost reply turns into a reset when it is complete, or this long after it has begun."""
+UNFINISHED_REPLY_S_BY_PROTOCOL = {WireProtocol.HTTP: 1.0, WireProtocol.TLS: 0.1, WireProtocol.UNKNOWN: 0.1}
+"""An HTTP response may be an endless stream. In the others, the end cannot be seen, and the first bytes may
+only be a TLS session ticket.
+"""
+
+_UNUSED_RANDOM = Random(0)
+
+
+@dataclass(kw_only=True)
+class ProxyState:
+    """What all connections share."""
+
+    loop: EventLoop
+    journal: JournalReader
+    keeps_previews: bool
+    late_reply_s: float
+    on_closed: Callable[["ProxiedConnection"], None]
+    chooser: FaultChooser | None = None
+    requests: list[Request] = field(default_factory=list)
+    lingering: set[LingeringClose] = field(default_factory=set)
+
+
+@dataclass(slots=True)
+class _Pending:
+    """A request whose reply has not been seen yet. `held` is None once its bytes flow freely."""
+
+    request: Request
+    exchange: Exchange
+    held: list[bytes] | None
+
+
+class ProxiedConnection:
+    """A client's connection to the proxy, together with the proxy's connection to the server."""
+
+    def __init__(self, state: ProxyState, number: int, redirection: Redirection) -> None:
+        self._state = state
+        self.redirection = redirection
+        self.record = ConnectionRecord(number, str(redirection.destination), redirection.pid, monotonic_ns())
+        self.sends = AnnouncedSends(redirection.pid)
+        self._conversation = Conversation()
+        self._incoming: _Pending | None = None
+        """The request that the client is still sending."""
+        self._unanswered: deque[_Pending] = deque()
+        self._faulted: _Pending | None = None
+        """The request whose reply is being lost or held."""
+        self._was_closed_idle = False
+        self._is_open = True
+        client, server = redirection.client, redirection.server
+        self._relay = Relay(
+            state.loop, client, server, _UNUSED_RANDOM, self._on_data, self._on_end, self._on_eof
+        )
+        self._relay.run()
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether neither the proxy nor a peer has closed the connection."""
+        has_ended = self._relay.client.pipe.has_ended or self._relay.server.pipe.has_ended
+        return self._is_open and not self._was_closed_idle and (self._faulted is not None or not has_ended)
+
+    @property
+    def is_inside_request(self) -> bool:
+        """Whether the client's next bytes continue a request."""
+        return self._incoming is not None
+
+    def drain(self) -> None:
+        """Process everything that has already arrived."""
+        with suppress(OSError):
+            self._relay.drain()
+
+    def close_like_idle_server(self) -> None:
+        """Send both peers a FIN. If the client sends another request, it is recorded and reset."""
+        self._was_closed_idle = True
+        self._faulted = None
+        replies = self._relay.server.pipe
+        replies.discard_data()
+        replies.set_effects({})
+        replies.has_lost_data = False
+        for side in (self._relay.client, self._relay.server):
+            with suppress(OSError):
+                side.socket.shutdown(socket.SHUT_WR)
+        self._relay.run()
+
+    def reset_client(self) -> None:
+        """Reset the client. The server gets a FIN, so that it can finish a request that it has received."""
+        if self._is_open:
+            self._detach()
+            self._relay.reset(self._relay.client)
+            LingeringClose(self._state.loop, self._relay.server.socket, self._state.lingering)
+
+    def _on_end(self, end: End) -> None:
+        self._detach()
+        for side in (self._relay.client, self._relay.server):
+            if end is End.RESET:
+                self._relay.reset(side)
+            else:
+                side.socket.close()
+
+    def _detach(self) -> None:
+        self._is_open = False
+        self._relay.stop()
+        self._state.on_closed(self)
+
+    def _on_data(self, sender: Side, data: memoryview) -> bool:
+        if sender is self._relay.client:
+            self._on_request_bytes(bytes(data))
+        else:
+            self._on_reply_bytes(bytes(data))
+        self._update_record()
+        return True
+
+    def _on_eof(self, side: Side) -> None:
+        if side is self._relay.server:
+            self._conversation.parser.end_replies()
+            self._collect_replies()
+            return
+        if self._incoming is not None:
+            self._end_request(self._incoming)
+        if self._faulted is not None and self._faulted.request.fault is not RequestFault.LOSE_REPLY:
+            self._note_reaction(ClientReaction.CLOSED)
+            self.reset_client()
+
+    def _update_record(self) -> None:
+        parser, record = self._conversation.parser, self.record
+        if parser.protocol is not WireProtocol.UNKNOWN:
+            record.protocol = self.redirection.server_record.protocol = parser.protocol
+        record.is_idle = not (self._incoming or self._unanswered or self._faulted or parser.is_subscribed)
+        record.is_in_transaction = parser.is_in_transaction
+
+    # ---- requests ----
+
+    def _on_request_bytes(self, data: bytes) -> None:
+        incoming = self._incoming
+        may_be_held = self._holds_new_requests() or (incoming is not None and incoming.held is not None)
+        if not may_be_held:
+            # The server can work on the request while it is parsed here.
+            self._relay.forward(self._relay.client, data)
+        self._state.journal.read()
+        while data and self._is_open:
+            send, size_bytes, is_send_over = self.sends.take(len(data))
+            piece, data = data[:size_bytes], data[size_bytes:]
+            while piece and self._is_open:
+                piece = self._on_piece(piece, send, is_send_over=is_send_over, is_forwarded=not may_be_held)
+
+    def _holds_new_requests(self) -> bool:
+        return self._state.chooser is not None or self._faulted is not None or self._was_closed_idle
+
+    def _on_piece(self, piece: bytes, send: Send | None, *, is_send_over: bool, is_forwarded: bool) -> bytes:
+        """Process bytes of a single send, and return those that belong to the next request."""
+        pending = self._incoming or self._begin_request(piece, send)
+        parser_before = self._conversation.parser
+        rest = self._conversation.feed_request(piece, pending.exchange)
+        parser = self._conversation.parser
+        if not pending.request.size_bytes:
+            is_known = parser_before.protocol is not WireProtocol.UNKNOWN
+            pending.request.protocol = parser_before.protocol if is_known else parser.protocol
+        if rest:
+            piece = piece[: -len(rest)]
+        pending.request.size_bytes += len(piece)
+        if pending.held is not None:
+            pending.held.append(piece)
+        elif not is_forwarded and pending.request.is_delivered:
+            self._relay.forward(self._relay.client, piece)
+        if rest or (is_send_over and parser.is_request_complete):
+            self._end_request(pending)
+        elif parser.may_await_server or pending.request.size_bytes > HELD_BYTES_MAX:
+            self._describe_and_release(pending)
+        return rest
+
+    def _begin_request(self, head: bytes, send: Send | None) -> _Pending:
+        state = self._state
+        request = Request(self.record, monotonic_ns(), state.journal.scope, ())
+        if send is not None:
+            request.stack, request.call_ids = send.stack, send.call_ids
+            if send.scope is not None:
+                # A send of unknown size may also cover later requests, which get the scope of their time.
+                request.scope, send.scope = send.scope, None
+        if state.keeps_previews:
+            request.preview = preview(
+                Message(request.time_ns, self.record.id, True, head[:HEAD_BYTES], len(head))
+            )
+        state.requests.append(request)
+        pending = self._incoming = _Pending(request, Exchange(), [] if self._holds_new_requests() else None)
+        self._release_if_stalled(pending, None)
+        return pending
+
+    def _release_if_stalled(self, pending: _Pending, earlier_size_bytes: int | None) -> None:
+        if pending.held is None or not self._is_open:
+            return
+        size_bytes = pending.request.size_bytes
+        if size_bytes == earlier_size_bytes:
+            self._describe_and_release(pending)
+            self._resume()
+        else:
+            self._call_after(STALLED_REQUEST_S, lambda: self._release_if_stalled(pending, size_bytes))
+
+    def _end_request(self, pending: _Pending) -> None:
+        self._incoming = None
+        self._describe_and_release(pending)
+        if pending.exchange.expects_reply and pending.request.is_delivered:
+            self._unanswered.append(pending)
+        if pending is self._faulted and not pending.exchange.owed_replies and pending.exchange.reply.status:
+            pending.request.fault = self._faulted = None  # The server has replied early, so nothing was lost.
+
+    def _describe_and_release(self, pending: _Pending) -> None:
+        request, exchange = pending.request, pending.exchange
+        request.label, request.effect, request.digest = exchange.label, exchange.effect, exchange.digest
+        request.commands, request.expects_reply = tuple(exchange.commands), exchange.expects_reply
+        if not exchange.commands:
+            request.label, request.effect = "bytes", CommandEffect.UNKNOWN
+        if pending.held is None:
+            return
+        held, pending.held = pending.held, None
+        try:
+            self._decide(pending)
+        finally:  # A chooser that raises must not leave the client waiting.
+            for piece in held if request.is_delivered else ():
+                self._relay.forward(self._relay.client, piece)
+
+    # ---- faults ----
+
+    def _decide(self, pending: _Pending) -> None:
+        request = pending.request
+        if self._was_closed_idle:
+            request.is_delivered, request.found_connection_closed = False, True
+            self.reset_client()
+        elif self._faulted is not None:
+            self._on_request_during_fault(request, self._faulted.request.fault)
+        elif self._state.chooser is not None:
+            self._update_record()
+            fault = self._state.chooser(request)
+            if fault is RequestFault.LOSE_REQUEST:
+                request.fault, request.is_delivered = fault, False
+                self.reset_client()
+            elif fault is not None and request.expects_reply:
+                request.fault, self._faulted = fault, pending
+
+    def _on_request_during_fault(self, request: Request, fault: RequestFault | None) -> None:
+        if fault is RequestFault.LOSE_REPLY:
+            return
+        is_goodbye = request.effect is CommandEffect.GOODBYE
+        self._note_reaction(ClientReaction.CLOSED if is_goodbye else ClientReaction.SENT_AGAIN)
+        if fault is RequestFault.HALF_OPEN:
+            request.is_delivered = False
+        else:
+            self._release_late_reply(self._faulted)
+
+    def _note_reaction(self, reaction: ClientReaction) -> None:
+        if self._faulted is not None and self._faulted.request.reaction is None:
+            self._faulted.request.reaction = reaction
+
+    def _start_reply_fault(self, faulted: _Pending) -> None:
+        replies, fault = self._relay.server.pipe, faulted.request.fault
+        kind = EffectKind.HELD if fault is RequestFault.LATE_REPLY else EffectKind.LOST
+        if replies.has(kind):
+            return
+        replies.set_effects({kind: Effect(kind)})
+        if fault is RequestFault.LATE_REPLY:
+            self._call_after(self._state.late_reply_s, lambda: self._release_late_reply(faulted))
+        elif fault is RequestFault.LOSE_REPLY:
+            self._reset_after_unfinished_reply(is_due=False)
+
+    def _reset_after_unfinished_reply(self, *, is_due: bool) -> None:
+        if is_due and self._relay.client.pipe.is_empty:  # The server must get all of the request.
+            self.reset_client()
+        elif self._is_open:
+            wait_s = UNFINISHED_REPLY_S_BY_PROTOCOL.get(
+                self._conversation.parser.protocol, UNFINISHED_REPLY_S
+            )
+            self._call_after(wait_s, lambda: self._reset_after_unfinished_reply(is_due=True))
+
+    def _call_after(self, delay_s: float, callback: Callable[[], None]) -> None:
+        self._state.loop.call_at(self._state.loop.now() + delay_s, callback)
+
+    def _can_see_end_of_reply(self) -> bool:
+        return self._conversation.parser.protocol not in (WireProtocol.TLS, WireProtocol.UNKNOWN)
+
+    def _release_late_reply(self, faulted: _Pending | None) -> None:
+        if faulted is self._faulted:
+            self._faulted = None
+            self._relay.server.pipe.set_effects({})
+            self._update_record()
+            self._call_after(0, self._resume)
+
+    def _resume(self) -> None:
+        if self._is_open:
+            self._relay.run()
+
+    # ---- replies ----
+
+    def _on_reply_bytes(self, data: bytes) -> None:
+        faulted, parser = self._faulted, self._conversation.parser
+        # An interim response, such as "100 Continue", must arrive, or the request would never be executed.
+        if faulted is not None and (faulted is not self._incoming or not self._can_see_end_of_reply()):
+            self._start_reply_fault(faulted)
+        self._relay.forward(self._relay.server, data)
+        self._conversation.feed_reply(data)
+        if self._incoming is not None and not self._can_see_end_of_reply():
+            self._end_request(self._incoming)
+        self._collect_replies()
+        if parser is not self._conversation.parser:
+            self._unanswered.clear()  # The new parser cannot tell when they are answered.
+
+    def _collect_replies(self) -> None:
+        unanswered = self._unanswered
+        while unanswered and not unanswered[0].exchange.owed_replies:
+            pending = unanswered.popleft()
+            pending.request.reply = pending.exchange.reply
+            is_lost = pending is self._faulted and pending.request.fault is RequestFault.LOSE_REPLY
+            if is_lost and self._can_see_end_of_reply():
+                self.reset_client()

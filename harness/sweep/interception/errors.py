@@ -1,0 +1,7 @@
+"""The error that interception raises."""
+
+from cutheal.errors import CuthealError
+
+
+class InterceptionUnavailable(CuthealError):
+    """Connections cannot be intercepted on this machine. The message is one line, and names the cause."""

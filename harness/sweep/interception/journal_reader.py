@@ -1,0 +1,89 @@
+"""The proxy's end of the journal."""
+
+import ctypes
+import marshal
+import os
+from array import array
+from collections.abc import Callable, Iterable
+
+from cutheal.harness.sweep.interception import journal_format
+from cutheal.harness.sweep.interception.journal_format import HEADER
+from cutheal.harness.sweep.interception.records import Stack, StackFrame
+from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
+
+_READ_BYTES = 64 * 1024
+_FREE_EVERY_BYTES = 1024 * 1024
+_PUNCH_HOLE_AND_KEEP_SIZE = 3
+
+
+class JournalReader:
+    """Applies the journal's entries to the connections that they are about.
+
+    Attributes:
+        path: Where the filtered processes can open the journal.
+        scope: The last scope that a process has set.
+        hooked_pids: The processes that have installed the hooks.
+    """
+
+    def __init__(self, sends_of: Callable[[int], AnnouncedSends | None]) -> None:
+        self._sends_of = sends_of
+        self._descriptor = os.memfd_create("cutheal-journal")
+        self._unparsed = b""
+        self._read_bytes = self._freed_bytes = 0
+        self._stacks: dict[int, Stack] = {}
+        self._known_frames: dict[tuple[str, int, str], StackFrame] = {}
+        self._known_stacks: dict[Stack, Stack] = {}
+        self.path = f"/proc/{os.getpid()}/fd/{self._descriptor}"
+        self.scope = ""
+        self.wants_stacks = True
+        self.hooked_pids: set[int] = set()
+
+    def read(self) -> None:
+        """Apply all entries that have been appended since the last call."""
+        while data := os.read(self._descriptor, _READ_BYTES):
+            self._read_bytes += len(data)
+            self._parse(self._unparsed + data)
+            if len(data) < _READ_BYTES:
+                break
+        if self._read_bytes - self._freed_bytes > _FREE_EVERY_BYTES:
+            self._freed_bytes = self._read_bytes
+            start, size = ctypes.c_long(0), ctypes.c_long(self._read_bytes)
+            ctypes.CDLL(None).fallocate(self._descriptor, _PUNCH_HOLE_AND_KEEP_SIZE, start, size)
+
+    def shared_stack(self, frames: Iterable[tuple[str, int, str]]) -> Stack:
+        """Return a stack that shares its memory with equal stacks and frames."""
+        known = self._known_frames
+        stack = tuple(known.get(frame) or known.setdefault(frame, StackFrame(*frame)) for frame in frames)
+        return self._known_stacks.setdefault(stack, stack)
+
+    def close(self) -> None:
+        """Close the journal."""
+        os.close(self._descriptor)
+
+    def _parse(self, data: bytes) -> None:
+        offset = 0
+        while offset + HEADER.size <= len(data):
+            kind, payload_bytes, pid, inode, size, stack_id = HEADER.unpack_from(data, offset)
+            end = offset + HEADER.size + payload_bytes
+            if end > len(data):
+                break
+            payload = data[end - payload_bytes : end]
+            offset = end
+            if kind == journal_format.STACK:
+                self._stacks[stack_id] = self.shared_stack(marshal.loads(payload))
+            elif kind == journal_format.SCOPE:
+                self.scope, self.wants_stacks = payload.decode(errors="surrogatepass"), bool(size)
+            elif kind == journal_format.PROCESS:
+                self.hooked_pids.add(pid)
+            elif (sends := self._sends_of(inode)) is not None:
+                sends.pid = pid
+                self._apply(sends, kind, size, stack_id, payload)
+        self._unparsed = data[offset:]
+
+    def _apply(self, sends: AnnouncedSends, kind: int, size: int, stack_id: int, payload: bytes) -> None:
+        sends.is_in_driver_call = kind == journal_format.ENTER
+        if kind == journal_format.UNSENT:
+            sends.subtract_unsent(size)
+        elif kind != journal_format.LEAVE:
+            call_ids = tuple(array("Q", payload)) if payload else ()
+            sends.add(Send(size, self.scope, self._stacks.get(stack_id, ()), call_ids))

@@ -1,0 +1,149 @@
+"""Captures Python stacks in the test process, and appends them to the journal."""
+
+import fcntl
+import marshal
+import os
+import resource
+import sys
+from array import array
+from asyncio import _get_running_loop, current_task
+from contextlib import suppress
+from itertools import count
+from threading import local
+from types import CodeType, FrameType
+from typing import Any, NamedTuple
+from weakref import WeakKeyDictionary
+
+from pluggy._callers import _multicall
+
+from cutheal.harness.sweep.interception import journal_format
+from cutheal.harness.sweep.interception.journal_format import HEADER, NO_STACK
+
+FRAMES_MAX = 200
+_HIGH_DESCRIPTOR = 900
+_PYTEST_HOOK_CALL = _multicall.__code__
+
+
+class CapturedStack(NamedTuple):
+    """A stack that was captured earlier. `frames` has the path, line and function of each frame."""
+
+    id: int
+    frames: tuple[tuple[str, int, str], ...]
+    call_ids: tuple[int, ...] = ()
+
+
+_EMPTY_STACK = CapturedStack(NO_STACK, ())
+
+
+class _CallId(int):
+    """Stored as a frame's trace function, which is its only writable slot, and so ends with the call."""
+
+    def __call__(self, *_event: object) -> None:
+        """Ignore the events that a debugger's tracing would deliver."""
+
+
+def open_inherited(path: str) -> int:
+    """Open a file for appending, with a high descriptor number.
+
+    A process that closes all descriptors, as a daemon does, soon reuses the low numbers for its own files.
+    """
+    descriptor = os.open(path, os.O_WRONLY | os.O_APPEND)
+    soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        return fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, min(_HIGH_DESCRIPTOR, soft_limit * 3 // 4))
+    finally:
+        os.close(descriptor)
+
+
+class JournalWriter:
+    """The test process's end of the journal. It takes no locks, because finalizers may send at any moment.
+
+    Attributes:
+        task_origins: The stack that created each asyncio task.
+        thread_origin: Its attribute `stack` is the stack that submitted this thread's current job.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._descriptor = open_inherited(path)
+        # Tests replace these functions, for example with pyfakefs.
+        self._write, self._fstat, self._getpid = os.write, os.fstat, os.getpid
+        self._stacks: dict[tuple[int, ...], CapturedStack] = {}
+        self._code_objects: dict[int, CodeType] = {}
+        """Keeps the code objects alive whose `id` is part of a key. Hashing them would be much slower."""
+        self.task_origins: WeakKeyDictionary[Any, CapturedStack] = WeakKeyDictionary()
+        self.thread_origin = local()
+        self.wants_stacks = True
+        self.wants_call_ids = False
+        self.announce_process()
+
+    def announce_process(self) -> None:
+        """Tell the proxy about this process, and start IDs that no other process uses."""
+        self._pid = self._getpid()
+        self._ids = count(self._pid << 32)
+        self.append(journal_format.PROCESS)
+
+    def append(
+        self, kind: int, inode: int = 0, size: int = 0, stack_id: int = 0, payload: bytes = b""
+    ) -> None:
+        """Append an entry, unless the process has closed the journal."""
+        try:  # noqa: SIM105 - `suppress` would double the cost of this function
+            self._write(
+                self._descriptor, HEADER.pack(kind, len(payload), self._pid, inode, size, stack_id) + payload
+            )
+        except OSError:
+            pass
+
+    def announce(self, kind: int, descriptor: int, size_bytes: int) -> int:
+        """Append a SEND or ENTER with the stack of the caller's caller, and return the socket's inode."""
+        try:
+            inode = self._fstat(descriptor).st_ino
+        except OSError:  # The socket is closed, and the send is about to raise the proper error.
+            return 0
+        stack = self.capture(sys._getframe(1).f_back)  # noqa: SLF001
+        call_ids = array("Q", stack.call_ids).tobytes() if stack.call_ids else b""
+        self.append(kind, inode, size_bytes, stack.id, call_ids)
+        return inode
+
+    def capture(self, frame: FrameType | None) -> CapturedStack:
+        """Return the stack from this frame outward, followed by the origin of the current task or job."""
+        if not self.wants_stacks:
+            return _EMPTY_STACK
+        origin, outermost = self._origin()
+        frames, key = [], [origin.id]
+        while frame is not None and (code := frame.f_code) is not _PYTEST_HOOK_CALL:
+            if code.co_filename not in HIDDEN_FILES:
+                frames.append(frame)
+                key += (id(code), frame.f_lasti)
+            frame = None if frame is outermost else frame.f_back
+        stack = self._stacks.get(tuple(key)) or self._define(tuple(key), frames, origin)
+        if not self.wants_call_ids:
+            return stack
+        call_ids = (*map(self._call_id, frames), *(origin.call_ids or [0] * len(origin.frames)))
+        return stack._replace(call_ids=call_ids[:FRAMES_MAX])
+
+    def _origin(self) -> tuple[CapturedStack, FrameType | None]:
+        """Return the stack that continues this one, and the last frame before it."""
+        loop = _get_running_loop()
+        task = current_task(loop) if loop is not None else None
+        if task is not None and (origin := self.task_origins.get(task)) is not None:
+            return origin, getattr(task.get_coro(), "cr_frame", None)
+        return getattr(self.thread_origin, "stack", _EMPTY_STACK), None
+
+    def _define(self, key: tuple[int, ...], frames: list[FrameType], origin: CapturedStack) -> CapturedStack:
+        self._code_objects.update((id(frame.f_code), frame.f_code) for frame in frames)
+        own = [(frame.f_code.co_filename, frame.f_lineno or 0, frame.f_code.co_qualname) for frame in frames]
+        stack = CapturedStack(next(self._ids), (*own, *origin.frames)[:FRAMES_MAX])
+        self.append(journal_format.STACK, stack_id=stack.id, payload=marshal.dumps(stack.frames))
+        self._stacks[key] = stack
+        return stack
+
+    def _call_id(self, frame: FrameType) -> int:
+        if frame.f_trace is None:
+            with suppress(TypeError, ValueError):
+                frame.f_trace = _CallId(next(self._ids))
+        marker = frame.f_trace
+        return int(marker) if isinstance(marker, _CallId) else 0
+
+
+HIDDEN_FILES: set[str] = set()
+"""The files of the hooks, whose frames are left out of stacks."""

@@ -1,0 +1,166 @@
+"""Answers the suspended system calls of the filtered processes, and owns their connections.
+
+Everything here runs in the thread of one event loop.
+"""
+
+import socket
+import struct
+from functools import partial
+from itertools import count
+
+from cutheal.harness.forwarding.event_loop import EventLoop
+from cutheal.harness.processes.seccomp import Notification, Rule
+from cutheal.harness.sweep.interception import journal_format
+from cutheal.harness.sweep.interception.caller_sockets import Handlers, caller_sockets
+from cutheal.harness.sweep.interception.connection import ProxiedConnection, ProxyState
+from cutheal.harness.sweep.interception.destinations import ServerPolicy
+from cutheal.harness.sweep.interception.journal_reader import JournalReader
+from cutheal.harness.sweep.interception.redirector import Redirection, Redirector
+from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
+from cutheal.harness.sweep.interception.stack_dumps import Frames, StackDumps
+from cutheal.harness.sweep.interception.threads import inode_of, read_memory, thread_status, write_memory
+
+_SOCKLEN = struct.Struct("I")
+_ALL_BITS = 0xFFFFFFFF
+
+
+class Proxy:
+    """The connections of one process tree.
+
+    Attributes:
+        rules: The system calls that the filter must suspend.
+        environment: The variables with which `hooks` finds the proxy.
+        connections: The open connections, by the inode of the client's socket.
+        last_failure: Why the last call that could not be examined was left to the kernel.
+    """
+
+    def __init__(self, loop: EventLoop, policy: ServerPolicy, *, keeps_previews: bool, late_reply_s: float):
+        self._sockets = caller_sockets(loop)
+        self._journal = JournalReader(self._sends_of)
+        self._dumps = StackDumps(loop)
+        self._connection_ids = count(1)
+        self.redirector = Redirector(loop, policy, self._sockets, self._on_redirected)
+        self.state = ProxyState(
+            loop=loop,
+            journal=self._journal,
+            keeps_previews=keeps_previews,
+            late_reply_s=late_reply_s,
+            on_closed=self._on_closed,
+        )
+        handlers: Handlers = {
+            Rule("sendto", 3, journal_format.ANNOUNCED_FLAG, 0): self._on_unannounced_send,
+            Rule("connect"): self._on_connect,
+            Rule("getpeername"): self._on_getpeername,
+            Rule("setsockopt", 1, _ALL_BITS, socket.SOL_SOCKET): self._on_setsockopt,
+            **self._sockets.handlers(),
+        }
+        self._handlers = {rule.syscall: handler for rule, handler in handlers.items()}
+        self.rules = list(handlers)
+        self.environment = {
+            journal_format.JOURNAL_VARIABLE: self._journal.path,
+            journal_format.STACK_DUMP_VARIABLE: self._dumps.path,
+        }
+        self.connections: dict[int, ProxiedConnection] = {}
+        self.last_failure: OSError | None = None
+
+    def answer_next_call(self, listener: int) -> None:
+        """Receive one suspended call, and see to it that it gets an answer."""
+        try:
+            call = Notification(listener)
+        except OSError:  # Its thread was interrupted or killed.
+            return
+        try:
+            self._handlers[call.syscall](call)
+        except OSError as error:  # Usually an argument is invalid, which the kernel is about to report.
+            self.last_failure = error
+            call.proceed()
+        except Exception:
+            call.proceed()
+            raise
+
+    def drain(self) -> None:
+        """Process everything that the clients and servers have sent so far."""
+        self._journal.read()
+        for connection in list(self.connections.values()):
+            connection.drain()
+
+    def close(self) -> None:
+        """Reset all connections, and release everything."""
+        for connection in list(self.connections.values()):
+            connection.reset_client()
+        for lingering in list(self.state.lingering):
+            lingering.finish()
+        self.redirector.close()
+        self._sockets.close()
+        self._dumps.close()
+        self._journal.close()
+
+    def _on_redirected(self, redirection: Redirection) -> None:
+        connection = ProxiedConnection(self.state, next(self._connection_ids), redirection)
+        self.connections[redirection.inode] = connection
+
+    def _on_closed(self, connection: ProxiedConnection) -> None:
+        self.connections.pop(connection.redirection.inode, None)
+
+    def _sends_of(self, inode: int) -> AnnouncedSends | None:
+        connection = self.connections.get(inode)
+        return connection.sends if connection is not None else None
+
+    def _connection_of(self, call: Notification) -> ProxiedConnection | None:
+        return self.connections.get(inode_of(call.thread_id, call.int_argument(0)))
+
+    def _on_connect(self, call: Notification) -> None:
+        connection = self._connection_of(call)
+        if connection is None:
+            self.redirector.on_connect(call)
+        elif connection.redirection.was_interrupted:
+            connection.redirection.was_interrupted = not call.finish()
+        else:  # Some clients call connect() again to learn how the first call has ended.
+            call.proceed()
+
+    def _on_getpeername(self, call: Notification) -> None:
+        """Report the address that the caller connected to, and not the proxy's."""
+        connection = self._connection_of(call)
+        if connection is None:
+            call.proceed()
+            return
+        sockaddr = connection.redirection.destination.sockaddr
+        _, address_pointer, size_pointer, *_ = call.arguments
+        (capacity_bytes,) = _SOCKLEN.unpack(read_memory(call.thread_id, size_pointer, _SOCKLEN.size))
+        if call.is_waiting():
+            write_memory(call.thread_id, address_pointer, sockaddr[:capacity_bytes])
+            write_memory(call.thread_id, size_pointer, _SOCKLEN.pack(len(sockaddr)))
+            call.finish()
+
+    def _on_setsockopt(self, call: Notification) -> None:
+        if (connection := self._connection_of(call)) is not None:
+            connection.redirection.options.update(call)
+        call.proceed()
+
+    def _on_unannounced_send(self, call: Notification) -> None:
+        if self._dumps.complete(call):
+            return
+        connection = self._connection_of(call)
+        if connection is not None:
+            self._journal.read()
+        if connection is None or connection.sends.is_in_driver_call:
+            call.proceed()
+            return
+        connection.drain()  # An earlier request that expects no reply must not be merged with this one.
+        if connection.is_inside_request:
+            call.proceed()
+            return
+        status = thread_status(call.thread_id)
+        connection.sends.pid = status.pid
+        can_dump = status.pid in self._journal.hooked_pids and status.handles(
+            journal_format.STACK_DUMP_SIGNAL
+        )
+        if can_dump and self._journal.wants_stacks:
+            self._dumps.request(call, status.pid, partial(self._announce, connection))
+        else:
+            self._announce(connection, [])
+            call.proceed()
+
+    def _announce(self, connection: ProxiedConnection, frames: Frames) -> None:
+        stack = self._journal.shared_stack(frames)
+        connection.sends.add(Send(journal_format.UNKNOWN_SIZE, self._journal.scope, stack))

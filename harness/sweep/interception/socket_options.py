@@ -1,0 +1,40 @@
+"""The options of a client's socket that decide whether it can wait forever."""
+
+import socket
+import struct
+from dataclasses import dataclass
+
+from cutheal.harness.processes.seccomp import Notification
+from cutheal.harness.sweep.interception.threads import read_memory
+
+_TIMEVAL = struct.Struct("qq")
+
+
+@dataclass(slots=True)
+class SocketOptions:
+    """Read when the socket connects, and then updated from setsockopt().
+
+    The proxy cannot keep a descriptor to read them later, because the client's close() would send no FIN.
+    """
+
+    receive_timeout_s: float | None
+    has_keepalive: bool
+
+    @classmethod
+    def of(cls, sock: socket.socket) -> "SocketOptions":
+        """Read the options of a socket."""
+        timeout = sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, _TIMEVAL.size)
+        return cls(_seconds(timeout), bool(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)))
+
+    def update(self, call: Notification) -> None:
+        """Apply a setsockopt() at the level SOL_SOCKET."""
+        option, address = call.int_argument(2), call.arguments[3]
+        if option == socket.SO_RCVTIMEO and call.int_argument(4) >= _TIMEVAL.size:
+            self.receive_timeout_s = _seconds(read_memory(call.thread_id, address, _TIMEVAL.size))
+        elif option == socket.SO_KEEPALIVE:
+            self.has_keepalive = any(read_memory(call.thread_id, address, 4))
+
+
+def _seconds(timeval: bytes) -> float | None:
+    seconds, microseconds = _TIMEVAL.unpack(timeval)
+    return float(seconds + microseconds / 1e6) or None

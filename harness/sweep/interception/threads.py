@@ -1,0 +1,68 @@
+"""Reads the state of another process's threads from /proc. Each function raises OSError if it is gone.
+
+`os` is used instead of `pathlib`, which is several times slower, because a thread waits during these calls.
+"""
+
+import os
+from typing import NamedTuple
+
+
+class ThreadStatus(NamedTuple):
+    """Part of /proc/TID/status. In a signal mask, bit 0 stands for signal 1."""
+
+    pid: int
+    effective_uid: int
+    blocked_signals: int
+    caught_signals: int
+
+    def handles(self, signal_number: int) -> bool:
+        """Return whether this signal would run a handler in the thread now."""
+        return bool((self.caught_signals & ~self.blocked_signals) >> (signal_number - 1) & 1)
+
+
+def thread_status(thread_id: int) -> ThreadStatus:
+    """Return the status of a thread."""
+    descriptor = os.open(f"/proc/{thread_id}/status", os.O_RDONLY)
+    try:
+        text = os.read(descriptor, 65536)
+    finally:
+        os.close(descriptor)
+
+    def field(name: bytes) -> list[bytes]:
+        start = text.index(name) + len(name)
+        return text[start : text.index(b"\n", start)].split()
+
+    return ThreadStatus(
+        pid=int(field(b"\nTgid:")[0]),
+        effective_uid=int(field(b"\nUid:")[1]),
+        blocked_signals=int(field(b"\nSigBlk:")[0], 16),
+        caught_signals=int(field(b"\nSigCgt:")[0], 16),
+    )
+
+
+def inode_of(thread_id: int, descriptor: int) -> int:
+    """Return the inode behind a thread's descriptor, which identifies a socket across processes."""
+    return os.stat(f"/proc/{thread_id}/fd/{descriptor}").st_ino  # noqa: PTH116
+
+
+def shares_our_network(thread_id: int) -> bool:
+    """Return whether a thread is in this process's network namespace."""
+    return os.readlink(f"/proc/{thread_id}/ns/net") == os.readlink("/proc/thread-self/ns/net")  # noqa: PTH115
+
+
+def read_memory(thread_id: int, address: int, size_bytes: int) -> bytes:
+    """Read from a thread's memory."""
+    descriptor = os.open(f"/proc/{thread_id}/mem", os.O_RDONLY)
+    try:
+        return os.pread(descriptor, size_bytes, address)
+    finally:
+        os.close(descriptor)
+
+
+def write_memory(thread_id: int, address: int, data: bytes) -> None:
+    """Write to a thread's memory."""
+    descriptor = os.open(f"/proc/{thread_id}/mem", os.O_WRONLY)
+    try:
+        os.pwrite(descriptor, data, address)
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,61 @@
+"""Collects the commands of one request and the replies to them."""
+
+import hashlib
+import os
+from dataclasses import replace
+
+from cutheal.harness.sweep.protocols.byte_stream import Hasher
+from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, Reply
+
+COMMANDS_MAX = 100
+LABELS_MAX = 12
+
+_KEYED_HASH = hashlib.blake2b(digest_size=8, key=os.urandom(16))
+"""The key is random, so that nobody can guess a password from a digest in a report."""
+
+
+def new_hasher(start: bytes = b"") -> Hasher:
+    """Return a hash object for a digest that is comparable within this process."""
+    hasher = _KEYED_HASH.copy()
+    hasher.update(start)
+    return hasher
+
+
+class Exchange:
+    """One request and its reply, as far as they have been parsed."""
+
+    __slots__ = ("_hasher", "_labels", "commands", "effect", "expects_reply", "owed_replies", "reply")
+
+    def __init__(self) -> None:
+        self.commands: list[Command] = []
+        self.effect = CommandEffect.GOODBYE
+        self.expects_reply = False
+        self.owed_replies = 0
+        self.reply = Reply()
+        self._labels: dict[str, None] = {}
+        self._hasher = _KEYED_HASH.copy()
+
+    @property
+    def label(self) -> str:
+        """The distinct labels of the commands, in order."""
+        return "+".join(self._labels)
+
+    @property
+    def digest(self) -> bytes:
+        """A digest of all commands."""
+        return self._hasher.digest()
+
+    def add(self, command: Command) -> None:
+        """Add the next command."""
+        if len(self.commands) < COMMANDS_MAX:
+            self.commands.append(command)
+        if len(self._labels) < LABELS_MAX:
+            self._labels[command.label] = None
+        self.effect = max(self.effect, command.effect)
+        self._hasher.update(command.digest)
+
+    def set_last_digest(self, digest: bytes) -> None:
+        """Complete a command that was added with an empty digest, before all of its payload had arrived."""
+        if self.commands and not self.commands[-1].digest:
+            self.commands[-1] = replace(self.commands[-1], digest=digest)
+        self._hasher.update(digest)

@@ -1,0 +1,120 @@
+"""Parses HTTP/1.0 and HTTP/1.1.
+
+httptools is not used because its response parser cannot be told that a response to HEAD has no body.
+"""
+
+import re
+from typing import NamedTuple
+
+from cutheal.harness.sweep.protocols.byte_stream import ByteStream, Hasher, Reading
+from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
+from cutheal.harness.sweep.protocols.exchange import new_hasher
+from cutheal.harness.sweep.protocols.parser import MessageParser
+
+PATH_SEGMENTS_MAX = 8
+
+_REQUEST_LINE = re.compile(rb"([A-Z]{3,16}) (\S+) HTTP/1\.[01](?:\r\n|\Z)")
+_STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
+_ORIGIN = re.compile(r"\A[a-z]+://[^/]*")
+_PLAIN_SEGMENT = re.compile(r"|v\d{1,2}(?:\.\d+)?|(?:[._-]{0,2}[A-Za-z][a-z]{1,15}){1,5}+")
+"""A path segment that is made of words. Any other may be an identifier, which varies, or a secret."""
+_HEX_IDENTIFIER = re.compile(r"[a-f]{8,}")
+_IDEMPOTENCY_HEADER = re.compile(rb"idempoten|\Aif-match\Z|\Aif-none-match\Z|\Arepeatability-request-id\Z")
+_EFFECTS = {
+    **dict.fromkeys(("GET", "HEAD", "OPTIONS", "TRACE", "QUERY", "PROPFIND"), CommandEffect.READ),
+    **dict.fromkeys(("PUT", "DELETE"), CommandEffect.IDEMPOTENT_WRITE),
+    **dict.fromkeys(("POST", "PATCH"), CommandEffect.NON_IDEMPOTENT_WRITE),
+    "CONNECT": CommandEffect.HANDSHAKE,
+}
+
+
+class _Head(NamedTuple):
+    start_line: bytes
+    headers: dict[bytes, bytes]
+
+
+def starts_http(data: bytes) -> bool:
+    """Return whether a client's first bytes are an HTTP/1 request line."""
+    return _REQUEST_LINE.match(data) is not None
+
+
+def path_template(target: str) -> str:
+    """Return a request's path without its query, and with `{id}` for each segment that is not plain words."""
+    segments = _ORIGIN.sub("", target).partition("?")[0].split("/")[: PATH_SEGMENTS_MAX + 1]
+    return "/".join(
+        segment if _PLAIN_SEGMENT.fullmatch(segment) and not _HEX_IDENTIFIER.fullmatch(segment) else "{id}"
+        for segment in segments
+    )
+
+
+class HttpParser(MessageParser[str]):
+    """Follows an HTTP connection. Each owed response is remembered with the method of its request."""
+
+    protocol = WireProtocol.HTTP
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._ends_at_close = False
+
+    def end_replies(self) -> None:
+        """Complete a response that has neither a length nor chunks."""
+        if self._ends_at_close and self._owed:
+            self._settle_oldest()
+
+    def _read_request(self) -> Reading[bool]:
+        head = yield from _read_head(self._requests)
+        request_line = _REQUEST_LINE.match(head.start_line)
+        if request_line is None:
+            raise ValueError("malformed request line")
+        method, target = request_line[1].decode(), request_line[2]
+        effect = _EFFECTS.get(method, CommandEffect.UNKNOWN)
+        if effect is CommandEffect.NON_IDEMPOTENT_WRITE and any(
+            map(_IDEMPOTENCY_HEADER.search, head.headers)
+        ):
+            effect = CommandEffect.IDEMPOTENT_WRITE
+        self._exchange.add(Command(method, path_template(target.decode("latin-1")), effect, b""))
+        self._expect(method)
+        hasher = new_hasher(head.start_line)
+        self.may_await_server = b"expect" in head.headers
+        yield from _read_body(self._requests, head, hasher)
+        self.may_await_server = False
+        self._exchange.set_last_digest(hasher.digest())
+        return True
+
+    def _read_reply(self) -> Reading[None]:
+        head = yield from _read_head(self._replies)
+        status_line = _STATUS_LINE.match(head.start_line)
+        if status_line is None:
+            raise ValueError("malformed status line")
+        status = int(status_line[1])
+        if not self._owed or (status < 200 and status != 101):
+            return
+        exchange, method = self._owed[0]
+        exchange.reply.status = status
+        exchange.reply.is_error = status >= 400
+        if status == 101 or (method == "CONNECT" and status < 300):
+            self.next_protocol = WireProtocol.UNKNOWN
+        elif method != "HEAD" and status not in (204, 304):
+            self._ends_at_close = not head.headers.keys() & {b"content-length", b"transfer-encoding"}
+            while self._ends_at_close:
+                self._replies.pop_all()
+                yield
+            yield from _read_body(self._replies, head)
+        self._settle_oldest()
+
+
+def _read_head(stream: ByteStream) -> Reading[_Head]:
+    start_line, *lines = (yield from stream.until(b"\r\n\r\n")).lstrip().split(b"\r\n")
+    fields = (line.lower().partition(b":") for line in lines)
+    return _Head(start_line, {name: value for name, _, value in fields})
+
+
+def _read_body(stream: ByteStream, head: _Head, hasher: Hasher | None = None) -> Reading[None]:
+    if b"chunked" not in head.headers.get(b"transfer-encoding", b""):
+        yield from stream.payload(int(head.headers.get(b"content-length", 0)), 0, hasher)
+        return
+    while size_bytes := int((yield from stream.until()).partition(b";")[0], 16):
+        yield from stream.payload(size_bytes, 0, hasher)
+        yield from stream.exactly(2)
+    while (yield from stream.until()):  # Trailers end with an empty line.
+        pass

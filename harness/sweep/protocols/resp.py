@@ -1,0 +1,94 @@
+"""Parses RESP2 and RESP3, the protocol of Redis and Valkey."""
+
+from cutheal.harness.sweep.protocols.byte_stream import Hasher, Reading
+from cutheal.harness.sweep.protocols.commands import Command, WireProtocol
+from cutheal.harness.sweep.protocols.exchange import new_hasher
+from cutheal.harness.sweep.protocols.parser import MessageParser
+from cutheal.harness.sweep.protocols.redis_commands import HAS_SUBCOMMAND, effect_of
+
+_WORDS_KEPT = 9
+_WORD_BYTES_KEPT = 32
+
+_BLOBS = b"$!="
+_ELEMENTS_PER_ENTRY = {ord("*"): 1, ord("~"): 1, ord(">"): 1, ord("%"): 2, ord("|"): 2}
+_ATTRIBUTE = ord("|")
+_SCALARS = b"+-:_#,("
+_EMPTY_REPLIES = frozenset((b"_", b"$-1", b"*-1", b"*0", b"~0", b"%0"))
+_SUBSCRIPTION_EVENTS = frozenset(
+    prefix + event for prefix in (b"", b"p", b"s") for event in (b"message", b"subscribe", b"unsubscribe")
+)
+
+
+class RespParser(MessageParser[str]):
+    """Follows a connection to Redis. Each owed reply is remembered with the verb of its command."""
+
+    protocol = WireProtocol.REDIS
+
+    def _read_request(self) -> Reading[bool]:
+        hasher = new_hasher()
+        words = yield from self._read_words(hasher)
+        if not words:
+            return True
+        verb = _name(words[0])
+        subcommand = _name(words[1]) if verb in HAS_SUBCOMMAND and len(words) > 1 else None
+        self._exchange.add(Command(verb, subcommand, effect_of(verb, words[1:]), hasher.digest()))
+        self._expect(verb)
+        if verb in ("MONITOR", "PSYNC", "SYNC") or (verb, subcommand) == ("CLIENT", "REPLY"):
+            self.next_protocol = WireProtocol.UNKNOWN  # Replies no longer correspond to commands.
+        elif verb.endswith("SUBSCRIBE"):
+            self.is_subscribed = True
+        return True
+
+    def _read_words(self, hasher: Hasher) -> Reading[list[bytes]]:
+        stream = self._requests
+        line = yield from stream.until()
+        if not line.startswith(b"*"):
+            hasher.update(line)
+            return line.split()[:_WORDS_KEPT]
+        words: list[bytes] = []
+        for _ in range(int(line[1:])):
+            size_bytes = int((yield from stream.until())[1:])
+            word = yield from stream.payload(size_bytes + 2, _WORD_BYTES_KEPT, hasher)
+            if len(words) < _WORDS_KEPT:
+                words.append(word[:size_bytes])
+        return words
+
+    def _read_reply(self) -> Reading[None]:
+        header, first_blob = yield from self._read_value()
+        if not self._owed or header[0] == _ATTRIBUTE:
+            return
+        exchange, verb = self._owed[0]
+        is_event = self.is_subscribed and header.startswith(b"*") and first_blob in _SUBSCRIPTION_EVENTS
+        if (is_event or header.startswith(b">")) and _name(first_blob) != verb:
+            return  # The server pushed this by itself.
+        if verb in ("MULTI", "EXEC", "DISCARD", "RESET"):
+            self.is_in_transaction = verb == "MULTI"
+        exchange.reply.is_error |= header[0] in b"-!"
+        exchange.reply.is_empty = header in _EMPTY_REPLIES
+        self._settle_oldest()
+
+    def _read_value(self) -> Reading[tuple[bytes, bytes]]:
+        """Read a value with all that is nested in it. Return its first line and its first blob string."""
+        stream = self._replies
+        header = first_blob = None
+        unread_values = 1
+        while unread_values:
+            line = yield from stream.until()
+            header = header or line
+            unread_values -= 1
+            if line[0] in _BLOBS:
+                if (size_bytes := int(line[1:])) >= 0:
+                    blob = yield from stream.payload(size_bytes + 2, _WORD_BYTES_KEPT)
+                    first_blob = first_blob or blob[:size_bytes]
+            elif line[0] in _ELEMENTS_PER_ENTRY:
+                unread_values += max(0, int(line[1:])) * _ELEMENTS_PER_ENTRY[line[0]]
+                if line[0] == _ATTRIBUTE and line is not header:
+                    unread_values += 1  # An attribute precedes an element and does not count as one.
+            elif line[0] not in _SCALARS:
+                raise ValueError("unknown RESP type")
+        return header or b"", first_blob or b""
+
+
+def _name(word: bytes) -> str:
+    name = word.decode("latin-1").upper()
+    return name if name.isascii() and name.isprintable() else "?"

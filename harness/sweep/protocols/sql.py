@@ -1,0 +1,118 @@
+"""Finds the verb, the table and the effect of SQL statements, without a full parser.
+
+A statement counts as a non-idempotent write only if its text shows that it is one, because that verdict can
+lead to a finding. A statement that this module does not understand has an unknown effect.
+"""
+
+import re
+from dataclasses import replace
+
+from cutheal.harness.sweep.protocols.commands import Command, CommandEffect
+from cutheal.harness.sweep.protocols.exchange import new_hasher
+
+SQL_BYTES_KEPT = 64 * 1024
+
+_COMMENTS = r"--[^\n]*|/\*.*?(?:\*/|\Z)"
+_BACKSLASH_STRING = r"'(?:[^'\\]++|\\.?)*+(?:'|\Z)"
+_POSTGRESQL_NOISE = re.compile(
+    rf"{_COMMENTS}|\b[eE]{_BACKSLASH_STRING}|'[^']*+(?:'|\Z)|\$([A-Za-z_]\w*|)\$.*?(?:\$\1\$|\Z)", re.DOTALL
+)
+_MYSQL_NOISE = re.compile(rf'{_COMMENTS}|#[^\n]*|{_BACKSLASH_STRING}|"(?:[^"\\]++|\\.?)*+(?:"|\Z)', re.DOTALL)
+"""Comments and string literals. They are removed first, so that no data ends up in a label."""
+
+_VERB = re.compile(r"[\s(]*([a-z]+)")
+_WRITE_IN_CTE = re.compile(r"\b(insert(?=\s+into)|delete(?=\s+from)|update(?=\s+\S+\s+(?:\S+\s+){0,2}set\b))")
+_TABLE_AFTER = {
+    "SELECT": r"\bfrom",
+    "DELETE": r"\bfrom",
+    "INSERT": r"\binto",
+    "REPLACE": r"\binto",
+    "MERGE": r"\binto",
+    "UPDATE": r"\bupdate(?:\s+(?:only|ignore|low_priority))*",
+    "COPY": r"\bcopy",
+    "TRUNCATE": r"\btruncate(?:\s+table)?",
+}
+_TABLES = {verb: re.compile(rf"{prefix}\s+([a-z_][\w.$]*)") for verb, prefix in _TABLE_AFTER.items()}
+_CALLED_FUNCTION = re.compile(r"\s*select\s+(?:[\w\s,*]+\sfrom\s+)?(?:\w+\.)?(\w+)\s*\(")
+_PURE_FUNCTIONS = frozenset(
+    (
+        *("count", "sum", "min", "max", "avg", "exists", "coalesce", "cast", "distinct", "lower", "upper"),
+        *("now", "version", "database", "current_schema", "current_setting", "array_agg", "json_agg"),
+    )
+)
+_IGNORES_DUPLICATES = re.compile(
+    r"\bon\s+conflict\b|\bon\s+duplicate\s+key\b|\bignore\s+into\b|\bnot\s+exists\b"
+)
+_ASSIGNMENTS = re.compile(r"\b(?:set|key\s+update)\b(.*?)(?:\bwhere\b(.*))?\Z", re.DOTALL)
+_RELATIVE_ASSIGNMENT = re.compile(r"\b(\w+)\s*=[\s(]*(?:(?!excluded\.)\w+\.)?\1\s*(?:[-+*/]|\|\|)")
+
+_VERBS_BY_EFFECT = {
+    CommandEffect.CONTROL: """
+        BEGIN START COMMIT END ROLLBACK ABORT SAVEPOINT RELEASE SET RESET DISCARD PREPARE DEALLOCATE USE LOCK
+        UNLOCK LISTEN UNLISTEN DECLARE CLOSE
+    """,
+    CommandEffect.READ: "SELECT SHOW FETCH MOVE DESCRIBE DESC VALUES TABLE",
+    CommandEffect.IDEMPOTENT_WRITE: "DELETE REPLACE TRUNCATE CREATE DROP ALTER GRANT REVOKE COMMENT ANALYZE",
+}
+_EFFECTS = {verb: effect for effect, verbs in _VERBS_BY_EFFECT.items() for verb in verbs.split()}
+_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
+_ROLLBACK_TO_SAVEPOINT = re.compile(r"\s*rollback\s+(?:\w+\s+)?to\b")
+
+
+def sql_commands(sql: bytes, digest: bytes, *, is_mysql: bool) -> list[Command]:
+    """Return a command for each statement. `sql` may be cut off at `SQL_BYTES_KEPT`; `digest` covers all."""
+    noise = _MYSQL_NOISE if is_mysql else _POSTGRESQL_NOISE
+    text = noise.sub(" ", sql.decode(errors="replace")).lower().replace('"', "").replace("`", "")
+    statements = [statement for statement in text.split(";") if statement.strip()]
+    is_cut_off = len(sql) >= SQL_BYTES_KEPT
+    commands = []
+    for index, statement in enumerate(statements):
+        verb, table, effect = _classify(statement)
+        if is_cut_off and index == len(statements) - 1:
+            effect = CommandEffect.UNKNOWN  # ON CONFLICT, or further statements, may follow.
+        commands.append(Command(verb, table, effect, new_hasher(b"%d:%b" % (index, digest)).digest()))
+    return commands or [Command("EMPTY", None, CommandEffect.CONTROL, digest)]
+
+
+def with_parameters(statement: Command, parameters_digest: bytes) -> Command:
+    """Return the command that executes a prepared statement with these parameters."""
+    return replace(statement, digest=new_hasher(statement.digest + parameters_digest).digest())
+
+
+def preparation_of(statement: Command) -> Command:
+    """Return the command that only prepares a statement."""
+    return Command("PREPARE", statement.target, CommandEffect.CONTROL, statement.digest)
+
+
+def _classify(statement: str) -> tuple[str, str | None, CommandEffect]:
+    first_word = _VERB.match(statement)
+    verb = first_word[1].upper() if first_word else "SQL"
+    if verb == "WITH":
+        write = _WRITE_IN_CTE.search(statement)
+        verb, statement = (write[1].upper(), statement[write.start() :]) if write else ("SELECT", statement)
+    if verb == "SELECT" and (call := _CALLED_FUNCTION.match(statement)) and call[1] not in _PURE_FUNCTIONS:
+        return verb, f"{call[1]}()", CommandEffect.UNKNOWN
+    if _ROLLBACK_TO_SAVEPOINT.match(statement):
+        return "ROLLBACK TO", None, CommandEffect.CONTROL
+    table = _TABLES[verb].search(statement) if verb in _TABLES else None
+    return _SYNONYMS.get(verb, verb), table[1] if table else None, _effect(verb, statement)
+
+
+def _effect(verb: str, statement: str) -> CommandEffect:
+    if verb == "INSERT" and not _IGNORES_DUPLICATES.search(statement):
+        return CommandEffect.NON_IDEMPOTENT_WRITE
+    if verb in ("INSERT", "UPDATE"):
+        return _effect_of_assignments(statement)
+    if verb == "COPY":
+        return CommandEffect.READ if re.search(r"\bto\s+stdout\b", statement) else CommandEffect.UNKNOWN
+    return _EFFECTS.get(verb, CommandEffect.UNKNOWN)
+
+
+def _effect_of_assignments(statement: str) -> CommandEffect:
+    """`SET n = n + 1` is not idempotent, unless the condition tests a column that the statement changes."""
+    clauses = _ASSIGNMENTS.search(statement)
+    if clauses is None or not _RELATIVE_ASSIGNMENT.search(clauses[1]):
+        return CommandEffect.IDEMPOTENT_WRITE
+    assigned = set(re.findall(r"(\w+)\s*=", clauses[1]))
+    compared = set(re.findall(r"(\w+)\s*(?:=|!=|<>|\sis\b|\sin\b)", clauses[2] or ""))
+    return CommandEffect.UNKNOWN if assigned & compared else CommandEffect.NON_IDEMPOTENT_WRITE
