@@ -86,6 +86,7 @@ nav:
           - guides/namespaces.md
       - Inject faults:
           - guides/clusters.md
+          - guides/leaders.md
           - guides/triggers.md
           - guides/disks.md
           - guides/clocks.md
