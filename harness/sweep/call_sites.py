@@ -1,0 +1,181 @@
+"""Turns the stack of a request into a call site, with a key that survives edits to unrelated lines."""
+
+import hashlib
+import linecache
+import re
+import sysconfig
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+
+from cutheal.harness.sweep.results import CallSite, Fault, FaultKind, Frame, Server
+
+SITE_DEPTH = 2
+"""The number of project frames in a call site. With one, all callers of a shared helper would be one site."""
+
+SITE_KEY_LENGTH = 9
+
+_FAULT_CODES = {
+    FaultKind.LOSE_REQUEST: "1",
+    FaultKind.LOSE_REPLY: "2",
+    FaultKind.HALF_OPEN: "3",
+    FaultKind.LATE_REPLY: "4",
+    FaultKind.DEAD_CONNECTION: "5",
+}
+"""The last digit of a fault ID. Users store these IDs, so the digits never change."""
+
+_TEST_PATH = re.compile(r"(^|/)(tests?/|test_[^/]*$|[^/]*_test\.py$|tests\.py$|conftest\.py$)")
+_INSTALLED_PATH = re.compile(r".*/(?:site|dist)-packages/(.*)")
+_DEFINITION = re.compile(r"\s*(async\s+)?def\s")
+
+
+class Owner(Enum):
+    """Whose code a file is."""
+
+    PROJECT = auto()
+    TESTS = auto()
+    LIBRARY = auto()
+    STANDARD_LIBRARY = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Location:
+    """A frame of a stack.
+
+    Attributes:
+        frame: The frame as reports show it.
+        owner: Whose code it is.
+        identity: Its file, function and source text, which stay the same when other lines move.
+
+    """
+
+    frame: Frame
+    owner: Owner
+    identity: str
+
+
+def stable_key(*parts: object, length: int = 12) -> str:
+    """Return a short hexadecimal hash that is the same in every process."""
+    return hashlib.sha256("\0".join(map(str, parts)).encode(errors="replace")).hexdigest()[:length]
+
+
+def fault_at(site: CallSite, kind: FaultKind) -> Fault:
+    """Return the fault of this kind at a call site. Its ID is all that is needed to repeat it."""
+    return Fault(site.key + _FAULT_CODES[kind], kind)
+
+
+def parse_fault_id(text: str) -> tuple[str, FaultKind]:
+    """Return the site key and the kind of a fault.
+
+    Raises:
+        ValueError: The string is not a fault ID.
+
+    """
+    kinds = {code: kind for kind, code in _FAULT_CODES.items()}
+    if not re.fullmatch(f"[0-9a-f]{{{SITE_KEY_LENGTH}}}[{''.join(kinds)}]", text):
+        raise ValueError(f"expected a fault ID from a sweep's report, such as 3f9a1c07b2, got {text!r}")
+    return text[:-1], kinds[text[-1]]
+
+
+class Project:
+    """Tells the project's code from its tests and its libraries."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self._test_files: set[Path] = set()
+        self._locations: dict[tuple[str, int, str], Location] = {}
+        self._standard_library = Path(sysconfig.get_path("stdlib")).resolve()
+
+    def add_test_files(self, paths: Iterable[str]) -> None:
+        """Count the collected files as tests, whatever their names are."""
+        self._test_files |= {Path(path).resolve() for path in set(paths)}
+
+    def locate(self, filename: str, line: int, function: str) -> Location:
+        """Return the location of a frame."""
+        key = (filename, line, function)
+        if key not in self._locations:
+            path, owner = self._classify(filename)
+            frame = Frame(path, line, function, in_project=owner in (Owner.PROJECT, Owner.TESTS))
+            identity = f"{path}::{function}::{_source_identity(filename, line)}"
+            self._locations[key] = Location(frame, owner, identity)
+        return self._locations[key]
+
+    def _classify(self, filename: str) -> tuple[str, Owner]:
+        if filename.startswith("<"):
+            return filename, Owner.STANDARD_LIBRARY
+        path, root = Path(filename).resolve(), self.root.resolve()
+        if installed := _INSTALLED_PATH.match(filename):
+            # tox and `pip install .` run a copy of the project.
+            originals = [root / installed[1], root / "src" / installed[1]]
+            original = next((original for original in originals if original.is_file()), None)
+            if original is None:
+                return installed[1], Owner.LIBRARY
+            path = original
+        elif path.is_relative_to(self._standard_library):
+            return path.relative_to(self._standard_library).as_posix(), Owner.STANDARD_LIBRARY
+        if not path.is_relative_to(root):
+            return _import_path(path), Owner.LIBRARY
+        relative = path.relative_to(root).as_posix()
+        if path.parent.name == "bin" and path.suffix != ".py":  # a script of a virtual environment
+            return relative, Owner.LIBRARY
+        is_test = path in self._test_files or _TEST_PATH.search(relative)
+        return relative, Owner.TESTS if is_test else Owner.PROJECT
+
+
+def _import_path(path: Path) -> str:
+    """Return a module's path from its top-level package, which is the same on every machine."""
+    top = next((parent for parent in path.parents if not (parent / "__init__.py").exists()), path.parent)
+    return path.relative_to(top).as_posix()
+
+
+def _source_identity(filename: str, line: int) -> str:
+    """Return the text of a line, and how many equal lines precede it in its function."""
+    lines = linecache.getlines(filename)
+    if not 0 < line <= len(lines):
+        return ""
+    text = lines[line - 1].strip()
+    equal_lines = 0
+    for earlier in reversed(lines[: line - 1]):
+        if _DEFINITION.match(earlier):
+            break
+        equal_lines += earlier.strip() == text
+    return f"{text}::{equal_lines}"
+
+
+def project_callers(stack: Sequence[Location]) -> list[Location]:
+    """Return the project's frames that the test has called, innermost first."""
+    callers = []
+    for location in stack:
+        if location.owner is Owner.TESTS:
+            break
+        if location.owner is Owner.PROJECT:
+            callers.append(location)
+    return callers
+
+
+def is_sent_by_test(stack: Sequence[Location]) -> bool:
+    """Return whether the test itself used the client, so that no code of the project could see a fault."""
+    return not project_callers(stack) and any(location.owner is Owner.TESTS for location in stack)
+
+
+def client_library(stack: Sequence[Location]) -> str:
+    """Return the top-level package that sent a request, such as `redis`, or the project's own file."""
+    sender = next((location for location in stack if location.owner is not Owner.STANDARD_LIBRARY), None)
+    if sender is None:
+        return "unknown"
+    return sender.frame.path.partition("/")[0] if sender.owner is Owner.LIBRARY else sender.frame.path
+
+
+def call_site(server: Server, label: str, stack: Sequence[Location], endpoint: str | None) -> CallSite:
+    """Return the site of a request. Only without a project frame does the endpoint tell sites apart."""
+    callers = project_callers(stack)[:SITE_DEPTH]
+    place = [caller.identity for caller in callers] or [endpoint or ""]
+    key = stable_key(server.protocol, label, *place, length=SITE_KEY_LENGTH)
+    return CallSite(key, server, label, tuple(caller.frame for caller in callers), endpoint)
+
+
+def site_after_commit(site: CallSite, endpoint: str, commits: Sequence[str]) -> CallSite:
+    """Return the site of the first request after an endpoint's commit, where a fault splits its work."""
+    key = stable_key("after commit", site.key, endpoint, *commits, length=SITE_KEY_LENGTH)
+    return CallSite(key, site.server, site.label, site.frames, endpoint)

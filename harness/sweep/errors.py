@@ -1,0 +1,11 @@
+"""The errors that end a sweep."""
+
+from cutheal.errors import CuthealError
+
+
+class SweepInconclusive(CuthealError):
+    """The sweep cannot say anything about the project. The message says why."""
+
+
+class SweepInterrupted(CuthealError):
+    """The sweep is being stopped, so a worker has abandoned its run."""

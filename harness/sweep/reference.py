@@ -1,0 +1,95 @@
+"""The reference run: every selected test once, without faults, to learn the call sites."""
+
+import threading
+from collections import defaultdict
+from collections.abc import Sequence
+from itertools import zip_longest
+
+from rich.console import Console
+
+from cutheal.harness.sweep.errors import SweepInconclusive
+from cutheal.harness.sweep.interception.records import ServerRecord
+from cutheal.harness.sweep.messages import CollectedTest
+from cutheal.harness.sweep.plan import Plan
+from cutheal.harness.sweep.progress import show_progress
+from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.worker_pool import WorkerPool
+from cutheal.harness.sweep.worker_process import Worker
+
+
+def run_reference(pool: WorkerPool, console: Console) -> Plan:
+    """Start the workers, run all tests, and return what they sent.
+
+    Raises:
+        SweepInconclusive: pytest could not collect the tests, or selected none.
+
+    """
+    pool.on_each(Worker.start)
+    tests = list(pool.workers[0].tests.values())
+    if not tests:
+        raise SweepInconclusive("pytest selected no tests")
+    plan, lock = Plan(), threading.Lock()
+    for test in tests:
+        if test.uses_cutheal:
+            plan.add(Run(test.node_id, outcome="uses cutheal"))
+    usable = [test for test in tests if not test.uses_cutheal]
+    with show_progress(console, "reference run", len(usable)) as advance:
+
+        def run_batch(worker: Worker, batch: list[CollectedTest]) -> None:
+            for test, next_test in zip_longest(batch, batch[1:]):
+                with pool.exclusively(test):
+                    run = worker.run(test.node_id, next_test=next_test.node_id if next_test else None)
+                with lock:
+                    plan.add(run)
+                advance()
+
+        pool.share(_batches(usable, len(pool.workers)), run_batch)
+    return plan
+
+
+def _batches(tests: list[CollectedTest], workers: int) -> list[list[CollectedTest]]:
+    """One worker keeps pytest's order. Several take whole files, which share their module fixtures."""
+    if workers == 1:
+        return [tests]
+    by_file = defaultdict(list)
+    for test in tests:
+        by_file[test.xdist_group or test.path].append(test)
+    return list(by_file.values())
+
+
+def explain_no_sites(plan: Plan, servers: Sequence[ServerRecord]) -> str:
+    """Say why the reference run found nothing to try."""
+    reasons = []
+    if plan.excluded and not plan.timings:
+        example = plan.excluded[0]
+        reasons.append(f"no usable test passed; for example, {example.test} {example.reason}")
+    elif not plan.timings:
+        reasons.append("all tests were skipped")
+    elif plan.requests_of_unusable_tests:
+        reasons.append("the tests that send requests are skipped, or fail without a fault")
+    reasons += describe_bypassed(servers)
+    if plan.requests_of_tests:
+        reasons.append(
+            "the test files send their requests themselves, and only code outside of them gets faults"
+        )
+    elif plan.requests_outside_body and not reasons:
+        reasons.append("all requests were sent during setup or teardown, which get no faults")
+    if not reasons and servers:
+        reasons.append("the tests opened connections, but sent no requests on them")
+    elif not reasons:
+        reasons.append(
+            "the tests opened no TCP or Unix socket connection; a sweep needs real servers, and cannot see "
+            "mocks, SQLite or in-memory fakes"
+        )
+    return "found no call site to inject a fault at: " + "; ".join(reasons)
+
+
+def describe_bypassed(servers: Sequence[ServerRecord]) -> list[str]:
+    """Say which servers can get no faults, and why."""
+    return list(
+        dict.fromkeys(
+            f"connections to {server.address} were not intercepted, because {server.bypass_reason}"
+            for server in servers
+            if server.bypassed_connections and not server.proxied_connections
+        )
+    )

@@ -1,0 +1,30 @@
+"""The settings of a sweep."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from cutheal.harness.sweep.findings import ReproduceCommand
+from cutheal.harness.sweep.worker_process import WorkerSettings
+
+
+@dataclass(frozen=True, kw_only=True)
+class SweepSettings:
+    """What to sweep, and how.
+
+    Attributes:
+        root: pytest's root directory.
+        workers: The value of `-n`. With 0, one worker runs and does not pose as an xdist worker.
+        distribution: The value of `--dist`.
+        budget_real_s: No call site is begun this long after the reference run.
+        only: Selects call sites by a part of their description.
+
+    """
+
+    root: Path
+    worker: WorkerSettings
+    reproduce: ReproduceCommand
+    workers: int = 0
+    distribution: str = "no"
+    is_deep: bool = False
+    budget_real_s: float = 600.0
+    only: str = ""

@@ -1,0 +1,116 @@
+"""Runs a whole sweep: the reference run, and then the faults."""
+
+import threading
+import uuid
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+
+from rich.console import Console
+
+from cutheal.clock import monotonic
+from cutheal.harness.sweep.call_sites import Project
+from cutheal.harness.sweep.errors import SweepInconclusive
+from cutheal.harness.sweep.fault_phase import FaultPhase
+from cutheal.harness.sweep.findings import group_by_cause
+from cutheal.harness.sweep.interception.records import ServerRecord
+from cutheal.harness.sweep.plan import Plan, PlannedSite, matches_filter
+from cutheal.harness.sweep.recorder import server_of
+from cutheal.harness.sweep.reference import explain_no_sites, run_reference
+from cutheal.harness.sweep.results import (
+    ServerTraffic,
+    SweepResult,
+)
+from cutheal.harness.sweep.settings import SweepSettings
+from cutheal.harness.sweep.worker_pool import WorkerPool
+from cutheal.harness.sweep.worker_process import Worker
+
+
+def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
+    """Run a sweep. After Ctrl-C, the result has what was found so far.
+
+    Raises:
+        InterceptionUnavailable: This machine cannot intercept connections.
+        SweepInconclusive: There is nothing to inject a fault into.
+
+    """
+    started_at = monotonic()
+    project = Project(settings.root)
+    with _start_pool(settings, project) as pool:
+        plan = run_reference(pool, console)
+        reference_real_s = monotonic() - started_at
+        servers = [server for worker in pool.workers for server in worker.interceptor.servers()]
+        sites = _select_sites(plan, servers, settings.only)
+        console.print(_safety_notice(sites))
+        faults = FaultPhase(settings, project, pool, plan, sites)
+        is_interrupted = False
+        try:
+            faults.run(console)
+        except KeyboardInterrupt:
+            is_interrupted = True
+    return SweepResult(
+        root=str(settings.root),
+        is_deep=settings.is_deep,
+        is_interrupted=is_interrupted,
+        tests=plan.tests,
+        excluded_tests=tuple(plan.excluded),
+        servers=_traffic(plan, sites, servers),
+        sites=tuple(faults.sites.values()),
+        groups=group_by_cause(faults.findings),
+        advice=tuple(sorted(faults.advice, key=lambda advice: (advice.kind, advice.site.server))),
+        unconfirmed=tuple(faults.unconfirmed),
+        fault_runs=sum(history.fault_runs for history in faults.histories.values()),
+        control_runs=sum(history.control_runs for history in faults.histories.values()),
+        reference_real_s=reference_real_s,
+        duration_real_s=monotonic() - started_at,
+    )
+
+
+@contextmanager
+def _start_pool(settings: SweepSettings, project: Project) -> Iterator[WorkerPool]:
+    worker_settings = [settings.worker]
+    if settings.workers:
+        shared: dict[str, str | int] = {"workercount": settings.workers, "testrunuid": uuid.uuid4().hex}
+        inputs = [shared | {"workerid": f"gw{number}"} for number in range(settings.workers)]
+        worker_settings = [replace(settings.worker, xdist_input=xdist_input) for xdist_input in inputs]
+    stopping = threading.Event()
+    with ExitStack() as stack:
+        workers = [stack.enter_context(Worker(item, project, stopping)) for item in worker_settings]
+        pool = WorkerPool(workers, stopping, settings.distribution)
+        stack.callback(pool.on_each, Worker.stop)
+        yield pool
+
+
+def _select_sites(plan: Plan, servers: Sequence[ServerRecord], only: str) -> list[PlannedSite]:
+    sites = plan.sites()
+    if not sites:
+        raise SweepInconclusive(explain_no_sites(plan, servers))
+    selected = [planned for planned in sites if matches_filter(planned.site, only)]
+    if not selected:
+        raise SweepInconclusive(f"--cutheal-sweep-only={only} matches none of the {len(sites):,} call sites")
+    return selected
+
+
+def _safety_notice(sites: Sequence[PlannedSite]) -> str:
+    servers = [str(server) for server in sorted({planned.site.server for planned in sites})]
+    listed = ", ".join(servers[:4]) + (f" and {len(servers) - 4} more" if len(servers) > 4 else "")
+    return (
+        f"Injecting faults into requests to {listed}.\n"
+        "Interrupted tests can leave data behind, and faults can repeat writes. Press Ctrl-C to stop."
+    )
+
+
+def _traffic(
+    plan: Plan, sites: Sequence[PlannedSite], servers: Sequence[ServerRecord]
+) -> tuple[ServerTraffic, ...]:
+    site_counts = Counter(planned.site.server for planned in sites)
+    faulted = [
+        ServerTraffic(server, count, site_counts[server]) for server, count in plan.traffic.most_common()
+    ]
+    bypassed = {
+        server_of(server.protocol, server.address)
+        for server in servers
+        if server.bypassed_connections and not server.proxied_connections
+    }
+    return (*faulted, *(ServerTraffic(server, 0, 0, is_faulted=False) for server in sorted(bypassed)))

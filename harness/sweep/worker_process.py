@@ -1,0 +1,260 @@
+"""A long-lived pytest process whose connections are intercepted. It is replaced after a hang or a crash.
+
+Session fixtures, such as a database with its migrations, are therefore set up once and not for each run.
+"""
+
+import math
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from cutheal.clock import monotonic
+from cutheal.harness.processes import process_tree
+from cutheal.harness.processes.run_directories import temporary_directory
+from cutheal.harness.sweep import messages
+from cutheal.harness.sweep.call_sites import Project
+from cutheal.harness.sweep.errors import SweepInconclusive, SweepInterrupted
+from cutheal.harness.sweep.interception.interceptor import Interceptor
+from cutheal.harness.sweep.recorder import PATIENCE_REAL_S, Recorder
+from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.targets import Target
+
+FIXTURE_LIMIT_REAL_S = 600.0
+"""How long collection and fixtures may take, which may pull images and run migrations."""
+
+UNTIMED_BODY_LIMIT_REAL_S = 120.0
+"""How long the body of a test may take when its usual duration is not known yet."""
+
+HANG_GRACE_REAL_S = 10.0
+HANG_FACTOR = 3
+"""A test hangs if it exceeds this multiple of its usual duration by `HANG_GRACE_REAL_S`."""
+
+EXIT_LIMIT_REAL_S = 60.0
+INTERRUPTED_EXIT_LIMIT_REAL_S = 5.0
+POLL_REAL_S = 0.05
+LOG_TAIL_LINES = 30
+
+
+@dataclass(frozen=True, kw_only=True)
+class WorkerSettings:
+    """How to start a worker.
+
+    Attributes:
+        arguments: pytest's command-line arguments.
+        directory: The working directory.
+        other_servers: The servers on other machines that may get faults.
+        keeps_bodies: Whether the start of each request is recorded.
+        uses_terminal: Whether the worker shares our terminal, for a debugger. It then has no time limits.
+        xdist_input: pytest-xdist's description of this worker, if there are several.
+
+    """
+
+    arguments: Sequence[str]
+    directory: Path
+    other_servers: Sequence[str] = ()
+    keeps_bodies: bool = False
+    uses_terminal: bool = False
+    xdist_input: Mapping[str, str | int] = field(default_factory=dict)
+
+
+class Worker:
+    """Runs tests one at a time, and starts its process whenever it has none."""
+
+    def __init__(self, settings: WorkerSettings, project: Project, stopping: threading.Event) -> None:
+        self.interceptor = Interceptor(
+            other_servers=settings.other_servers,
+            keeps_previews=settings.keeps_bodies,
+            late_reply_s=PATIENCE_REAL_S * 1.5,
+        )
+        self.tests: dict[str, messages.CollectedTest] = {}
+        self._settings = settings
+        self._project = project
+        self._stopping = stopping
+        self._resources = ExitStack()
+        self._process: subprocess.Popen[bytes] | None = None
+        self._only_files: tuple[str, ...] = ()
+        self._is_busy = False
+        self._is_new = True
+        self._needs_reset = False
+
+    def __enter__(self) -> Self:
+        with ExitStack() as resources:
+            resources.enter_context(self.interceptor)
+            self._log = resources.enter_context(temporary_directory("sweep")) / "worker.log"
+            resources.callback(self.stop)
+            self._resources = resources.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._resources.close()
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the next run will use the same process as the last one."""
+        return self._process is not None
+
+    def start(self, only_files: Sequence[str] = ()) -> None:
+        """Start a new process, and wait until it has collected the tests.
+
+        Raises:
+            SweepInconclusive: pytest ended or hung before that.
+
+        """
+        self.stop()
+        self._only_files = tuple(only_files)
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            self._process = self._spawn(theirs.fileno())
+            self._channel: messages.Channel[messages.FromWorker] = messages.Channel(
+                ours.detach(), msgspec.msgpack.Decoder(messages.FromWorker)
+            )
+        self._is_busy = self._is_new = True
+        message = None
+        with suppress(TimeoutError):
+            message = self._receive(self._deadline(FIXTURE_LIMIT_REAL_S))
+        if not isinstance(message, messages.Collected):
+            self._is_busy = not self._is_readable(0)  # It is exiting if it has closed the channel.
+            self.stop()
+            raise SweepInconclusive(f"pytest stopped before it ran a test{self.log_tail()}")
+        self._is_busy = False
+        self.tests |= {test.node_id: test for test in message.tests}
+        self._project.add_test_files(test.path for test in message.tests)
+
+    def _spawn(self, channel_fd: int) -> "subprocess.Popen[bytes]":
+        settings = self._settings
+        setup = messages.WorkerSetup(channel_fd, self._only_files, dict(settings.xdist_input))
+        environment = os.environ | {messages.WORKER_VARIABLE: msgspec.json.encode(setup).decode()}
+        if xdist := settings.xdist_input:
+            environment["PYTEST_XDIST_WORKER"] = str(xdist["workerid"])
+            environment["PYTEST_XDIST_WORKER_COUNT"] = str(xdist["workercount"])
+            environment["PYTEST_XDIST_TESTRUNUID"] = str(xdist["testrunuid"])
+        # `python -m pytest` puts the working directory on the import path, and `pytest` does not.
+        keeps_path = [] if str(settings.directory) in sys.path[:2] or "" in sys.path[:2] else ["-P"]
+        command = [sys.executable, *keeps_path, "-m", "pytest", *settings.arguments]
+        with self._log.open("wb") as log:
+            detached = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "start_new_session": True}
+            return self.interceptor.start(
+                command,
+                env=environment,
+                cwd=settings.directory,
+                pass_fds=(channel_fd,),
+                **({} if settings.uses_terminal else detached),
+            )
+
+    def run(
+        self,
+        test: str,
+        target: Target | None = None,
+        *,
+        usual: Run | None = None,
+        next_test: str | None = None,
+        is_reported: bool = False,
+    ) -> Run:
+        """Run a test, with a fault if there is a target. `usual` is a run that tells how long it takes.
+
+        Raises:
+            SweepInconclusive: The project's reset hook failed.
+            SweepInterrupted: The sweep is being stopped.
+
+        """
+        if self._process is None:
+            self.start(self._only_files)
+        recorder = Recorder(test, target, self._project, self.interceptor)
+        command = messages.RunTest(test, next_test, self._needs_reset, is_reported, target is not None)
+        self._is_busy = True
+        self._channel.send(command)
+        try:
+            self._follow(recorder, usual)
+        except TimeoutError:
+            recorder.run.outcome = "hung"
+        finally:
+            run = recorder.finish()
+        self._is_new = False
+        self._needs_reset = target is not None or self._is_busy
+        if self._is_busy:
+            self.stop()
+        return run
+
+    def _follow(self, recorder: Recorder, usual: Run | None) -> None:
+        """Respond to the worker until the test has ended, or the worker has died."""
+        body_limit, fixture_limit = UNTIMED_BODY_LIMIT_REAL_S, FIXTURE_LIMIT_REAL_S
+        if usual is not None:
+            body_limit = HANG_GRACE_REAL_S + HANG_FACTOR * usual.body_real_s
+            fixture_limit = 3 * HANG_GRACE_REAL_S + HANG_FACTOR * usual.total_real_s
+        if recorder.run.fault in (FaultKind.HALF_OPEN, FaultKind.LATE_REPLY):
+            body_limit += PATIENCE_REAL_S
+        deadline = self._deadline(FIXTURE_LIMIT_REAL_S if self._is_new else fixture_limit)
+        while (message := self._receive(deadline, recorder)) is not None:
+            if isinstance(message, messages.RunFinished):
+                run = recorder.run
+                run.outcome, run.failures, run.reports = message.outcome, message.failures, message.reports
+                self._is_busy = False
+                return
+            if isinstance(message, messages.ResetFailed):
+                self._is_busy = False
+                raise SweepInconclusive(f"pytest_cutheal_sweep_reset failed:\n{message.traceback.rstrip()}")
+            assert not isinstance(message, messages.Collected)
+            recorder.handle(message)
+            if isinstance(message, messages.BodyChanged):
+                deadline = self._deadline(body_limit if message.is_running else fixture_limit)
+            self._channel.send(messages.Proceed())
+
+    def _deadline(self, limit_real_s: float) -> float:
+        return math.inf if self._settings.uses_terminal else monotonic() + limit_real_s
+
+    def _receive(self, deadline: float, recorder: Recorder | None = None) -> messages.FromWorker | None:
+        assert self._process is not None
+        while not self._stopping.is_set():
+            if self._is_readable(POLL_REAL_S):
+                return self._channel.receive()
+            if self._process.poll() is not None:  # A forked child can keep the channel open.
+                return None
+            if monotonic() > deadline:
+                raise TimeoutError
+            if recorder is not None:
+                recorder.watch_silent_connection()
+        raise SweepInterrupted
+
+    def _is_readable(self, within_real_s: float) -> bool:
+        poller = select.poll()
+        poller.register(self._channel.fd, select.POLLIN)
+        return bool(poller.poll(within_real_s * 1000))
+
+    def stop(self) -> None:
+        """End the process. It first gets a chance to tear down its session fixtures."""
+        process, self._process = self._process, None
+        if process is None:
+            return
+        try:
+            os.close(self._channel.fd)
+            if self._is_busy:
+                process.send_signal(signal.SIGINT)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(INTERRUPTED_EXIT_LIMIT_REAL_S if self._is_busy else EXIT_LIMIT_REAL_S)
+        finally:
+            if process.poll() is None:
+                descendants = process_tree.descendants(process.pid)
+                process.kill()
+                process_tree.send(signal.SIGKILL, descendants)
+            if not self._settings.uses_terminal:
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+            self._is_busy = False
+
+    def log_tail(self) -> str:
+        """Return the end of the last process's output, as the continuation of an error message."""
+        lines = self._log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
+        return "; its last output was:\n" + "\n".join(lines[-LOG_TAIL_LINES:]) if lines else ""

@@ -1,0 +1,130 @@
+"""`--cutheal-fault` and the `sweep_fault` mark, which run a test with one fault."""
+
+import pytest
+
+from tests.sweep.sample_project import PytestRun, SampleProject
+
+pytestmark = pytest.mark.takes_long
+
+PINNED = "checks/pinned_checks.py"
+
+MARKED_TESTS = """
+import os, pathlib, pytest, redis
+from shop import stock
+
+def filters():
+    status = pathlib.Path("/proc/self/status").read_text()
+    return status.partition("Seccomp_filters:")[2].split()[0]
+
+@pytest.fixture(scope="session")
+def exclusive():
+    pathlib.Path("in use").touch(exist_ok=False)
+    yield
+    pathlib.Path("in use").unlink()
+
+def test_unmarked(exclusive):
+    assert filters() == os.environ["FILTERS_OF_PARENT"]
+
+@pytest.mark.sweep_fault("lose_reply", at="shop/stock.py", request="SET")
+def test_survives(exclusive):
+    assert filters() != os.environ["FILTERS_OF_PARENT"]
+    assert stock.correct_lock("a")
+
+@pytest.mark.sweep_fault("lose_reply", at="shop/stock.py::buggy_lock")
+def test_fails_its_assertion():
+    assert stock.buggy_lock("a")
+
+@pytest.mark.sweep_fault("lose_reply", request="INCRBY")
+def test_writes_twice():
+    stock.buggy_count_view("a")
+
+@pytest.mark.xfail(strict=True)
+@pytest.mark.sweep_fault("lose_reply", request="INCRBY")
+def test_known_bug():
+    stock.buggy_count_view("a")
+
+@pytest.mark.sweep_fault("lose_request", occurrence=3)
+def test_expects_the_error():
+    with pytest.raises(redis.ConnectionError):
+        stock.correct_count_without_retry("a")
+    assert stock.store.get("views:a") == b"2"
+
+@pytest.mark.sweep_fault("lose_reply", request="LPUSH")
+def test_never_fires():
+    assert stock.correct_lock("a")
+
+@pytest.mark.xfail
+@pytest.mark.sweep_fault("lose_reply", request="LPUSH")
+def test_never_fires_despite_xfail():
+    assert False
+
+@pytest.mark.sweep_fault("lose_everything")
+def test_unknown_fault(): pass
+
+@pytest.mark.sweep_fault("lose_reply", where="shop/stock.py")
+def test_unknown_argument(): pass
+
+@pytest.mark.skip
+@pytest.mark.sweep_fault("lose_reply")
+def test_skipped(): pass
+
+@pytest.mark.sweep_fault("lose_reply")
+def test_skips_itself(): pytest.skip()
+"""
+
+EXPECTED_OUTCOMES = {
+    "test_unmarked": "PASSED",
+    "test_survives": "PASSED",
+    "test_fails_its_assertion": "FAILED",
+    "test_writes_twice": "FAILED",
+    "test_known_bug": "XFAIL",
+    "test_expects_the_error": "PASSED",
+    "test_never_fires": "FAILED",
+    "test_never_fires_despite_xfail": "FAILED",
+    "test_unknown_fault": "ERROR",
+    "test_unknown_argument": "ERROR",
+    "test_skipped": "SKIPPED",
+    "test_skips_itself": "SKIPPED",
+}
+
+
+def outcomes(run: PytestRun) -> dict[str, str]:
+    """Parse the lines of `-v`, with or without xdist."""
+    found = {}
+    for words in (line.split() for line in run.output.partition("= ERRORS =")[0].splitlines()):
+        tests = [word.partition("::")[2] for word in words if word.startswith(f"{PINNED}::")]
+        found |= {test: word for test in tests for word in words if word in EXPECTED_OUTCOMES.values()}
+    return found
+
+
+@pytest.mark.parametrize("arguments", [[], ["-n1"]])
+def test_a_marked_test_passes_only_if_its_fault_fires_and_does_no_harm(
+    shop: SampleProject, arguments: list[str]
+) -> None:
+    with open("/proc/self/status") as status:  # noqa: PTH123
+        shop.environment["FILTERS_OF_PARENT"] = status.read().partition("Seccomp_filters:")[2].split()[0]
+    shop.write(PINNED, MARKED_TESTS)
+    assert outcomes(shop.pytest(PINNED, "-v", *arguments)) == EXPECTED_OUTCOMES
+
+
+def test_a_finding_can_be_repeated_debugged_and_pinned_until_it_is_fixed(shop: SampleProject) -> None:
+    test = "checks/stock_checks.py::test_buggy_lock"
+    finding = shop.sweep(test, "-o", "xfail_strict=true").finding_in("test_buggy_lock")
+    assert "xfail_strict=true" in finding["reproduce"]
+    assert shop.reproduce(finding).exit_code == 1
+    debugged = shop.reproduce(finding, "--pdb", typed="p 'lock is ' + stock.store.get('sku').decode()\nc\n")
+    assert "lock is locked" in debugged.output
+    assert debugged.exit_code == 1
+
+    shop.edit("checks/stock_checks.py", "def test_buggy_lock", f"{finding['mark']}\ndef test_buggy_lock")
+    shop.edit("checks/stock_checks.py", "from shop", "import pytest\nfrom shop")
+    assert shop.pytest(test).exit_code == 1
+    retry = 'ConnectionError:\n        return bool(store.set(name, "locked", nx=True))'
+    shop.edit("shop/stock.py", retry, "ConnectionError:\n        return store.get(name) == b'locked'")
+    assert shop.pytest(test).exit_code == 0
+
+
+def test_a_fault_id_that_the_test_does_not_reach_fails_it(shop: SampleProject) -> None:
+    run = shop.pytest("checks/stock_checks.py::test_correct_lock", "--cutheal-fault=0123456782")
+    assert run.exit_code == 1
+    assert "never fired" in run.output
