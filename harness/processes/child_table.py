@@ -21,7 +21,7 @@ from cutheal.harness.processes.child_setup import STARTED_REPORT, run_forked
 from cutheal.harness.processes.coverage_support import coverage_is_active
 from cutheal.harness.processes.launch_spec import Exit, Launch
 from cutheal.harness.processes.launcher_protocol import ChildSpec, LauncherStart
-from cutheal.harness.processes.log_tail import last_lines
+from cutheal.harness.processes.log_tail import crash_message, last_lines
 from cutheal.harness.processes.waiting import WaitTimeout, wait_for
 
 LAST_LINES = 20
@@ -205,4 +205,5 @@ def _exit_of(child: _Child, wait_status: int) -> Exit:
         status=code if code >= 0 else None,
         signal=-code if code < 0 else None,
         last_lines=last_lines(Path(child.launch.log_path), LAST_LINES, child.log_begin),
+        crash_message=crash_message(Path(child.launch.log_path), child.log_begin) if code else None,
     )

@@ -79,6 +79,8 @@ class Exit(Struct, frozen=True, kw_only=True):
     status: int | None
     signal: int | None
     last_lines: tuple[str, ...]
+    crash_message: str | None = None
+    """The message of the panic or uncaught exception with whose stack trace its log ends."""
 
     def __str__(self) -> str:
         return f"{self.name} (pid {self.pid}) {self.cause}"

@@ -4,16 +4,15 @@ import os
 import re
 import resource
 import shutil
-from collections.abc import Sequence
 from pathlib import Path
 
 from cutheal.harness.excerpt import excerpt
+from cutheal.harness.processes.crash_reports import ends_in_stack_trace, find_crash_report
 
 _TAIL_BYTES = 64 * 1024
 
-_CRASH_PREFIX = "Fatal Python error: "
-_TRACEBACK_PREFIXES = ("  ", "Thread ", "Current thread ", "Extension modules: ")
-"""The prefixes of the lines that faulthandler writes after a fatal error."""
+_STACK_TRACE_BYTES = 8 * 1024 * 1024
+"""How much is read if the log ends in a stack trace, because Go may print the stacks of all goroutines."""
 
 _REQUESTED_STACK_DUMP = re.compile(rb"^Thread \d+:\n(?:  [^\n]*\n)+", re.MULTILINE)
 """Matches a stack dump that cutheal requested (see `cutheal.stacks`), which is not the process's own output.
@@ -25,29 +24,38 @@ _DISK_FULL = "(the disk is full, so later output could not be written)"
 def last_lines(path: Path, count: int, begin_bytes: int = 0) -> tuple[str, ...]:
     """Return up to `count` of the last lines that a process wrote after the offset `begin_bytes`.
 
-    If Python crashed, the lines start at the fatal error instead, because the bottom of the stack holds only
-    cutheal's own frames. If the disk is full, an extra line says so: that may have killed the process, which
-    could not log it.
+    If the log ends with a longer crash report, the lines are the start of that report, which names the cause.
+    If the disk is full, an extra line says so: that may have killed the process, which could not log it.
     """
     try:
-        tail = _REQUESTED_STACK_DUMP.sub(b"", _tail(path, begin_bytes))
+        lines = _read_lines(path, begin_bytes)
         disk_is_full = shutil.disk_usage(path).free == 0
     except FileNotFoundError:
         return ()
-    lines = tail.decode(errors="backslashreplace").expandtabs().splitlines()
-    begin = min(max(0, len(lines) - count), _crash_start(lines))
+    begin = max(0, len(lines) - count)
+    if crash := find_crash_report(lines):
+        begin = min(begin, crash.start)
     lines = [excerpt(line) for line in lines[begin : begin + count]]
     return (*lines, _DISK_FULL) if disk_is_full else tuple(lines)
 
 
-def _crash_start(lines: Sequence[str]) -> int:
-    """Return the index of the fatal error whose traceback ends the log, or `len(lines)` if there is none."""
-    crashes = [index for index, line in enumerate(lines) if line.startswith(_CRASH_PREFIX)]
-    if not crashes:
-        return len(lines)
-    start = crashes[-1]
-    is_at_end = all(not line or line.startswith(_TRACEBACK_PREFIXES) for line in lines[start + 1 :])
-    return start if is_at_end else len(lines)
+def crash_message(path: Path, begin_bytes: int = 0) -> str | None:
+    """Return the message of the crash report, such as a Go panic, with which a log ends."""
+    try:
+        crash = find_crash_report(_read_lines(path, begin_bytes))
+    except FileNotFoundError:
+        return None
+    return excerpt(crash.message) if crash else None
+
+
+def _read_lines(path: Path, begin_bytes: int) -> list[str]:
+    def read(size_bytes: int) -> list[str]:
+        tail = _REQUESTED_STACK_DUMP.sub(b"", _tail(path, begin_bytes, size_bytes))
+        return tail.decode(errors="backslashreplace").expandtabs().splitlines()
+
+    lines = read(_TAIL_BYTES)
+    is_cut_off = ends_in_stack_trace(lines) and find_crash_report(lines) is None
+    return read(_STACK_TRACE_BYTES) if is_cut_off else lines
 
 
 _EMFILE_TEXT = b"too many open files"
@@ -71,7 +79,7 @@ def lack_of_files(directory: Path, since_ns: int = 0) -> str | None:
     )
 
 
-def _tail(log: Path, begin_bytes: int = 0) -> bytes:
+def _tail(log: Path, begin_bytes: int = 0, size_bytes: int = _TAIL_BYTES) -> bytes:
     with log.open("rb") as file:
-        file.seek(max(begin_bytes, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
-        return file.read(_TAIL_BYTES)
+        file.seek(max(begin_bytes, file.seek(0, os.SEEK_END) - size_bytes))
+        return file.read(size_bytes)

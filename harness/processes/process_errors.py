@@ -26,7 +26,9 @@ class ProcessDied(CuthealError):
 
     def __init__(self, exit: Exit) -> None:  # noqa: A002 - the name is part of the public API
         log_lines = [line for line in exit.last_lines if not _ENGINE_USAGE_HINT.match(line)]
-        reason = f": {log_lines[-1].strip()}" if exit.status and log_lines else ""
+        last_line = log_lines[-1].strip() if exit.status and log_lines else None
+        cause = exit.crash_message or last_line
+        reason = f": {cause}" if cause else ""
         lines = ["its log ends with:", *log_lines, *_advice(exit)]
         super().__init__("\n    ".join([f"{exit}{reason}", *lines]))
         self.exit = exit
