@@ -243,13 +243,21 @@ def perform(writer: HistoryWriter, process: int | str, client: Client, call: Cal
     except (Refused, Indeterminate) as error:
         kind = Kind.FAIL if isinstance(error, Refused) else Kind.INFO
         for process_id, invocation in recorded:
-            writer.write(process_id, kind, invocation, error=str(error))
+            writer.write(
+                process_id, kind, invocation, error=str(error), served_by=_other_serving_node(client, node)
+            )
         return kind, str(error)
     has_result = call.f == "read" or (result is not None and call.f != "write_many")
     for process_id, invocation in recorded:
         completion = Call(f=invocation.f, key=invocation.key, value=result) if has_result else invocation
-        writer.write(process_id, Kind.OK, completion)
+        writer.write(process_id, Kind.OK, completion, served_by=_other_serving_node(client, node))
     return Kind.OK, result
+
+
+def _other_serving_node(client: Client, addressed_node: str) -> str | None:
+    """Return the node that served the last operation, if the client knows that it was another one."""
+    served_by: str | None = getattr(client, "served_by", None)
+    return None if served_by == addressed_node else served_by
 
 
 def read_each(writer: HistoryWriter, client: Client, keys: Sequence[str], *, within_real_s: float) -> None:

@@ -71,7 +71,7 @@ def format_operation(operation: Operation) -> str:
     if succeeded and (operation.f in RETURNING or operation.result not in (None, ABSENT, argument)):
         call += f" -> {abbreviate(operation.result)}"
 
-    on_node = f" on {operation.node}" if operation.node else ""
+    on_node = f" on {operation.serving_node}" if operation.serving_node else ""
     end = "?" if operation.returned is None else operation.returned
     details = [f"process {operation.process}{on_node}", f"events {operation.invoked}-{end}"]
     if not succeeded:

@@ -120,6 +120,17 @@ class Operation:
     """The node that received the request. Empty if the history does not say."""
     error: str = ""
     """Why the operation failed or is indeterminate."""
+    served_by: str = ""
+    """The node to which the client library took the request, if that is not `node`. No verdict uses it."""
+
+    @property
+    def serving_node(self) -> str:
+        """The node that messages name for the operation: `served_by`, or else `node`.
+
+        Example:
+            print(f"acknowledged by {write.serving_node}")
+        """
+        return self.served_by or self.node
 
     def ended_before(self, other: "Operation") -> bool:
         """Return whether this operation took effect before the other one was invoked.

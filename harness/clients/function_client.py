@@ -7,9 +7,10 @@ because a retried command could take effect twice.
 
 import re
 from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Any
 
+from cutheal.harness.clients.served_by import ServingNodeTracker
 from cutheal.harness.coroutines import CoroutineTimeout, resolve_awaitable
 from cutheal.harness.history import Call, Json
 from cutheal.harness.http_client import ApiError, HttpClient, Unreachable
@@ -51,6 +52,7 @@ class FunctionClient:
         indeterminate_errors: The exceptions after which the outcome of an operation is unknown. Any other
             exception is a bug in a function, and propagates.
         short_timeouts: Whether coroutines start with the short timeout of a search.
+        names_by_address: The name of the node at each `ip:port`, in case the library connects to other nodes.
 
     """
 
@@ -62,8 +64,10 @@ class FunctionClient:
         indeterminate_errors: Collection[type[Exception]],
         *,
         short_timeouts: bool = False,
+        names_by_address: Mapping[str, str] | None = None,
     ) -> None:
         self.asks = plan.name
+        self._tracker = ServingNodeTracker(names_by_address) if names_by_address else None
         self._functions = functions
         self._plan = plan
         self._connect = connect
@@ -78,8 +82,14 @@ class FunctionClient:
     def do(self, call: Call) -> Json:
         """Perform an operation, and return its result if it has one."""
         arguments = (call.key, call.value) if call.f in OPERATIONS_WITH_VALUE else (call.key,)
-        result = self.invoke(self._functions[call.f], *arguments)
+        with self._tracker.operation() if self._tracker else nullcontext():
+            result = self.invoke(self._functions[call.f], *arguments)
         return result if call.f in OPERATIONS_WITH_RESULT else None
+
+    @property
+    def served_by(self) -> str | None:
+        """The node that served the last operation, if that is known."""
+        return self._tracker.node if self._tracker else None
 
     def invoke(self, function: Callable[..., Any], *arguments: Json) -> Json:
         """Call a function with the connection, and return its result as a JSON value."""

@@ -64,10 +64,23 @@ class CheckedWorkload(ThreadedAsyncContext):
         self._plan = plan
         self._within_real_s = deployment.timeouts.real_s(within_s)
 
+        names_by_address = {
+            address: node.name
+            for node in cluster.nodes
+            for address in (node.address, node.plan.address, *node.plan.ports.values())
+        }
+
         def make_client(number: int) -> FunctionClient:
             node = nodes[number % len(nodes)]
             errors = cluster.program.no_answer
-            return FunctionClient(functions, node.plan, connect, errors, short_timeouts=cluster.is_quick)
+            return FunctionClient(
+                functions,
+                node.plan,
+                connect,
+                errors,
+                short_timeouts=cluster.is_quick,
+                names_by_address=names_by_address,
+            )
 
         self._clients = deque(map(make_client, range(len(nodes))))
         """The clients for setup and final reads. The last to respond is first: its node may lead."""

@@ -5,7 +5,19 @@ from difflib import get_close_matches
 
 from cutheal.harness.checkers.operation import BadOperation
 
-EVENT_FIELDS = ("index", "process", "type", "f", "key", "value", "time_ns", "time", "node", "error")
+EVENT_FIELDS = (
+    "index",
+    "process",
+    "type",
+    "f",
+    "key",
+    "value",
+    "time_ns",
+    "time",
+    "node",
+    "served_by",
+    "error",
+)
 """`time` is Jepsen's. It counts from the start of the run, and may go back slightly from line to line."""
 
 _MIN_SIMILARITY = 0.66

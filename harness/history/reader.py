@@ -209,6 +209,8 @@ class _HistoryBuilder:
         self._operations.complete(row, outcome, result, index=self._index, time_ns=self._time_ns)
         if "node" in event or "error" in event:
             self._operations.annotate(row, node=str(event.get("node", "")), error=str(event.get("error", "")))
+        if "served_by" in event:
+            self._operations.set_served_by(row, sys.intern(str(event["served_by"])))
 
     def _key(self, event: Event) -> Value:
         key = _hashable_field(event, "key")

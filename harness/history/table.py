@@ -26,6 +26,8 @@ class OperationTable(Sequence[Operation]):
         self._outcomes: list[Outcome] = []
         self._nodes: list[str] = []
         self._errors: list[str] = []
+        self._served_by: dict[int, str] = {}
+        """By row. Most histories have none."""
         self._invoked = array("q")
         self._returned = array("q")
         self._invoked_ns = array("q")
@@ -57,6 +59,7 @@ class OperationTable(Sequence[Operation]):
             returned_ns=None if returned_ns == _NONE else returned_ns,
             node=self._nodes[row],
             error=self._errors[row],
+            served_by=self._served_by.get(row if row >= 0 else row + len(self), ""),
         )
 
     def __eq__(self, other: object) -> bool:
@@ -112,6 +115,10 @@ class OperationTable(Sequence[Operation]):
         """Record the error of an operation, and its node unless the invocation named one."""
         self._nodes[row] = self._nodes[row] or node
         self._errors[row] = error
+
+    def set_served_by(self, row: int, node: str) -> None:
+        """Record the node to which the client library took an operation."""
+        self._served_by[row] = node
 
     def default_missing_values(self) -> None:
         """Treat omitted values as null, except an argument that was given only in the completion."""

@@ -147,7 +147,9 @@ def _from_finding(finding: Finding, model: str) -> ReportFinding:
     if finding.kind in CYCLE_MEANINGS:
         level = model.replace("-", " ")
         summary = f"{CYCLE_MEANINGS[finding.kind]}, which {level} forbids ({CYCLE_NAMES[finding.kind]})"
-    if nodes := dict.fromkeys(operation.node for operation in finding.operations if operation.node):
+    if nodes := dict.fromkeys(
+        operation.serving_node for operation in finding.operations if operation.serving_node
+    ):
         summary += f", on {' and '.join(nodes)}"
     # The operations of a loss are the lost writes, followed by the read that missed them.
     is_loss = finding.kind is Anomaly.LOST

@@ -164,7 +164,7 @@ def _describe_anomaly(finding: ReportFinding, timeline: Timeline) -> str:
     subject, verb = describe_request(write), "was"
     if finding.lost_count > 1:
         subject, verb = f"{subject} and {pluralize(finding.lost_count - 1, 'other write')}", "were"
-    by_node = f" by {write.node}" if write.node else ""
+    by_node = f" by {write.serving_node}" if write.serving_node else ""
     return f"{subject}, acknowledged{by_node} at {timeline.format_time(_end_ns(write))}, {verb} lost"
 
 
@@ -181,7 +181,7 @@ def _describe_context(finding: ReportFinding, timeline: Timeline) -> str | None:
     culprit, write = finding.culprit, finding.lost
     if write:
         active = fault_timeline.faults_at_loss(
-            timeline.faults, write.node, write.invoked_ns, _end_ns(culprit)
+            timeline.faults, write.serving_node, write.invoked_ns, _end_ns(culprit)
         )
     else:
         active = active_at(timeline.faults, culprit.invoked_ns, culprit.returned_ns)
@@ -199,10 +199,10 @@ def _why_leader_missed(write: Operation, leader: str, timeline: Timeline) -> str
         if span.until_ns is None or span.until_ns > max(span.since_ns, write.invoked_ns)
     ]
     blocked = {edge for span in active if span.cut in fault_timeline.BLOCKING_CUTS for edge in span.edges}
-    if (write.node, leader) in blocked:
-        if (leader, write.node) in blocked:
-            return f"{leader} was partitioned from {write.node}"
-        return f"{leader} received nothing from {write.node}"
+    if (write.serving_node, leader) in blocked:
+        if (leader, write.serving_node) in blocked:
+            return f"{leader} was partitioned from {write.serving_node}"
+        return f"{leader} received nothing from {write.serving_node}"
     outages = (describe_fault(span) for span in active if fault_timeline.makes_unavailable(span, leader))
     return next(outages, None)
 
@@ -240,7 +240,7 @@ def _events_between(timeline: Timeline, since_ns: int, until_ns: int) -> list[Ev
 
 
 def _transaction_events(name: str, operation: Operation) -> list[Event]:
-    on_node = f" on {operation.node}" if operation.node else ""
+    on_node = f" on {operation.serving_node}" if operation.serving_node else ""
     events = [Event(operation.invoked_ns, f"{name} began{on_node}")]
     if operation.returned_ns:
         events.append(Event(operation.returned_ns, f"{name} ended"))

@@ -35,7 +35,7 @@ def describe_effect(operation: Operation) -> str:
 
 def describe_response(operation: Operation) -> str:
     """Return the response that a client received, such as "s1 acknowledged write k1 = 5"."""
-    subject = operation.node or f"client {operation.process}"
+    subject = operation.serving_node or f"client {operation.process}"
     has_result = operation.f in RETURNING or operation.result not in (ABSENT, None, operation.value)
     if operation.f == "txn" or not has_result:
         return f"{subject} acknowledged {describe_request(operation)}"

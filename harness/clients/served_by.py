@@ -1,0 +1,108 @@
+"""Finds out which node served an operation, when a client library chooses the node itself.
+
+A client that is given the address of a Redis Sentinel, for example, sends its writes to the primary. An audit
+hook (PEP 578) reports the sockets that the client connects, and the kernel counts the bytes that each has
+received. A library that connects from C code, or from threads of its own, is not seen.
+"""
+
+import socket
+import struct
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import cache
+from typing import Any
+from weakref import ref
+
+_TCP_INFO = getattr(socket, "TCP_INFO", None) if sys.platform == "linux" else None
+_BYTES_RECEIVED = struct.Struct("=128xQ")
+"""The field `tcpi_bytes_received` of Linux's `struct tcp_info`."""
+
+
+@dataclass(slots=True)
+class _Connection:
+    node: str
+    socket: "ref[socket.socket]"
+    received_bytes: int = 0
+
+
+class ServingNodeTracker:
+    """Follows the connections of one client.
+
+    Args:
+        names_by_address: The name of the node at each `ip:port`.
+    """
+
+    def __init__(self, names_by_address: Mapping[str, str]) -> None:
+        _install_audit_hook()
+        self._names_by_address = names_by_address
+        self._connections: list[_Connection] = []
+        self.node: str | None = None
+        """The node that served the last operation, or None if that is unknown."""
+
+    @contextmanager
+    def operation(self) -> Iterator[None]:
+        """Set `node` to the node that the client uses inside the block.
+
+        If it uses several, the newest connection counts, because discovery and redirects come first.
+        """
+        known_count = len(self._connections)
+        token = _CURRENT.set(self)
+        try:
+            yield
+        finally:
+            _CURRENT.reset(token)
+            new_connections = self._connections[known_count:]
+            newly_connected_node = new_connections[-1].node if new_connections else None
+            responding_node = self._newest_responding_node()
+            # Without a response, the request most likely went where the previous one did.
+            self.node = newly_connected_node or responding_node or self.node
+
+    def on_connect(self, connecting: object, address: object) -> None:
+        """Follow a socket if it connects to a node."""
+        if not isinstance(connecting, socket.socket) or not isinstance(address, tuple):
+            return
+        node = self._names_by_address.get(":".join(map(str, address[:2])))
+        if node is not None:
+            self._connections.append(_Connection(node, ref(connecting)))
+
+    def _newest_responding_node(self) -> str | None:
+        """Return the node of the newest connection that has received data since the last call."""
+        node = None
+        still_open = []
+        for connection in self._connections:
+            received_bytes = _received_bytes(connection.socket())
+            if received_bytes is None:
+                continue
+            if received_bytes > connection.received_bytes:
+                node, connection.received_bytes = connection.node, received_bytes
+            still_open.append(connection)
+        self._connections = still_open
+        return node
+
+
+_CURRENT: ContextVar[ServingNodeTracker | None] = ContextVar("serving_node_tracker", default=None)
+
+
+@cache
+def _install_audit_hook() -> None:
+    """Install the hook once, because it cannot be removed."""
+    sys.addaudithook(_on_audit_event)
+
+
+def _on_audit_event(event: str, arguments: tuple[Any, ...]) -> None:
+    if event == "socket.connect" and (tracker := _CURRENT.get()) is not None:
+        tracker.on_connect(*arguments)
+
+
+def _received_bytes(connection: socket.socket | None) -> int | None:
+    """Return how many bytes a TCP socket has received, or None if it is closed or the kernel does not say."""
+    if connection is None or _TCP_INFO is None:
+        return None
+    try:
+        tcp_info = connection.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _BYTES_RECEIVED.size)
+        return int(_BYTES_RECEIVED.unpack(tcp_info)[0])
+    except (OSError, struct.error):
+        return None
