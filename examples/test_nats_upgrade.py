@@ -27,7 +27,8 @@ OPTIONS = """
 
 def connect(node):
     async def run(operation):
-        async with await nats.connect(f"nats://{node.address}", allow_reconnect=False) as client:
+        async with nats.NATS() as client:  # this also closes the socket of a failed handshake
+            await client.connect(f"nats://{node.address}", allow_reconnect=False)
             return await operation(client)
 
     return lambda operation: asyncio.run(run(operation))
