@@ -9,12 +9,15 @@ import json
 import re
 from collections import deque
 from collections.abc import Mapping
+from http import HTTPStatus
 from http.client import HTTPException
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
+from cutheal.clock import monotonic_ns
 from cutheal.errors import CuthealError
 from cutheal.harness.http_pool import ConnectionPool, HttpReply, NotConnected
+from cutheal.harness.own_requests import OwnRequests
 from cutheal.harness.request_count import note_request
 
 if TYPE_CHECKING:
@@ -84,6 +87,9 @@ class HttpClient:
         timeout_real_s: wall-clock seconds after which a request raises `Unreachable`.
     """
 
+    _own_requests: OwnRequests | None = None
+    """Where requests are recorded for the report. A node sets this on its `api`."""
+
     def __init__(self, url: str, timeout_real_s: float = TIMEOUT_REAL_S) -> None:
         self.url = url
         self._timeout_real_s = timeout_real_s
@@ -150,11 +156,14 @@ class HttpClient:
         """
         target = f"{path}?{urlencode(parameters, doseq=True)}" if parameters else path
         note_request()
+        since_ns = monotonic_ns()
         try:
             response = self._pool.send(method, target, headers, body)
         except (OSError, HTTPException) as error:
+            self._record(since_ns, method, target, None)
             message = f"{method} {self.url}{target}: no answer: {str(error) or type(error).__name__}"
             raise Unreachable(message, is_definite=isinstance(error, NotConnected)) from None
+        self._record(since_ns, method, target, response.status)
         if not response.is_ok:
             outcome = response.headers.get(OUTCOME_HEADER.lower(), "")
             raise ApiError(response.status, response.text.strip(), f"{method} {self.url}{path}", outcome)
@@ -227,6 +236,8 @@ class HttpClient:
         from requests import RequestException  # noqa: PLC0415 - the import takes 0.1 s
 
         note_request()
+        since_ns = monotonic_ns()
+        target = f"{path}?" if parameters else path
         try:
             response = self._session().request(
                 method,
@@ -238,12 +249,22 @@ class HttpClient:
                 allow_redirects=False,
             )
         except RequestException as error:
+            self._record(since_ns, method, target, None)
             message = f"{method} {self.url}{path}: no answer: {error}"
             raise Unreachable(message, is_definite=_failed_to_connect(error)) from None
+        self._record(since_ns, method, target, response.status_code)
         if not response.ok:
             outcome = response.headers.get(OUTCOME_HEADER, "")
             raise ApiError(response.status_code, response.text.strip(), f"{method} {self.url}{path}", outcome)
         return response
+
+    def _record(self, since_ns: int, method: str, target: str, status: int | None) -> None:
+        if self._own_requests is None:
+            return
+        path, has_query, _ = target.partition("?")
+        request = f"{method} {path}?..." if has_query else f"{method} {path}"
+        has_failed = status is None or status >= HTTPStatus.BAD_REQUEST
+        self._own_requests.record(since_ns, request, str(status or "no response"), has_failed=has_failed)
 
     def _call_with_body(
         self, method: str, path: str, parameters: dict[str, Any], body: str | bytes

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from cutheal._compat.members import with_released_members
-from cutheal.clock import monotonic
+from cutheal.clock import monotonic, monotonic_ns
 from cutheal.harness.cluster.data_directory import empty_directory
 from cutheal.harness.cluster.leader import RaftView, raft_view
 from cutheal.harness.cluster.node_base import UP, NodeBase
@@ -14,10 +14,10 @@ from cutheal.harness.cluster.startup import boot_timeout_hint, boot_timeout_s, l
 from cutheal.harness.disks.disk_control import LostPower
 from cutheal.harness.disks.mount import can_attach_for
 from cutheal.harness.faults.fault import ClockFault, require_integer
+from cutheal.harness.http_client import HttpClient
 from cutheal.harness.processes import Exit, ProcessDied
 from cutheal.harness.processes.engine import find_engine
 from cutheal.harness.processes.logs import LogFollower
-from cutheal.harness.processes.open_connections import leads_to
 from cutheal.harness.processes.ports import check_refused
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.processes.server_owner import Holder
@@ -49,11 +49,10 @@ class Node(NodeBase):
         Example:
             s1.api.post("/messages", "hello")
         """
-        with self._api_lock:
-            if self._api is None:
-                self._api = self._program.connect(self.plan)
-                self._api_is_connected = leads_to({self.plan.address, *self.plan.ports.values()})
-            return self._api
+        api = self._client.get(self._program, self.plan)
+        if not isinstance(api, HttpClient):  # That client records each of its requests itself.
+            self._client.own_requests.record(monotonic_ns())
+        return api
 
     @property
     def host(self) -> str:

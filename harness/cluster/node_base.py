@@ -10,13 +10,14 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from dataclasses import replace
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Self
 
 from msgspec import structs
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.data_directory import copy_directory, empty_directory
 from cutheal.harness.cluster.network import Network
+from cutheal.harness.cluster.node_client import NodeClient
 from cutheal.harness.cluster.node_clock import NodeClock
 from cutheal.harness.cluster.startup import summarize_view
 from cutheal.harness.faults.cause import with_cause
@@ -109,10 +110,7 @@ class NodeBase:
         """The process that we have begun to stop, whose exit is therefore not a crash."""
         self._is_command = False
         """Whether the node runs an external command, whose server may not be the process that we started."""
-        self._api: Any = None
-        self._api_lock = Lock()
-        self._api_is_connected = False
-        """Whether `connect` itself opened a connection, which makes the client useless after an exit."""
+        self._client = NodeClient()
         self._log_start = log.mark()
         self._log_searches: dict[str, LogFollower | None] = {}
         """The ongoing search for each pattern of `has_logged`, or None once it has been found."""
@@ -194,7 +192,7 @@ class NodeBase:
                 self.address = f"{self._local_plan.host}:{report.port}"
                 self._local_plan = _with_address(self._local_plan, self.address)
                 self.plan = self._links.reached(_with_address(self.plan, self.address))
-                self._discard_api()
+                self._client.discard()
             self._links.listening(self.name)  # This also starts forwarding the node's ports.
         return report.note
 
@@ -299,7 +297,8 @@ class NodeBase:
         self.conditions[:] = [(monotonic(), self.condition)]
         self._condition_labels.clear()
         self.power_seeds.clear()
-        self._discard_api()
+        self._client.own_requests.clear()
+        self._client.discard()
 
     def restore_data(self, copy: Path) -> None:
         """Replace the node's data with a copy. The node must be down."""
@@ -308,9 +307,7 @@ class NodeBase:
 
     def close(self) -> None:
         """Close the connections of the node's client."""
-        protocol.close_api(self._api)
-        if self._api_is_connected:
-            self._api = None
+        self._client.close()
 
     def _launch_plan(self) -> NodePlan:
         """Return the node's current configuration, with the addresses that its own process uses."""
@@ -329,16 +326,11 @@ class NodeBase:
         # Two versions often have the same name, which is that of their executable.
         is_same_name = program.name == self._program.name
         version = f"another version of {program.name}" if is_same_name else program.name
-        with self._api_lock:
-            self._program = program
-            self._discard_api()
+        self._program = program
+        self._client.discard()
         self._upgrade_times.append(monotonic())
         facts = FaultFacts(FaultKind.UPGRADE, nodes=(self.name,), detail=version)
         record_instant_fault(f"upgrade {self.name} to {version}", self._on_fault, facts=facts)
-
-    def _discard_api(self) -> None:
-        self.close()
-        self._api = None
 
     def _wrong_address_in_namespace(self) -> str | None:
         name, port = self.name, self._local_plan.port

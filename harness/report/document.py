@@ -29,10 +29,11 @@ from cutheal.harness.report.lanes import assign_lanes, first_client
 from cutheal.harness.report.leaders import Leadership, leaderships
 from cutheal.harness.report.node_logs import LoggedLine, SeenMessage
 from cutheal.harness.report.operation_phrases import describe_transaction
-from cutheal.harness.report.run_record import NodeRecord, Span
+from cutheal.harness.report.run_record import NodeRecord, RequestRecord, Span
 
 MAX_OPERATIONS = 100_000
 MAX_MESSAGES = 30_000
+MAX_REQUESTS = 10_000
 MAX_FINDINGS = 20
 MAX_LOG_LINES = 20_000
 MAX_LOG_CHARACTERS = 3_000_000
@@ -75,6 +76,8 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         if log.left_out_bytes
     ]
     messages = _keep_last(bundle.messages, MAX_MESSAGES, "messages", omitted)
+    all_requests = sorted(record.requests, key=lambda request: request.since_ns)
+    requests = _keep_last(all_requests, MAX_REQUESTS, "requests of the test", omitted)
     document = {
         "test": record.test or path.name,
         "speed": record.speed,
@@ -90,6 +93,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "leaders": [_leader_row(leader, timeline) for leader in timeline.leaders],
         "faults": [_fault_row(span, timeline) for span in bundle.faults],
         "messages": [_message_row(message, timeline) for message in messages],
+        "requests": [_request_row(request, timeline) for request in requests],
         "packets": PACKETS_FILE if (path / PACKETS_FILE).exists() else "",
         "logs": _log_rows(bundle, timeline, omitted),
         "loads": _load_charts(bundle.loads, timeline),
@@ -176,6 +180,13 @@ def _message_row(message: SeenMessage, timeline: Timeline) -> Row:
         message.problem,
         int(message.is_answer),
     ]
+
+
+def _request_row(request: RequestRecord, timeline: Timeline) -> Row:
+    times = timeline.ms(request.since_ns), timeline.ms(request.until_ns)
+    texts = (request.location, request.source, request.request or "", request.response or "")
+    truncated = [text[:MAX_TEXT_LENGTH] for text in texts]
+    return [*times, request.node, *truncated, int(request.has_failed), request.count]
 
 
 def _load_charts(loads: Sequence[Load], timeline: Timeline) -> list[Document]:
@@ -309,7 +320,14 @@ def _operation_row(operation: Operation, lane: int, timeline: Timeline) -> Row:
     result = "" if operation.result is ABSENT or operation.returned is None else describe(operation.result)
     texts = [text[:MAX_TEXT_LENGTH] for text in (operation.process, operation.f, key, value, result)]
     times = timeline.ms(operation.invoked_ns), timeline.ms(operation.returned_ns)
-    return [lane, *texts, str(operation.outcome), *times, operation.node, operation.error[:MAX_TEXT_LENGTH]]
+    return [
+        lane,
+        *texts,
+        str(operation.outcome),
+        *times,
+        operation.serving_node,
+        operation.error[:MAX_TEXT_LENGTH],
+    ]
 
 
 def _identity(operation: Operation) -> tuple[str, int, int]:

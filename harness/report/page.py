@@ -28,7 +28,20 @@ MAX_SUMMARY_BYTES = 500_000
 
 _ASSETS = Path(__file__).parent / "page"
 _STYLES = ("colors.css", "page.css")
-_SCRIPTS = ("data.js", "timeline.js", "list.js", "controls.js")
+_SCRIPTS = (
+    "data.js",
+    "text.js",
+    "layout.js",
+    "canvas.js",
+    "timeline.js",
+    "clients.js",
+    "arrows.js",
+    "list.js",
+    "navigation.js",
+    "controls.js",
+)
+"""These are concatenated, and share one scope. The last one starts the page."""
+
 _LIVE_SCRIPTS = ("map.js", "live.js")
 
 
@@ -42,7 +55,7 @@ class Failed(NamedTuple):
 
 
 def write_page(document: Document, bundle: Path, target: Path | None = None) -> Path:
-    """Render the document that `story` built, and return the path of the report.
+    """Render the document that `build_document` built, and return the path of the report.
 
     Args:
         document: The content of the report.
@@ -64,7 +77,7 @@ def write_page(document: Document, bundle: Path, target: Path | None = None) -> 
 def live_page(*, netns: bool) -> bytes:
     """Return the web UI of a running cluster. It starts empty, and fetches its data from the control API."""
     lists = ["nodes", "faults", "leaders", "messages", "logs", "loads", "lanes", "operations", "findings"]
-    empty = dict.fromkeys([*lists, "moments", "seen", "open", "leftOut"], ())
+    empty = dict.fromkeys([*lists, "requests", "moments", "seen", "open", "leftOut"], ())
     settings = {"live": True, "test": "cutheal up", "failed": None, "cuts": kinds_between_nodes(netns=netns)}
     return _render_html(empty | settings, (*_SCRIPTS, *_LIVE_SCRIPTS)).encode()
 

@@ -4,8 +4,9 @@ All times are this machine's CLOCK_MONOTONIC in nanoseconds. Adding `clock_ns` c
 day, which is what the logs of other programs use. Field names are stored in bundles and must not change.
 """
 
+import linecache
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -109,6 +110,23 @@ class LinkMessage(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a fault did to it, such as "delayed"."""
 
 
+class RequestRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A request that the test itself sent through `node.api`, or `count` equal ones in a row."""
+
+    node: str
+    since_ns: int
+    until_ns: int
+    location: str
+    """The file name and line number in the test."""
+    source: str
+    """The source code of that line."""
+    request: str | None = None
+    """The method and path, if the client is an `HttpClient`."""
+    response: str | None = None
+    has_failed: bool = False
+    count: int = 1
+
+
 class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     """A failed test, such as `RunRecord(test="test_a.py::test_cut", failed_ns=7, clock_ns=0)`."""
 
@@ -136,6 +154,7 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     nodes: tuple[NodeRecord, ...] = ()
     faults: tuple[Span, ...] = ()
     link_messages: tuple[LinkMessage, ...] = ()
+    requests: tuple[RequestRecord, ...] = ()
 
     @property
     def pace(self) -> Pace:
@@ -184,6 +203,9 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
         nodes=tuple(_node_record(prefix, node) for prefix, cluster in clusters for node in cluster.nodes),
         faults=tuple(
             span for prefix, cluster in clusters for span in _cluster_faults(prefix, cluster, began_s)
+        ),
+        requests=tuple(
+            request for prefix, cluster in clusters for request in _cluster_requests(prefix, cluster, began_s)
         ),
     )
 
@@ -280,6 +302,22 @@ def _cluster_faults(prefix: str, cluster: Cluster, began_s: float) -> list[Span]
         replace(span, what=any_name.sub(prefixed, span.what), name=any_name.sub(prefixed, span.label))
         for span in spans
     ]
+
+
+def _cluster_requests(prefix: str, cluster: Cluster, began_s: float) -> Iterator[RequestRecord]:
+    for node in cluster.nodes:
+        for entry in node._client.own_requests.since(_to_ns(began_s)):  # noqa: SLF001 - it is not meant for tests
+            yield RequestRecord(
+                node=prefix + node.name,
+                since_ns=entry.since_ns,
+                until_ns=entry.until_ns,
+                location=_encodable(f"{Path(entry.file).name}:{entry.line}"),
+                source=_encodable(linecache.getline(entry.file, entry.line).strip()),
+                request=entry.request and _encodable(entry.request),
+                response=entry.response,
+                has_failed=entry.has_failed,
+                count=entry.count,
+            )
 
 
 def _fault_span(fault: ActiveFault, rename: Callable[[str], str], began_s: float) -> Span:

@@ -43,7 +43,9 @@ def test_clicks_isolate_a_node_and_heal_it(web_ui: "Page", client: ControlClient
     web_ui.wait_for_selector("#map .cut")
     assert cut_edges(client) == [S1_ISOLATED]
     assert web_ui.locator("#map .cut").count() == len(S1_ISOLATED)
-    assert web_ui.evaluate("cutOffs.map((row) => [row.node, row.what])") == [["s1", "cut off from s2, s3"]]
+    assert web_ui.evaluate("layout.cutOffs.map((row) => [row.node, row.label])") == [
+        ["s1", "cut off from s2, s3"]
+    ]
     web_ui.click("#order-heal")
     web_ui.wait_for_selector("#map .cut", state="detached")
     assert cut_edges(client) == []
@@ -82,7 +84,7 @@ def test_the_keyboard_kills_and_restarts_a_node(web_ui: "Page", client: ControlC
 
 def test_html_in_commands_and_errors_is_escaped(web_ui: "Page", client: ControlClient) -> None:
     client.execute(command="ask", node="s1", path="/<b>bold</b>")
-    web_ui.locator(".line.order", has_text="<b>bold</b>").wait_for()
+    web_ui.locator(".line.command", has_text="<b>bold</b>").wait_for()
     web_ui.fill("#cut", "<i>no such cut</i>")
     web_ui.focus("[data-party='s3']")
     web_ui.keyboard.press("Enter")

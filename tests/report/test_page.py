@@ -18,6 +18,10 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.takes_long
 
+ROW_VISIBILITY = (
+    "[...layout.rows.values()].map((row) => [row.name, row.top + row.height <= lanes.clientHeight])"
+)
+
 
 def test_each_message_is_an_arrow_and_responses_can_be_hidden(page: "Page", tmp_path: Path) -> None:
     names = [f"s{number}" for number in range(1, 6)]
@@ -123,7 +127,7 @@ def test_load_results_are_rendered_with_charts_and_faults(page: "Page", tmp_path
     assert cli.main(["report", str(figures)]) == 0
     page.goto((tmp_path / "report.html").as_uri())
     drawn(page, "faults", 1)
-    assert page.evaluate("charts.map((chart) => [chart.name, chart.dots.length])") == [["load", 12]]
+    assert page.evaluate("charts.map((chart) => [chart.name, chart.latencies.length])") == [["load", 12]]
 
 
 # ---- the initial view ----
@@ -185,7 +189,7 @@ def test_printing_shows_all_lanes_and_simultaneous_faults_get_their_own_rows(
     lost = [Span(f"s{node} lost its power: 1 write lost", BEGIN + S, BEGIN + S) for node in (1, 2, 3)]
     cuts = [Span("isolate s1 (hold)", BEGIN + at * S, BEGIN + (at + 1) * S) for at in (3, 4)]
     opened(page, write_bundle(tmp_path, events=stale_read(clients=90, rounds=2), faults=[*lost, *cuts]))
-    assert page.evaluate("faults.map((one) => one.row)") == [0, 1, 2, 0, 0]
+    assert page.evaluate("faults.map((fault) => fault.line)") == [0, 1, 2, 0, 0]
     page.keyboard.press("t")
     page.evaluate("dispatchEvent(new Event('beforeprint'))")
     assert page.get_attribute("html", "data-theme") == "light"
@@ -267,13 +271,23 @@ def test_the_faults_nodes_and_lost_write_are_visible_despite_many_clients(
     """All final reads share one row."""
     request = [*stale_read(clients=60, rounds=2), *last_reads(30)]
     opened(page, write_bundle(tmp_path, events=request))
-    rows = page.evaluate(
-        "[...rows.values()].map((row) => [row.name, row.top + row.tall <= lanes.clientHeight])"
-    )
+    rows = page.evaluate(ROW_VISIBILITY)
     assert rows[:6] == [[name, True] for name in ("faults", "client 0", "s1", "s2", "s3", "client 1")]
     assert [name for name, _ in rows].count("final reads") == 1
     assert page.evaluate("lanes.scrollTop") == 0
-    assert page.evaluate("view.found.get(story.findings[0].gone)") == "write 1: lost"
+    assert page.evaluate("view.findingLabels.get(report.findings[0].gone)") == "write 1: lost"
+
+
+def test_nodes_and_clients_stay_in_view_despite_many_leader_terms(page: "Page", tmp_path: Path) -> None:
+    """Lines without a timestamp that are written together make terms of no length."""
+    write_bundle(tmp_path, events=stale_read(clients=3, rounds=2))
+    for node in ("s1", "s2", "s3"):
+        (tmp_path / f"{node}.log").write_text("".join(f"{node} leads term {term}\n" for term in range(40)))
+    opened(page, tmp_path)
+    assert page.evaluate("leaders.length") == 120
+    is_visible = dict(page.evaluate(ROW_VISIBILITY))
+    assert is_visible.keys() == {"faults", "leaders", "s1", "s2", "s3", "client 0", "client 1", "client 2"}
+    assert all(is_visible.values())
 
 
 def last_reads(count: int) -> list[dict[str, object]]:
@@ -297,11 +311,11 @@ def test_every_partitioned_endpoint_has_a_row_with_its_lost_peers(page: "Page", 
     opened(page, write_bundle(tmp_path, calls=[(1.99, None, "s1", "s3")], faults=[cut]))
     assert "3 nodes, 2 faults, 1 message" in page.inner_text("#summary")
     assert page.locator("#names [data-row='shop']").count() == 1
-    assert page.evaluate("Object.fromEntries(cutOffs.map((one) => [one.node, one.what]))") == {
+    assert page.evaluate("Object.fromEntries(layout.cutOffs.map((span) => [span.node, span.label]))") == {
         **dict.fromkeys(("s1", "s2"), "cut off from s3, shop"),
         **dict.fromkeys(("s3", "shop"), "cut off from s1, s2"),
     }
-    assert page.evaluate("faults[0].asked <= messages[0].begin && messages[0].begin < faults[0].begin")
+    assert page.evaluate("faults[0].requested <= messages[0].begin && messages[0].begin < faults[0].begin")
 
 
 def test_a_renumbered_client_is_labeled_with_its_lane_and_its_new_process(

@@ -1,84 +1,125 @@
 // The chronological list of the items in view. It is virtualized, but a few hundred lines around the visible
 // ones exist in the DOM, so that selecting text and the browser's own search still work.
 
-const LINE = 20, AROUND = 150;
-const list = element("list"), lines = element("lines");
-const LISTS = { log: "Logs", operation: "Operations", message: "Messages" };
-const listed = new Set(["log", "fault", "state", "leader", "order", "failure"]);
-if (!story.live && !logLines.length && !operations.length) listed.add("message"); // A test of a link has nothing else.
-let candidates = [], shown = [], rendered = [0, 0];
+const LINE_HEIGHT = 20;
+const EXTRA_LINES = 150;
+const KIND_TITLES = { log: "Logs", operation: "Operations", request: "Requests", message: "Messages" };
 
-const kindButtons = Object.entries(LISTS).filter(([kind]) => KINDS[kind].length || (story.live && kind !== "operation")).map(([kind, name]) => {
+const listBox = element("list");
+const listLines = element("lines");
+
+const listedKinds = new Set(["log", "request", "fault", "state", "leader", "command", "failure"]);
+const isTestOfLink = !report.live && !logLines.length && !operations.length;
+if (isTestOfLink) listedKinds.add("message"); // It has nothing else.
+
+let listCandidates = [];
+let listedItems = [];
+let renderedRange = null; // The indexes of the lines that are in the DOM, as { start, stop }.
+
+function createKindButton(kind) {
   const button = document.createElement("button");
-  button.textContent = story.live ? name : `${name} ${KINDS[kind].length.toLocaleString("en")}`;
+  const title = KIND_TITLES[kind];
+  button.textContent = report.live ? title : `${title} ${formatNumber(ITEMS_BY_KIND[kind].length)}`;
   button.dataset.kind = kind;
   button.addEventListener("click", () => {
-    if (!listed.delete(kind)) listed.add(kind);
+    if (listedKinds.has(kind)) listedKinds.delete(kind);
+    else listedKinds.add(kind);
     fillList();
   });
-  element("kinds").append(button);
   return button;
-});
+}
 
-// Collects the search hits, or without a search, the items of the enabled kinds.
+const kindsWithItems = Object.keys(KIND_TITLES).filter((kind) => ITEMS_BY_KIND[kind].length);
+const kindButtons = (report.live ? ["log", "message"] : kindsWithItems).map(createKindButton);
+element("kinds").append(...kindButtons);
+
+// Collects the search hits or, without a search, the items of the enabled kinds.
 function fillList() {
-  for (const button of kindButtons) button.setAttribute("aria-pressed", String(listed.has(button.dataset.kind)));
-  candidates = items.filter((item) => passesFilter(item) && (searchWords.length ? item.isHit : listed.has(item.kind)));
-  listView();
+  for (const button of kindButtons) {
+    button.setAttribute("aria-pressed", String(listedKinds.has(button.dataset.kind)));
+  }
+  const isWanted = (item) => (searchWords.length ? item.isHit : listedKinds.has(item.kind));
+  listCandidates = items.filter((item) => passesFilter(item) && isWanted(item));
+  listItemsInView();
 }
 
-// Lists the items in the visible time range. Search hits, and a view that follows a live cluster, ignore it.
-function listView() {
-  shown = searchWords.length || view.follows ? candidates : candidates.slice(firstAt(candidates, view.begin), firstAt(candidates, view.end));
-  list.dataset.lines = shown.length;
-  lines.style.height = `${shown.length * LINE}px`;
-  rendered = [0, 0];
-  followTime(view.selected ? view.selected.begin : view.cursor ?? story.failed ?? view.end);
+// Lists the items in the visible time range. A search, and a view that follows a live cluster, ignore it.
+function listItemsInView() {
+  listedItems = listCandidates;
+  if (!searchWords.length && !view.followsLive) {
+    const startIndex = firstIndexAt(listCandidates, view.begin);
+    listedItems = listCandidates.slice(startIndex, firstIndexAt(listCandidates, view.end));
+  }
+  listBox.dataset.lines = listedItems.length;
+  listLines.style.height = `${listedItems.length * LINE_HEIGHT}px`;
+  scrollListTo(view.selected?.begin ?? view.cursor ?? report.failed ?? view.end);
 }
 
-function showLines() {
-  const first = Math.floor(list.scrollTop / LINE), last = first + Math.ceil(list.clientHeight / LINE);
-  if (first >= rendered[0] && Math.min(last, shown.length) <= rendered[1] && rendered[1]) return;
-  const around = view.follows ? 0 : AROUND; // A live list is rebuilt for every event, so keep it small.
-  rendered = [Math.max(0, first - around), Math.min(shown.length, last + around)];
-  lines.replaceChildren(...shown.slice(...rendered).map((item, number) => lineOf(item, rendered[0] + number)));
+function renderLines() {
+  const visibleStart = Math.floor(listBox.scrollTop / LINE_HEIGHT);
+  const visibleCount = Math.ceil(listBox.clientHeight / LINE_HEIGHT);
+  const visibleStop = Math.min(listedItems.length, visibleStart + visibleCount);
+  if (renderedRange && renderedRange.start <= visibleStart && visibleStop <= renderedRange.stop) return;
+
+  const extraLines = view.followsLive ? 0 : EXTRA_LINES; // A live list is rebuilt for every event.
+  const start = Math.max(0, visibleStart - extraLines);
+  const stop = Math.min(listedItems.length, visibleStop + extraLines);
+  renderedRange = { start, stop };
+  const lines = listedItems.slice(start, stop).map((item, offset) => createLine(item, start + offset));
+  listLines.replaceChildren(...lines);
 }
 
-function lineOf(item, place) {
-  const row = document.createElement("div");
-  row.className = `line ${item.level ?? item.kind}${item === view.selected ? " now" : ""}`;
-  row.id = `line-${place}`;
-  row.style.top = `${place * LINE}px`;
-  row.setAttribute("role", "option");
-  row.setAttribute("aria-selected", String(item === view.selected));
-  const [at, node, text] = ["time", "b", "span"].map((tag) => document.createElement(tag));
-  at.textContent = `${seconds(item.begin).padStart(10)}  `;
-  node.textContent = `${ownerOf(item)}  `;
-  text.textContent = summaryOf(item);
-  row.append(at, node, text);
-  return row;
+function createTextElement(tag, text) {
+  const created = document.createElement(tag);
+  created.textContent = text;
+  return created;
+}
+
+function createLine(item, index) {
+  const line = document.createElement("div");
+  const isSelected = item === view.selected;
+  line.className = `line ${item.level ?? item.kind}${isSelected ? " now" : ""}`;
+  line.id = `line-${index}`;
+  line.style.top = `${index * LINE_HEIGHT}px`;
+  line.setAttribute("role", "option");
+  line.setAttribute("aria-selected", String(isSelected));
+  line.append(
+    createTextElement("time", `${formatSeconds(item.begin).padStart(10)}  `),
+    createTextElement("b", `${ownerOf(item)}  `),
+    createTextElement("span", summaryOf(item)),
+  );
+  return line;
 }
 
 // Scrolls to the selected item, or else to the last item at or before a time.
-function followTime(ms) {
-  const selectedIndex = view.selected ? shown.indexOf(view.selected) : -1;
-  const place = selectedIndex >= 0 ? selectedIndex : Math.max(0, firstAt(shown, ms + 0.0005) - 1);
-  const top = place * LINE;
-  if (top < list.scrollTop || top + LINE > list.scrollTop + list.clientHeight) list.scrollTop = Math.max(0, top - list.clientHeight / 2);
-  list.setAttribute("aria-activedescendant", `line-${place}`);
-  rendered = [0, 0];
-  showLines();
+function scrollListTo(ms) {
+  let index = listedItems.indexOf(view.selected);
+  // Times are rounded to microseconds, so half of one later is after every item at this time.
+  if (index < 0) index = Math.max(0, firstIndexAt(listedItems, ms + 0.0005) - 1);
+  const top = index * LINE_HEIGHT;
+  const isVisible = listBox.scrollTop <= top && top + LINE_HEIGHT <= listBox.scrollTop + listBox.clientHeight;
+  if (!isVisible) listBox.scrollTop = Math.max(0, top - listBox.clientHeight / 2);
+  listBox.setAttribute("aria-activedescendant", `line-${index}`);
+  renderedRange = null;
+  renderLines();
 }
 
-// Moves the selection up or down, starting from the cursor if nothing is selected.
-function step(by) {
-  const selectedIndex = view.selected ? shown.indexOf(view.selected) : -1;
-  const place = selectedIndex >= 0 ? selectedIndex + by : firstAt(shown, view.cursor ?? view.begin) - (by < 0 ? 1 : 0);
-  if (shown[place]) select(shown[place]);
+// Returns the index of the item before (-1) or after (1) the selected one, or else next to a time.
+function adjacentIndex(sortedItems, direction, ms) {
+  const selectedIndex = sortedItems.indexOf(view.selected);
+  if (selectedIndex >= 0) return selectedIndex + direction;
+  const nextIndex = firstIndexAt(sortedItems, ms);
+  return direction < 0 ? nextIndex - 1 : nextIndex;
 }
 
-list.addEventListener("scroll", showLines);
-list.addEventListener("click", (event) => {
-  const row = event.target.closest(".line");
-  if (row && !String(getSelection())) select(shown[Number(row.id.slice("line-".length))]);
+function selectAdjacentLine(direction) {
+  const item = listedItems[adjacentIndex(listedItems, direction, view.cursor ?? view.begin)];
+  if (item) select(item);
+}
+
+listBox.addEventListener("scroll", renderLines);
+listBox.addEventListener("click", (event) => {
+  const line = event.target.closest(".line");
+  const isSelectingText = String(getSelection()) !== "";
+  if (line && !isSelectingText) select(listedItems[Number(line.id.slice("line-".length))]);
 });
