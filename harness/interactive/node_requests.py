@@ -37,7 +37,7 @@ SendRequest = Callable[[], requests.Response | subprocess.CompletedProcess[str]]
 
 
 class AskNode(ClusterCommand, frozen=True, kw_only=True, tag="ask"):
-    """Send a node an HTTP request, or run a program ({host} and {port} are filled in), bypassing all cuts."""
+    """Send a node an HTTP request, or run a program on its host, bypassing all cuts."""
 
     node: str
     method: str = "GET"

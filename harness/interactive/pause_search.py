@@ -76,24 +76,42 @@ class PauseSearch:
                 pauses_s = shorter
         return pauses_s
 
+    def generalize_further(self, pauses_s: Pauses) -> None:
+        """Run one more trial, and stop expecting the values that differ in it."""
+        if trial_responses := self._run_trial(pauses_s):
+            common = generalize_responses([self.expected_responses, *trial_responses])
+            if _has_assertions(common):
+                self.expected_responses = common
+
     def _reproduces_session(self, pauses_s: Pauses) -> bool:
         """Run a trial, update `expected_responses`, and return whether it got the session's responses."""
+        trial_responses = self._run_trial(pauses_s)
+        if trial_responses is None:
+            return False
+        common = generalize_responses([self._session_responses, *trial_responses])
+        if not _has_assertions(common):
+            return False
+        is_reproduced = generalize_responses(trial_responses) == self._session_responses
+        if is_reproduced or not self._has_reproduced:
+            self.expected_responses = common
+        self._has_reproduced |= is_reproduced
+        return is_reproduced
+
+    def _run_trial(self, pauses_s: Pauses) -> list[list[NodeResponse]] | None:
+        """Return the responses of each run, or None if a run failed."""
         directories = [self._scratch_directory / str(next(self._run_numbers)) for _ in range(RUNS_PER_TRIAL)]
         run_requests = []
         for directory in directories:
             directory.mkdir()
             run_requests.append(RunRequest(source=self._test.recording_source(pauses_s, directory)))
         if {run.outcome for run in self._runner.run_all(run_requests)} != {RunOutcome.PASSED}:
-            return False
-        trial_responses = [recorded_responses(directory) for directory in directories]
-        common = generalize_responses([self._session_responses, *trial_responses])
-        if any(response.status is ANY or response.error is ANY for response in common):
-            return False  # The test would have nothing left to assert about that request.
-        is_reproduced = generalize_responses(trial_responses) == self._session_responses
-        if is_reproduced or not self._has_reproduced:
-            self.expected_responses = common
-        self._has_reproduced |= is_reproduced
-        return is_reproduced
+            return None
+        return [recorded_responses(directory) for directory in directories]
+
+
+def _has_assertions(responses: Sequence[NodeResponse]) -> bool:
+    """Return whether a test would have something left to assert about every request."""
+    return not any(response.status is ANY or response.error is ANY for response in responses)
 
 
 def _candidate_pauses(executed: Sequence[ExecutedCommand], time_scale: float) -> list[Pauses]:

@@ -116,7 +116,7 @@ def _execute_line(console: Console, line: str) -> str:
     netns = console.cluster.links.uses_namespaces
     name, _, arguments = line.partition(" ")
     if line == HELP_COMMAND:
-        return help_text(console.cluster.names, netns=netns)
+        return help_text([node.name for node in console.cluster.nodes], netns=netns)
     if line == STATUS_COMMAND:
         return _format_status(console.state())
     try:

@@ -54,6 +54,9 @@ _PROMPT_ONLY_COMMANDS = {
 _ROLES_HELP = (
     "A node can also be `leader` or `follower`. `partition` also takes `others`, and `ask` takes `all`."
 )
+_PLACEHOLDERS = {"wrong": "SKEW", "trouble": "full|slow|fsync"}
+"""What a usage line shows for the fields whose names on the wire do not explain them."""
+
 _PORT_USAGE = " [port=N]"
 
 _PARTITION_TOKEN = re.compile(r"\||[^\s{},|()]+(?:\([^)]*\))?")
@@ -152,14 +155,14 @@ def _field_usage(field: msgspec.structs.FieldInfo) -> str:
     if field.name == "sides":
         return "A B | C"
     if field.required:
-        return field.name.upper()
+        return _PLACEHOLDERS.get(field.name, field.name.upper())
     if field.name == "port":  # It is never positional, because a kind such as `slow(200, 50)` has a space.
         return "[port=N]"
     return f"[{field.name}={field.default}]" if field.default else f"[{field.name.upper()}]"
 
 
-def help_text(endpoints: Sequence[str], *, netns: bool) -> str:
-    """Return the output of `help`, with an example that uses the names of these endpoints."""
+def help_text(nodes: Sequence[str], *, netns: bool) -> str:
+    """Return the output of `help`, with an example that uses the names of these nodes."""
     rows = [(usage(command_type), summary(command_type)) for command_type in CONSOLE_COMMANDS.values()]
     rows += _PROMPT_ONLY_COMMANDS.values()
     rows.append(("Ctrl-D", "Stop the cluster and exit."))
@@ -168,7 +171,7 @@ def help_text(endpoints: Sequence[str], *, netns: bool) -> str:
     width = max(len(syntax) for syntax, _ in rows)
     table = "\n".join(f"{syntax:{width}}  {description}" for syntax, description in rows)
     kinds = ", ".join(map(syntax_of, kinds_between_nodes(netns=netns)))
-    example_names = [*endpoints, "s2"]  # The extra name completes the example for a single node.
+    example_names = [*nodes, "s2"]  # The extra name completes the example for a single node.
     example = f"partition {example_names[0]} | {' '.join(example_names[1:3])}"
     return f"{table}\n\n{_ROLES_HELP}\nkinds of cuts: {kinds}\n\nfor example: {example}"
 
@@ -180,6 +183,8 @@ def command_help(name: str, *, netns: bool) -> str:
     command_type = _command_type(name)
     syntax = usage(command_type) if netns else usage(command_type).replace(_PORT_USAGE, "")
     lines = [syntax, summary(command_type)]
+    if command_type is AskNode:
+        lines.append("In a program's arguments, {host}, {port} and {address} are replaced with the node's.")
     if {"node", "source", "sides"} & set(command_type.__struct_fields__):
         lines.append(_ROLES_HELP)
     if "cut" in command_type.__struct_fields__:

@@ -109,6 +109,8 @@ def save_as_test(
     ):
         search = PauseSearch(test, runner, Path(scratch_directory), session_responses)
         pauses_s = search.find_pauses(executed, setup.time_scale)
+        if electorate:  # Two runs often elect the same node, which hides values such as its member ID.
+            search.generalize_further(pauses_s)
 
     source = test.file_source(pauses_s, search.expected_responses)
     path.write_text(source, encoding="utf-8")

@@ -57,7 +57,7 @@ def test_a_typed_line_is_parsed_into_its_command(line: str, command: ConsoleComm
         ("partitoin web | db", "`partition`"),
         ("kill", "kill NODE"),
         ("ask web", "ask NODE METHOD /PATH"),
-        ("disk web broken", "disk NODE TROUBLE"),
+        ("disk web broken", "disk NODE full|slow|fsync"),
         ('{"order": "kill"}', "node"),
     ],
 )
