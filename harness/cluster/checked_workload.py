@@ -84,6 +84,9 @@ class CheckedWorkload(ThreadedAsyncContext):
 
         self._clients = deque(map(make_client, range(len(nodes))))
         """The clients for setup and final reads. The last to respond is first: its node may lead."""
+        self._failed_clients: set[FunctionClient] = set()
+        self._cluster = cluster
+        self._nodes = nodes
         self._check_alive = cluster.check_alive_now
         self._workload = Workload(plan, self._recording.writer, make_client)
         self._attempt_numbers = count(1)
@@ -171,8 +174,44 @@ class CheckedWorkload(ThreadedAsyncContext):
 
     def _final_result(self) -> CheckerResult:
         """Read the final state and check the history. Writes that are only late get some time to appear."""
+        self._failed_clients.clear()
         result = self._read_and_check()
-        if self._model not in MODELS_WITH_LATE_WRITES or result.verdict is not Verdict.NO:
+        if self._model not in MODELS_WITH_LATE_WRITES:
+            return result
+        result = self._wait_for_late_writes(result, self._within_real_s / 4)
+        if result.verdict is Verdict.YES and self._is_fault_free():
+            return self._confirm_on_other_nodes(result)
+        return result
+
+    def _is_fault_free(self) -> bool:
+        """Return whether every node can be expected to catch up."""
+        has_faults = any(fault.ended is None for fault in self._cluster.faults)
+        return not has_faults and all(node.is_running for node in self._nodes)
+
+    def _confirm_on_other_nodes(self, result: CheckerResult) -> CheckerResult:
+        """Repeat the final read on each node that has not been tried, and return the first violation.
+
+        One node is not enough. A deposed leader still returns the writes that it is about to discard.
+        """
+        for client in list(self._clients)[1:]:
+            if client in self._failed_clients:
+                continue
+            try:
+                for call in _final_reads(self._functions, self._plan):
+                    self._perform_final(call, client)
+            except (Refused, Indeterminate):
+                continue
+            self._clients.rotate(-self._clients.index(client))
+            # Another node has every write, so this one may only be lagging. It gets the whole timeout.
+            result = check_history(self._model, self._recording.history())
+            result = self._wait_for_late_writes(result, self._within_real_s)
+            if result.verdict is not Verdict.YES:
+                break
+        return result
+
+    def _wait_for_late_writes(self, result: CheckerResult, grace_real_s: float) -> CheckerResult:
+        """Repeat the final read for as long as it shows a violation, and return the last result."""
+        if result.verdict is not Verdict.NO:
             return result
 
         def check_again() -> CheckerResult:
@@ -181,7 +220,6 @@ class CheckedWorkload(ThreadedAsyncContext):
             return result
 
         try:
-            grace_real_s = self._within_real_s / 4
             return wait_for("late writes", check_again, _has_no_violation, grace_real_s, POLL_REAL_S)
         except (WaitTimeout, Inconclusive):  # A read without a response does not undo the last verdict.
             return result
@@ -218,6 +256,7 @@ class CheckedWorkload(ThreadedAsyncContext):
                 action(self._clients[0])
             except (Refused, Indeterminate) as error:
                 errors.append(str(error))
+                self._failed_clients.add(self._clients[0])
                 self._clients.rotate(-1)
                 return False
             return True

@@ -4,6 +4,7 @@ import os
 import signal
 import socket
 from collections import defaultdict
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 from unittest.mock import Mock
@@ -45,6 +46,47 @@ def test_final_reads_stay_with_the_node_that_responds(cluster: Cluster) -> None:
     ) as clients:
         cluster.wait_until(lambda: clients.acknowledged, lambda done: done > 5, within_s=600)
     assert contacted == ["s1", "s2", *["s3"] * 10]
+
+
+def check_with_stale_reads(cluster: Cluster, is_stale: Callable[[str], bool], within_s: float) -> None:
+    """Check a set of which some nodes return only the first element."""
+    elements: list[int] = []
+    with cluster.check(
+        "set",
+        plan=WorkloadPlan(clients=1, keys=["k"], mix={"add": 1}, think_real_s=0.01),
+        connect=lambda node: node.name,
+        add=lambda _, __, number: elements.append(number),
+        read=lambda node, _: elements[:1] if is_stale(node) else list(elements),
+        within_s=within_s,
+    ) as clients:
+        cluster.wait_until(lambda: clients.acknowledged, lambda done: done > 1, within_s=600)
+
+
+def test_writes_that_only_a_deposed_leader_has_are_lost(cluster: Cluster) -> None:
+    with pytest.raises(AssertionError, match="lost"):
+        check_with_stale_reads(cluster, lambda node: node != "s1", within_s=1)
+
+
+def test_a_lagging_replica_gets_time_to_catch_up(cluster: Cluster) -> None:
+    stale_reads = ["s3", "s3"]
+
+    def is_stale(node: str) -> bool:
+        return node in stale_reads and bool(stale_reads.pop())
+
+    check_with_stale_reads(cluster, is_stale, within_s=600)
+    assert stale_reads == []
+
+
+def test_a_node_that_is_still_cut_off_need_not_have_every_write(cluster: Cluster) -> None:
+    contacted = []
+
+    def is_stale(node: str) -> bool:
+        contacted.append(node)
+        return node == "s3"
+
+    with cluster.isolate("s3"):
+        check_with_stale_reads(cluster, is_stale, within_s=600)
+    assert contacted == ["s1"]
 
 
 def test_a_crash_is_reported_instead_of_an_inconclusive_check(cluster: Cluster) -> None:
