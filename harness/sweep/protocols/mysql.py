@@ -15,6 +15,8 @@ _CLIENT_COMPRESS, _CLIENT_SSL, _CLIENT_DEPRECATE_EOF = 1 << 5, 1 << 11, 1 << 24
 _CLIENT_ZSTD, _CLIENT_QUERY_ATTRIBUTES = 1 << 26, 1 << 27
 _STATUS_IN_TRANSACTION, _STATUS_MORE_RESULTS, _STATUS_CURSOR_EXISTS = 0x01, 0x08, 0x40
 _OK, _LOCAL_INFILE, _EOF, _ERROR = 0x00, 0xFB, 0xFE, 0xFF
+_OK_WITHOUT_AFFECTED_ROWS = b"\0\0"
+_ROW_CHANGING_VERBS = ("INSERT", "UPDATE", "DELETE", "REPLACE")
 _FAST_AUTH_SUCCESS = b"\x01\x03"
 _MARIADB_PROGRESS_REPORT = b"\xff\xff\xff"
 _LAST_PREPARED_ID = b"\xff\xff\xff\xff"
@@ -137,6 +139,8 @@ class MysqlParser(MessageParser[_Owed | Command]):
         elif isinstance(owed, Command):
             yield from self._read_definitions(packet, owed)
         elif owed is _Owed.RESULTS:
+            changes_rows = bool(exchange.commands) and exchange.commands[-1].verb in _ROW_CHANGING_VERBS
+            exchange.reply.is_empty = changes_rows and packet[:2] == _OK_WITHOUT_AFFECTED_ROWS
             if (yield from self._read_result(packet, exchange.reply)) & _STATUS_MORE_RESULTS:
                 return
         elif owed is _Owed.ROWS and not _is_eof(packet, size_bytes):
@@ -165,7 +169,6 @@ class MysqlParser(MessageParser[_Owed | Command]):
         """Read the rest of one result, and return the server's status flags."""
         if packet[0] == _LOCAL_INFILE:
             raise ValueError("the client is about to send a file")
-        reply.is_empty = packet[:2] == b"\0\0"
         status = _ok_status(packet) if packet[0] == _OK else 0
         has_eof_packets = not self._capabilities & _CLIENT_DEPRECATE_EOF
         unread_ends = 0 if packet[0] == _OK else 1 + has_eof_packets

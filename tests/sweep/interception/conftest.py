@@ -1,13 +1,14 @@
 """An interceptor, and the servers that its clients talk to."""
 
 import socket
+import ssl
 import sys
 
 import pytest
 
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from tests.sweep.interception.clients import Clients
-from tests.sweep.interception.servers import echo_server, http_server
+from tests.sweep.interception.servers import echo_server, http_server, running_memcached
 from tests.sweep.servers import running_postgresql, running_redis
 
 
@@ -34,6 +35,18 @@ def echo_address():
 def api():
     with http_server() as server:
         yield server
+
+
+@pytest.fixture
+def tls_api():
+    with http_server(ssl.TLSVersion.TLSv1_3) as server:
+        yield server
+
+
+@pytest.fixture
+def memcached_port():
+    with running_memcached() as port:
+        yield port
 
 
 @pytest.fixture(scope="module")

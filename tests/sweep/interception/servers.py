@@ -73,11 +73,16 @@ def echo_server(family: socket.AddressFamily, address: Any) -> Iterator[Any]:
 
 
 @contextmanager
-def http_server(tls: ssl.SSLContext | None = None) -> Iterator[ThreadingHTTPServer]:
-    """Yield a server whose attribute `bodies` lists what has been posted to it."""
+def http_server(tls_version: ssl.TLSVersion | None = None) -> Iterator[ThreadingHTTPServer]:
+    """Yield a server. Its attribute `bodies` lists what was posted, and `certificate` is that of its CA."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), _Api)
-    server.bodies = []
-    if tls is not None:
+    server.bodies, server.certificate = [], None
+    if tls_version is not None:
+        authority = pytest.importorskip("trustme").CA()
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.maximum_version = tls_version
+        authority.issue_cert("localhost").configure_cert(tls)
+        server.certificate = authority.cert_pem.bytes().decode()
         server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
     with _serving(server):
         yield server

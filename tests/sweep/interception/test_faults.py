@@ -97,14 +97,9 @@ def test_http_retry_duplicates_a_post_only_after_a_lost_reply(clients, api, faul
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @pytest.mark.parametrize(("fault", "copies"), [(RequestFault.LOSE_REQUEST, 1), (RequestFault.LOSE_REPLY, 2)])
 def test_tls_is_faulted_by_turn_after_its_handshake(clients, fault, copies, version):
-    authority = pytest.importorskip("trustme").CA()
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.maximum_version = version
-    authority.issue_cert("localhost").configure_cert(context)
     clients.interceptor.arm(once(fault, "TLS"))
-    with http_server(context) as api:
-        certificate = authority.cert_pem.bytes().decode()
-        lines = clients.run(POST_WITH_ONE_RETRY, PORT=api.server_port, CA=certificate, HEADERS={})
+    with http_server(version) as api:
+        lines = clients.run(POST_WITH_ONE_RETRY, PORT=api.server_port, CA=api.certificate, HEADERS={})
         wait_for("the posts are stored", lambda: len(api.bodies) >= copies, bool, START_REAL_S)
     assert (lines, api.bodies) == (["reset", "200"], [b"order"] * copies)
     (faulted,) = [request for request in clients.interceptor.take_requests() if request.fault]
