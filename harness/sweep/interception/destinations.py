@@ -20,7 +20,7 @@ _INFRASTRUCTURE_SOCKET = re.compile(
     r"|/(?:docker|podman|containerd)\.sock\Z|/ssh-\w+/agent\."
 )
 """The sockets of multiprocessing, name lookup, logging and container engines, which no project retries."""
-_HOST_AND_PORT = re.compile(r"\[(?P<ipv6>[^\]]+)\](?::(?P<ipv6_port>.*))?|(?P<host>[^:]+):(?P<port>[^:]*)")
+_HOST_AND_PORT = re.compile(r"\[(?P<ipv6>[^\]]+)\](?::(?P<ipv6_port>.*))?|(?P<host>[^:]*):(?P<port>[^:]*)")
 
 
 @dataclass(frozen=True, slots=True)

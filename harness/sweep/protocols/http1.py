@@ -16,7 +16,7 @@ PATH_SEGMENTS_MAX = 8
 _REQUEST_LINE = re.compile(rb"([A-Z]{3,16}) (\S+) HTTP/1\.[01](?:\r\n|\Z)")
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
 _ORIGIN = re.compile(r"\A[a-z]+://[^/]*")
-_PLAIN_SEGMENT = re.compile(r"|v\d{1,2}(?:\.\d+)?|(?:[._-]{0,2}[A-Za-z][a-z]{1,15}){1,5}+")
+_PLAIN_SEGMENT = re.compile(r"[a-z]?|v\d{1,2}(?:\.\d+)?|(?:[._-]{0,2}[A-Za-z][a-z]{1,15}){1,5}+")
 """A path segment that is made of words. Any other may be an identifier, which varies, or a secret."""
 _HEX_IDENTIFIER = re.compile(r"[a-f]{8,}")
 _IDEMPOTENCY_HEADER = re.compile(rb"idempoten|\Aif-match\Z|\Aif-none-match\Z|\Arepeatability-request-id\Z")

@@ -25,26 +25,34 @@ _WRITE_IN_CTE = re.compile(r"\b(insert(?=\s+into)|delete(?=\s+from)|update(?=\s+
 _TABLE_AFTER = {
     "SELECT": r"\bfrom",
     "DELETE": r"\bfrom",
-    "INSERT": r"\binto",
-    "REPLACE": r"\binto",
+    "INSERT": r"\binsert(?:\s+(?:low_priority|high_priority|ignore|into))*",
+    "REPLACE": r"\breplace(?:\s+(?:low_priority|into))*",
     "MERGE": r"\binto",
     "UPDATE": r"\bupdate(?:\s+(?:only|ignore|low_priority))*",
     "COPY": r"\bcopy",
     "TRUNCATE": r"\btruncate(?:\s+table)?",
 }
 _TABLES = {verb: re.compile(rf"{prefix}\s+([a-z_][\w.$]*)") for verb, prefix in _TABLE_AFTER.items()}
+_FROM_IN_FUNCTION = re.compile(
+    r"\b(?:extract|trim|substring|overlay)\s*\([^()]*?\bfrom\b|\bdistinct\s+from\b"
+)
 _CALLED_FUNCTION = re.compile(r"\s*select\s+(?:[\w\s,*]+\sfrom\s+)?(?:\w+\.)?(\w+)\s*\(")
 _PURE_FUNCTIONS = frozenset(
     (
         *("count", "sum", "min", "max", "avg", "exists", "coalesce", "cast", "distinct", "lower", "upper"),
         *("now", "version", "database", "current_schema", "current_setting", "array_agg", "json_agg"),
+        *("extract", "trim", "substring", "length", "concat", "date_trunc", "round", "abs", "convert_tz"),
     )
 )
 _IGNORES_DUPLICATES = re.compile(
     r"\bon\s+conflict\b|\bon\s+duplicate\s+key\b|\bignore\s+into\b|\bnot\s+exists\b"
 )
 _ASSIGNMENTS = re.compile(r"\b(?:set|key\s+update)\b(.*?)(?:\bwhere\b(.*))?\Z", re.DOTALL)
-_RELATIVE_ASSIGNMENT = re.compile(r"\b(\w+)\s*=[\s(]*(?:(?!excluded\.)\w+\.)?\1\s*(?:[-+*/]|\|\|)")
+_OWN_COLUMN = r"(?:(?!excluded\.)\w+\.)?\1"
+_OPERATOR = r"(?:[-+*/]|\|\|)"
+_RELATIVE_ASSIGNMENT = re.compile(
+    rf"\b(\w+)\s*=[\s(]*(?:{_OWN_COLUMN}\s*{_OPERATOR}|[\w$?.]*\s*{_OPERATOR}\s*{_OWN_COLUMN}\b)"
+)
 
 _VERBS_BY_EFFECT = {
     CommandEffect.CONTROL: """
@@ -94,6 +102,8 @@ def _classify(statement: str) -> tuple[str, str | None, CommandEffect]:
         return verb, f"{call[1]}()", CommandEffect.UNKNOWN
     if _ROLLBACK_TO_SAVEPOINT.match(statement):
         return "ROLLBACK TO", None, CommandEffect.CONTROL
+    if verb == "SELECT":
+        statement = _FROM_IN_FUNCTION.sub(" ", statement)
     table = _TABLES[verb].search(statement) if verb in _TABLES else None
     return _SYNONYMS.get(verb, verb), table[1] if table else None, _effect(verb, statement)
 

@@ -123,24 +123,22 @@ def test_tls_is_faulted_by_turn_after_its_handshake(clients, fault, copies, vers
         ),
     ],
 )
-def test_half_open_connection_shows_how_the_client_waits(
-    clients, redis_port, redis_client, waiting, expected
-):
+def test_half_open_connection_shows_how_the_client_waits(clients, echo_address, waiting, expected):
     interceptor = clients.interceptor
-    interceptor.arm(once(RequestFault.HALF_OPEN, "INCR"))
+    interceptor.arm(once(RequestFault.HALF_OPEN, "bytes"))
     source = f"""
         import contextlib, functools, select
         from struct import pack
-        client = socket.create_connection(("127.0.0.1", PORT))
+        client = socket.create_connection(ADDRESS)
         set_option = functools.partial(client.setsockopt, socket.SOL_SOCKET)
-        client.sendall(INCR)
+        client.sendall(b"hello")
         input()
         with contextlib.suppress(ConnectionResetError):
             {waiting}
     """
-    process = clients.start(source, PORT=redis_port, INCR=INCR)
+    process = clients.start(source, ADDRESS=echo_address)
     request = faulted_request(interceptor)
-    assert (redis_client.get("n"), interceptor.blocked_wait(request)) == (b"1", None)
+    assert interceptor.blocked_wait(request) is None
     print(file=process.stdin, flush=True)
     wait = wait_for("the client waits", lambda: interceptor.blocked_wait(request), bool, START_REAL_S)
     assert (wait.system_call, wait.has_keepalive) == (expected.system_call, expected.has_keepalive)

@@ -10,6 +10,8 @@ from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
 from tests.doubles.mysql_server import MISSING, mariadb_server, running_mariadb
 from tests.sweep.interception.clients import Clients, once
 
+pytestmark = pytest.mark.takes_long
+
 
 def summary(request):
     """Return the label and the effect, followed by what is remarkable about the reply."""
@@ -146,7 +148,8 @@ def test_lost_commit_is_rolled_back_and_lost_commit_reply_is_not(clients, postgr
 def test_mysql(clients, mariadb_port):
     source = """
         import contextlib, pymysql
-        options = {"autocommit": None, "ssl_disabled": True, "client_flag": pymysql.constants.CLIENT.MULTI_STATEMENTS}
+        flags = pymysql.constants.CLIENT.MULTI_STATEMENTS
+        options = {"autocommit": None, "ssl_disabled": True, "client_flag": flags}
         with pymysql.connect(host="127.0.0.1", port=PORT, **options) as db, db.cursor() as cursor:
             cursor.execute("CREATE DATABASE shop; CREATE TABLE shop.stock (n int, note text)")
             db.select_db("shop")

@@ -24,9 +24,9 @@ with socket.socket(FAMILY) as client:
 """
 
 
-@pytest.fixture(params=["pidfd_getfd", "supplied sockets"])
+@pytest.fixture(params=["detected", "supplied"])
 def interceptor(request, monkeypatch):
-    if request.param == "supplied sockets":
+    if request.param == "supplied":
         monkeypatch.setattr(proxy, "caller_sockets", caller_sockets.SuppliedSockets)
     with Interceptor() as interceptor:
         yield interceptor

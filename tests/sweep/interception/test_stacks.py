@@ -4,6 +4,8 @@ import pytest
 
 from tests.sweep.interception.clients import functions
 
+pytestmark = pytest.mark.takes_long
+
 ASYNCIO_CLIENT = """
 import asyncio
 async def round_trip(streams):
@@ -27,6 +29,22 @@ if LOOP == "uvloop":
     uvloop.run(main())
 else:
     asyncio.run(main())
+"""
+
+BLOCKING_DRIVER = """
+def read():
+    db.cursor().execute("SELECT 1")
+db = driver.connect(URL)
+db.autocommit = True
+read()
+"""
+
+ASYNC_DRIVER = """
+import asyncio
+async def read():
+    async with await driver.AsyncConnection.connect(URL, autocommit=True) as db:
+        await db.execute("SELECT 1")
+asyncio.run(read())
 """
 
 SEND_FROM_C = """
@@ -130,24 +148,15 @@ send_from_c(socket.create_connection(ADDRESS))
 
 @pytest.mark.parametrize(
     ("module", "program"),
-    [
-        ("psycopg", "def read(): db.execute('SELECT 1')\ndb = psycopg.connect(URL, autocommit=True); read()"),
-        (
-            "psycopg2",
-            "def read(): db.cursor().execute('SELECT 1')\ndb = psycopg2.connect(URL); db.autocommit = True; read()",
-        ),
-        (
-            "psycopg",
-            "async def read(): await (await psycopg.AsyncConnection.connect(URL, autocommit=True)).execute('SELECT 1')"
-            "\nimport asyncio; asyncio.run(read())",
-        ),
-    ],
+    [("psycopg", BLOCKING_DRIVER), ("psycopg2", BLOCKING_DRIVER), ("psycopg", ASYNC_DRIVER)],
     ids=["psycopg", "psycopg2", "async psycopg"],
 )
 @pytest.mark.parametrize("has_hook", [True, False], ids=["hook", "no hook"])
 def test_libpq_has_the_stack_of_its_caller(clients, postgresql_url, module, program, has_hook):
     pytest.importorskip(module)
-    source = f"import {module}\nset_scope('', call_ids=True)\nif {has_hook}: install_hooks()\n{program}"
+    source = (
+        f"import {module} as driver\nset_scope('', call_ids=True)\nif {has_hook}: install_hooks()\n{program}"
+    )
     (request,) = clients.requests_of(source, URL=postgresql_url)
     assert (request.label, functions(request)) == ("SELECT", ["read", "<module>"])
     assert bool(request.call_ids) is has_hook
