@@ -40,6 +40,7 @@ def test_default_docker_profile_forbids_copying_descriptors(engine, python_in_co
 
 
 def test_interception_tests_pass_in_a_default_container(python_in_container):
-    options = ["-q", "-pno:cacheprovider", "--confcutdir=tests/sweep/interception", "-omarkers=takes_long"]
+    options = ["-q", "-pno:cacheprovider", "--confcutdir=tests/sweep/interception", "-oaddopts="]
+    options += ["--import-mode=importlib", "-omarkers=takes_long"]
     output = python_in_container("-m", "pytest", *options, "-k", "not supplied", *TESTS_THAT_NEED_NO_SERVER)
     assert " passed" in output.splitlines()[-1]
