@@ -20,7 +20,7 @@ from cutheal.harness.cluster.network import Network
 from cutheal.harness.cluster.node_client import NodeClient
 from cutheal.harness.cluster.node_clock import NodeClock
 from cutheal.harness.cluster.startup import summarize_view
-from cutheal.harness.faults.cause import with_cause
+from cutheal.harness.faults.cause import current_cause
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.fault import FaultCallback, record_instant_fault
 from cutheal.harness.faults.link import socket_address
@@ -91,8 +91,8 @@ class NodeBase:
         """Receives progress messages during a slow start."""
         self._triggers: set[object] = set()  # the armed faults that may hit any node at any moment
         self._waking = Lock()  # held during a start or resume, when the process runs before its state says so
-        self._condition_labels: dict[float, str] = {}
-        """A description of each change of state, such as "s1 killed when s2 logged 'x'", by its time."""
+        self._causes: dict[float, str] = {}
+        """For each change of state that an event has triggered, a clause that names it, by its time."""
         self._local_plan = plan
         """The configuration with the addresses that apply inside the node's own namespace."""
         self._program = program_of(cluster_program, plan.name)
@@ -295,7 +295,7 @@ class NodeBase:
     def clear_history(self) -> None:
         """Discard the record of what was done to the node, and the client that the last test used."""
         self.conditions[:] = [(monotonic(), self.condition)]
-        self._condition_labels.clear()
+        self._causes.clear()
         self.power_seeds.clear()
         self._client.own_requests.clear()
         self._client.discard()
@@ -366,7 +366,8 @@ class NodeBase:
 
     def _set_condition(self: Self, condition: ProcessState, since: float | None = None) -> None:
         since = monotonic() if since is None else since
-        self._condition_labels[since] = with_cause(f"{self.name} {condition}")
+        if cause := current_cause():
+            self._causes[since] = cause
         self.conditions.append((since, condition))
         for watcher in self.watchers:
             watcher(self)

@@ -12,6 +12,7 @@ import msgspec
 
 from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.node import Node
+from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.facts import FaultFacts, process_facts
 from cutheal.harness.faults.fault import ActiveFault
 from cutheal.harness.history import FAULT, NEMESIS, Call, History, HistoryWriter, Kind
@@ -81,8 +82,7 @@ class Recording:
             number, description = downtime
             self._write_end(number, description, since_s)
         if condition.is_fault:
-            labels = node._condition_labels  # noqa: SLF001 - not for users
-            description = labels.get(since_s, f"{node.name} {condition}")
+            description = with_cause(f"{node.name} {condition}")
             number = self._write_start(description, process_facts(node.name, condition), since_s)
             self._downtimes[node.name] = (number, description)
 

@@ -17,7 +17,12 @@ def caused_by(cause: str) -> Iterator[None]:
         _CAUSE.reset(token)
 
 
+def current_cause() -> str | None:
+    """Return the cause of the fault that this thread is injecting, or None if no event has triggered it."""
+    return _CAUSE.get()
+
+
 def with_cause(description: str) -> str:
     """Return the description of a fault that is being injected, followed by its cause if it has one."""
-    cause = _CAUSE.get()
+    cause = current_cause()
     return description if cause is None else f"{description} {cause}"

@@ -137,6 +137,12 @@ def _span_row(span: Span, timeline: Timeline) -> Row:
     return [timeline.ms(span.since_ns), timeline.ms(span.until_ns), span.what]
 
 
+def _state_row(state: Span, timeline: Timeline) -> Row:
+    """Return a node's state, followed by its description if an event has triggered it."""
+    row = _span_row(state, timeline)
+    return [*row, state.name] if state.name else row
+
+
 def _fault_row(span: Span, timeline: Timeline) -> Row:
     requested_ms = timeline.ms(span.asked_ns)
     facts = msgspec.to_builtins(span.facts)
@@ -148,7 +154,7 @@ def _event_rows(events: Iterable[Event], timeline: Timeline) -> list[Row]:
 
 
 def _node(node: NodeRecord, timeline: Timeline) -> Document:
-    states = [_span_row(state, timeline) for state in node.states]
+    states = [_state_row(state, timeline) for state in node.states]
     return {"name": node.name, "address": node.address, "isNode": True, "states": states}
 
 

@@ -30,7 +30,7 @@ def with_downtimes(faults: Iterable[Span], record: RunRecord) -> list[Span]:
         for state in node.states:
             if state.what != ProcessState.RUNNING:
                 facts = process_facts(node.name, state.what)
-                description = state.name or f"{node.name} {state.what}"
+                description = f"{node.name} {state.label}"
                 spans.append(Span(description, state.since_ns, state.until_ns, fault=facts))
     return sorted(spans, key=lambda span: span.since_ns)
 

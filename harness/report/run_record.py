@@ -338,9 +338,9 @@ def _fault_span(fault: ActiveFault, rename: Callable[[str], str], began_s: float
 def _node_record(prefix: str, node: Node) -> NodeRecord:
     starts = [_to_ns(since) for since, _ in node.conditions]
     ends = [*starts[1:], None]
-    labels = {since: prefix + label for since, label in node._condition_labels.items()}  # noqa: SLF001
+    causes = node._causes  # noqa: SLF001 - not for users
     states = tuple(
-        Span(str(condition), start, end, name=labels.get(since))
+        Span(str(condition), start, end, name=f"{condition} {causes[since]}" if since in causes else None)
         for (since, condition), start, end in zip(node.conditions, starts, ends, strict=False)
         if condition is not ProcessState.DONE  # A node that has finished its work is not a fault.
     )

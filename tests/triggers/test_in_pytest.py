@@ -38,4 +38,4 @@ def test_the_report_and_the_bundle_show_a_triggered_kill(inner):
     [schedule_file] = bundles.rglob("schedule.json")
     [applied] = ReplayCase.read(schedule_file).applied
     assert [str(fault) for fault in applied.faults] == ["kill s1", "kill s2"]
-    assert "s2 killed when s1 logged" in schedule_file.with_name("report.html").read_text()
+    assert "killed when s1 logged" in schedule_file.with_name("report.html").read_text()

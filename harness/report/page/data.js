@@ -34,7 +34,14 @@ const faults = report.faults.map((row) => {
 // The periods in which a node was paused or down.
 const states = report.nodes.flatMap((node) =>
   node.states
-    .map(([begin, end, label]) => ({ kind: "state", begin, end, label, node: node.name }))
+    .map(([begin, end, label, description]) => ({
+      kind: "state",
+      begin,
+      end,
+      label,
+      description,
+      node: node.name,
+    }))
     .filter((state) => state.label !== "running"),
 );
 

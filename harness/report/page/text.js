@@ -55,6 +55,8 @@ function describeItem(item) {
       return `${describeRequest(item)}  (${item.location})`;
     case "message":
       return describeMessage(item);
+    case "state":
+      return item.description ?? item.label;
     case "failure":
       return "the test failed";
     default:
