@@ -137,12 +137,6 @@ def _span_row(span: Span, timeline: Timeline) -> Row:
     return [timeline.ms(span.since_ns), timeline.ms(span.until_ns), span.what]
 
 
-def _state_row(state: Span, timeline: Timeline) -> Row:
-    """Return a node's state, followed by its description if an event has triggered it."""
-    row = _span_row(state, timeline)
-    return [*row, state.name] if state.name else row
-
-
 def _fault_row(span: Span, timeline: Timeline) -> Row:
     requested_ms = timeline.ms(span.asked_ns)
     facts = msgspec.to_builtins(span.facts)
@@ -154,8 +148,11 @@ def _event_rows(events: Iterable[Event], timeline: Timeline) -> list[Row]:
 
 
 def _node(node: NodeRecord, timeline: Timeline) -> Document:
-    states = [_state_row(state, timeline) for state in node.states]
-    return {"name": node.name, "address": node.address, "isNode": True, "states": states}
+    states = [_span_row(state, timeline) for state in node.states]
+    document: Document = {"name": node.name, "address": node.address, "isNode": True, "states": states}
+    if any(state.name for state in node.states):  # An event has triggered a kill or a pause.
+        document["stateDescriptions"] = [state.label for state in node.states]
+    return document
 
 
 def _other_endpoints(bundle: Bundle) -> list[Document]:

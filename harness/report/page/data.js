@@ -34,12 +34,12 @@ const faults = report.faults.map((row) => {
 // The periods in which a node was paused or down.
 const states = report.nodes.flatMap((node) =>
   node.states
-    .map(([begin, end, label, description]) => ({
+    .map(([begin, end, label], index) => ({
       kind: "state",
       begin,
       end,
       label,
-      description,
+      description: node.stateDescriptions?.[index],
       node: node.name,
     }))
     .filter((state) => state.label !== "running"),
