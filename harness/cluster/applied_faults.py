@@ -96,12 +96,12 @@ def _healable_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[
 
 def _process_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[Fault]:
     for node in cluster.nodes:
-        power_seeds = iter(node.power_seeds)
+        power_seeds = iter(node._power_seeds)
         for (start, condition), (end, _) in pairwise([*node.conditions, (timeline.now, None)]):
             interval = timeline.interval(start, end)
             if condition is ProcessState.POWERED_OFF:
                 yield Power(node=node.name, seed=next(power_seeds), **interval)
-            elif any(start <= time <= end for time in node._upgrade_times):  # noqa: SLF001 - not meant for tests
+            elif any(start <= time <= end for time in node._upgrade_times):
                 yield Upgrade(node=node.name, **interval)
             elif condition in _FAULT_BY_CONDITION:
                 yield _FAULT_BY_CONDITION[condition](node=node.name, **interval)

@@ -315,11 +315,11 @@ class ClusterControls(Waits):
         """
         # Each step covers all nodes before the next begins, so that none runs on while another is killed.
         for node in self.nodes:
-            node.check_power(seed)
+            node._check_power(seed)
         for node in self.nodes:
-            node.block_io()
+            node._block_io()
         for node in self.nodes:
-            node.freeze()
+            node._freeze()
         return {node.name: node.lose_power(seed) for node in self.nodes}
 
     def heal(self) -> None:
@@ -483,8 +483,8 @@ class ClusterControls(Waits):
         with ExitStack() as steps:
             for fault in triggered:
                 if requires_events:
-                    steps.callback(fault._require_started)  # noqa: SLF001 - not for users
-                steps.callback(fault._disarm)  # noqa: SLF001 - not for users
+                    steps.callback(fault._require_started)
+                steps.callback(fault._disarm)
             for cut in self.faults:
                 if requires_events and isinstance(cut, ActiveCut) and cut.selector and cut.ended is None:
                     steps.callback(cut.heal)

@@ -97,9 +97,9 @@ class Deployment(Roster):
         self.links.follow(self._root_pids, self._check_cut)
         nodes = self._create_nodes(self.spec.names)
         self._write_members_files(nodes)
-        processes = self._launcher.spawn_all([node.launch() for node in nodes])
+        processes = self._launcher.spawn_all([node._launch() for node in nodes])
         for node, process in zip(nodes, processes, strict=True):
-            node.adopt_process(process)
+            node._adopt_process(process)
         self.nodes = nodes
         if not isinstance(self.spec.program, Nodecore):  # Every line that nodecore logs has a timestamp.
             self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
@@ -117,7 +117,7 @@ class Deployment(Roster):
         try:
             self._write_members_files([*existing, node])
             self._wait_members_read(existing, node, is_member=True)
-            node.adopt_process(self._launcher.spawn(node.launch()))
+            node._adopt_process(self._launcher.spawn(node._launch()))
             self.nodes = sorted([*self.nodes, node], key=lambda node: node.address)
             self.links.refresh_processes()
             Waits(self).wait(f"{node.name} to respond", node.view_or_reason, _is_view, START_WITHIN_S)
@@ -200,7 +200,7 @@ class Deployment(Roster):
         self.instances.append(instance)
         members = {node.name: node.address for node in self.nodes}
         for node in self.nodes:
-            node.dial_instances(self.links.plan_with(node.plan, members).probe_dial)
+            node._dial_instances(self.links.plan_with(node.plan, members).probe_dial)
         return instance
 
     def mark_unreusable(self, reason: str) -> None:
@@ -233,7 +233,7 @@ class Deployment(Roster):
             agent.log.path.unlink(missing_ok=True)
         self.agents.clear()
         for node in self.nodes:
-            node.reset_for_reuse(log_marks[node.name])
+            node._reset_for_reuse(log_marks[node.name])
 
     def close(self) -> None:
         """Kill every process, remove every link, and release every port.
@@ -250,7 +250,7 @@ class Deployment(Roster):
     @staticmethod
     def _is_upgraded(node: Node) -> bool:
         """Return whether a node has ever run another program, which may have converted its data."""
-        return bool(node._upgrade_times)  # noqa: SLF001 - it is not meant for tests
+        return bool(node._upgrade_times)
 
     def _kill_processes(self) -> None:
         self.links.remove_containers()
@@ -311,7 +311,7 @@ class Deployment(Roster):
     def _retire(self, node: Node) -> None:
         """Stop the node's process, if it has one, and remove its links. Its ports stay reserved."""
         if node in self.nodes:
-            node.retire()
+            node._retire()
             self.nodes.remove(node)
             self.removed.append(node)
         self.links.remove(node.name)
@@ -350,7 +350,7 @@ class Deployment(Roster):
 
     def _check_cut(self, cut: str, affected: Collection[str]) -> None:
         for node in self.nodes:
-            node.check_cut(cut, concerns=node.name in affected)
+            node._check_cut(cut, concerns=node.name in affected)
 
     def _root_pids(self) -> dict[str, list[int]]:
         """Return the root of the process tree of each live node and agent."""

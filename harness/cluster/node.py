@@ -255,7 +255,7 @@ class Node(NodeBase):
     def _start_again(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Like `restart`, but return as soon as the process is running."""
         self._require(Capability.RESTART, "restart")
-        self.check_disk()
+        self._check_disk()
         new_program = self._program if program is None else new_program_of(program, self.name)
         is_upgrade = new_program is not self._program
         if is_upgrade:
@@ -276,7 +276,7 @@ class Node(NodeBase):
         if self._links.uses_namespaces:
             self._links.require_hosts("restart").power_on(self.name)
         with self._waking:
-            self.adopt_process(self._launcher.spawn(self.launch()))
+            self._adopt_process(self._launcher.spawn(self._launch()))
             self._links.node_started(self.name)
 
     def clock(self, wrong: str) -> ClockFault:
@@ -320,7 +320,7 @@ class Node(NodeBase):
                     call=f"{self.name}.disk",
                 )
             raise Unsupported("this cluster has no disks; create it with disk=True", call=f"{self.name}.disk")
-        self.check_disk()
+        self._check_disk()
         self.disturbed = True  # We cannot see what the caller does with it.
         return self._disk
 
@@ -349,27 +349,27 @@ class Node(NodeBase):
             Unsupported: The cluster was not created with `disk=True`.
             ValueError: The seed is not an integer.
         """
-        self.check_power(seed)
-        self.block_io()
-        self.freeze()
+        self._check_power(seed)
+        self._block_io()
+        self._freeze()
         with self._disk_at_full_speed():  # Pending disk calls fail now, when no thread can observe that.
             self._stop(self.process.kill)
         if self._links.uses_namespaces:
             self._links.require_hosts("lose_power").drop_sockets(self.name)
-        self.power_seeds.append(seed)
+        self._power_seeds.append(seed)
         self._on_exit(ProcessState.POWERED_OFF)
         lost = self.disk.lose_power(seed)
         self._check_ports_closed()
         return lost
 
-    def check_power(self, seed: int | None) -> None:
+    def _check_power(self, seed: int | None) -> None:
         """Raise the errors of `lose_power` without changing anything. cutheal calls this itself."""
         self.disk  # noqa: B018 - this raises if there is none
         if seed is not None:
             require_integer("seed", seed)
         self._require(Capability.KILL, "lose_power")
 
-    def block_io(self) -> None:
+    def _block_io(self) -> None:
         """Let nothing more reach the disk or the network, as the first step of a power loss.
 
         To the node, its calls only seem to be slow. cutheal calls this itself.
@@ -378,7 +378,7 @@ class Node(NodeBase):
             self._links.require_hosts("lose_power").power_off(self.name)
         self.disk.begin_to_lose_power()
 
-    def dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
+    def _dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
         """Route health checks through (instance address, link address) pairs. `probe_links` calls this."""
         self.plan = replace(self.plan, probe_dial=links)
         if self.is_running:
@@ -419,7 +419,7 @@ class Node(NodeBase):
             try:
                 self._wait_ready()
             except ProcessDied:
-                self.detect_crash()  # It is reported here, and must not be again at the end of the test.
+                self._detect_crash()  # It is reported here, and must not be again at the end of the test.
                 raise
 
     def _wait_ready(self) -> None:
@@ -430,15 +430,15 @@ class Node(NodeBase):
             return isinstance(view, View) and view.ready
 
         def describe(view: View | str) -> str:
-            return self.startup_status(view) + last_log_line(self.name, self.log)
+            return self._startup_status(view) + last_log_line(self.name, self.log)
 
         wait_for(
             f"{self.name} {program.ready_when}",
             lambda: protocol.view_or_reason(self._program, self, with_data=False),
-            with_progress(is_ready, self.name, describe, self.on_progress),
+            with_progress(is_ready, self.name, describe, self._on_progress),
             timeouts.real_s(boot_timeout_s(self._program, timeouts.time_scale)),
             describe=lambda view: describe(view) + boot_timeout_hint(program),
             interrupt=self.process.raise_if_dead,
             stretch=timeouts.stretch,
         )
-        self.adopt_container_port()
+        self._adopt_container_port()

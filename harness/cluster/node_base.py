@@ -55,7 +55,7 @@ UP = (ProcessState.RUNNING, ProcessState.PAUSED)
 
 
 class NodeBase:
-    """The state of a node, and the methods that are not meant for tests."""
+    """The state of a node. Only the modules of this package use its members that start with an underscore."""
 
     def __init__(
         self,
@@ -83,11 +83,11 @@ class NodeBase:
         """Callbacks that are called after each change of state."""
         self.disturbed = False
         """Whether anything has been done to the node since its first start."""
-        self.power_seeds: list[int | None] = []
+        self._power_seeds: list[int | None] = []
         """The seed of each power loss so far."""
-        self.working_directory: str | None = None
+        self._working_directory: str | None = None
         """The directory in which the process starts, or None for pytest's own."""
-        self.on_progress = on_progress
+        self._on_progress = on_progress
         """Receives progress messages during a slow start."""
         self._triggers: set[object] = set()  # the armed faults that may hit any node at any moment
         self._waking = Lock()  # held during a start or resume, when the process runs before its state says so
@@ -156,7 +156,7 @@ class NodeBase:
         assert self._process is not None, f"{self.name} was never started"
         return self._process
 
-    def launch(self) -> Launch:
+    def _launch(self) -> Launch:
         """Write the program's files, and return the description of the process for the launcher."""
         start = self._program.start(self._launch_plan())
         for name, text in start.files:
@@ -164,7 +164,7 @@ class NodeBase:
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(text, encoding="utf-8")
         self._is_command = start.entry is None or bool(start.engine)
-        self.working_directory = start.cwd
+        self._working_directory = start.cwd
         launch = Launch(
             name=self.name,
             log_path=self.log.path,
@@ -178,13 +178,13 @@ class NodeBase:
         )
         return self._links.place(launch)
 
-    def adopt_process(self, process: Process) -> None:
-        """Take over the process that was started from `launch`."""
+    def _adopt_process(self, process: Process) -> None:
+        """Take over the process that was started from `_launch`."""
         self.disturbed = self._process is not None
         self._process = process
         self._set_condition(ProcessState.RUNNING)
 
-    def adopt_container_port(self) -> str:
+    def _adopt_container_port(self) -> str:
         """Switch to the port on which the ready container turned out to listen. Return any note about it."""
         report = ContainerReport.read(self.plan.stage_path)
         if report.port:
@@ -196,7 +196,7 @@ class NodeBase:
             self._links.listening(self.name)  # This also starts forwarding the node's ports.
         return report.note
 
-    def retire(self) -> None:
+    def _retire(self) -> None:
         """Stop the node permanently, with SIGTERM if it is able to handle that."""
         is_responsive = self.is_running and self.process.is_alive
         self._stop(self.process.terminate if is_responsive else self.process.kill)
@@ -204,7 +204,7 @@ class NodeBase:
         self._set_condition(ProcessState.REMOVED)
         self.close()
 
-    def detect_crash(self) -> Exit | None:
+    def _detect_crash(self) -> Exit | None:
         """If the process has exited unexpectedly, mark the node as crashed and return the exit, only once."""
         process = self.process
         end = process.exit
@@ -217,24 +217,24 @@ class NodeBase:
         self._on_exit(ProcessState.CRASHED)
         return end
 
-    def freeze(self) -> None:
+    def _freeze(self) -> None:
         """Stop all processes for a power loss and return at once, so that several nodes can stop together."""
         if self.process.is_alive and self._stopping is not self.process:
             with self._expecting_silence():
                 self._stopping = self.process
                 freeze(lambda: self.process.live_pids)
 
-    def dump_stacks(self) -> None:
+    def _dump_stacks(self) -> None:
         """Make the process write its stacks to its log. Only Python programs that we forked support this."""
         if self.is_running and not self._is_command:
             self.process.signal(signal.SIGUSR1)
 
-    def check_disk(self) -> None:
+    def _check_disk(self) -> None:
         """Raise ProcessDied if the disk's server has exited, so that the node is not blamed for that."""
         if self._disk:
             self._disk.process.raise_if_dead()
 
-    def share_disk(self, home: NamespaceSpec) -> tuple[NamespaceSpec, tuple[str, ...]]:
+    def _share_disk(self, home: NamespaceSpec) -> tuple[NamespaceSpec, tuple[str, ...]]:
         """Return the namespaces and the first step with which another command sees the node's disk.
 
         While the node is alive, the command shares its mount, because each mount has its own page cache.
@@ -245,7 +245,7 @@ class NodeBase:
             return structs.replace(home, mounts_pid=self.process.pid), self._disk.join_step
         return home, self._disk.mount_step
 
-    def check_cut(self, cut: str, *, concerns: bool) -> None:
+    def _check_cut(self, cut: str, *, concerns: bool) -> None:
         """Raise Unsupported if a cut would be wrong because this node's connections cannot be identified.
 
         The proxy at an advertised address identifies a caller by the process that owns its socket.
@@ -273,11 +273,11 @@ class NodeBase:
             Capability.DIAL_MAP,
         )
 
-    def startup_status(self, view: View | str) -> str:
+    def _startup_status(self, view: View | str) -> str:
         """Explain in one line why the node is not ready yet."""
-        return self.wrong_address_hint() or summarize_view(view)
+        return self._wrong_address_hint() or summarize_view(view)
 
-    def wrong_address_hint(self) -> str:
+    def _wrong_address_hint(self) -> str:
         """Return advice if the node listens on an address other than the expected one, and "" otherwise."""
         hint = (
             self._wrong_address_in_namespace()
@@ -286,21 +286,21 @@ class NodeBase:
         )
         return hint or ""
 
-    def reset_for_reuse(self, mark: Mark) -> None:
+    def _reset_for_reuse(self, mark: Mark) -> None:
         """Truncate the log to the mark and clear the node's history, so that the next test finds it new."""
         self.log.cut_back(mark)
         self._log_searches.clear()
-        self.clear_history()
+        self._clear_history()
 
-    def clear_history(self) -> None:
+    def _clear_history(self) -> None:
         """Discard the record of what was done to the node, and the client that the last test used."""
         self.conditions[:] = [(monotonic(), self.condition)]
         self._causes.clear()
-        self.power_seeds.clear()
+        self._power_seeds.clear()
         self._client.own_requests.clear()
         self._client.discard()
 
-    def restore_data(self, copy: Path) -> None:
+    def _restore_data(self, copy: Path) -> None:
         """Replace the node's data with a copy. The node must be down."""
         empty_directory(self.data_dir)
         copy_directory(copy, self.data_dir)
@@ -318,7 +318,7 @@ class NodeBase:
 
     def _prepare_upgrade(self, program: Program, *, keeps_data: bool = True) -> None:
         """Raise ProgramError unless the node can be restarted with this program. The node is not affected."""
-        prepare_upgrade(self._program, program, self._launch_plan(), self.on_progress, keeps_data=keeps_data)
+        prepare_upgrade(self._program, program, self._launch_plan(), self._on_progress, keeps_data=keeps_data)
 
     def _replace_program(self, program: Program) -> None:
         """Make the next start use another program, and record that. The node must be down."""

@@ -76,8 +76,8 @@ _EARLIER_RUNS: WeakKeyDictionary[Deployment, list[EarlierRun]] = WeakKeyDictiona
 
 def age_of(cluster: "Cluster") -> ClusterAge | None:
     """Return how a cluster differs from a new one because of a search, or None if it does not."""
-    deployment = cluster._deployment  # noqa: SLF001 - it outlives the Cluster object of each run
-    return age_or_none(tuple(_EARLIER_RUNS.get(deployment, ())), cluster._mode.speedup)  # noqa: SLF001
+    deployment = cluster._deployment
+    return age_or_none(tuple(_EARLIER_RUNS.get(deployment, ())), cluster._mode.speedup)
 
 
 class SearchReuse:
@@ -124,7 +124,7 @@ class SearchReuse:
                     return self._why_no_snapshot
                 self._restore_snapshot()
             for node in self._deployment.nodes:
-                node.clear_history()
+                node._clear_history()
         except _REUSE_ERRORS as error:
             return str(error) or type(error).__name__
         client_seed = BLOCKS.request.client_seed
@@ -167,7 +167,7 @@ class SearchReuse:
             for node in deployment.nodes:
                 if node.condition is ProcessState.PAUSED:
                     node.resume()
-                node.clear_history()
+                node._clear_history()
         return None
 
     def _node_snapshot_dir(self, name: str) -> Path:
@@ -182,7 +182,7 @@ class SearchReuse:
                 node.kill()
         for node in nodes:
             node.log.cut_back(Mark(0))
-            node.restore_data(self._node_snapshot_dir(node.name))
+            node._restore_data(self._node_snapshot_dir(node.name))
         for node in nodes:
             node.restart()
         self._keys.used.clear()

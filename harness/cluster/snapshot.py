@@ -140,7 +140,7 @@ def _node_report(node: Node, views: NodeViews, roster: Roster, *, with_metrics: 
     report = _endpoint_report(node, node.address, shown)
     has_metrics = with_metrics and isinstance(view, View) and isinstance(node.api, NodeApi)
     return replace(
-        report, misplaced=node.wrong_address_hint(), metrics=_metrics(node.api) if has_metrics else ""
+        report, misplaced=node._wrong_address_hint(), metrics=_metrics(node.api) if has_metrics else ""
     )
 
 

@@ -210,8 +210,8 @@ class Waits:
         views = {node.name: self._wait_node_ready(node, within_s) for node in nodes}
         self.check_alive()
         for node in nodes:
-            if note := node.adopt_container_port():
-                node.on_progress(f"{node.name}: {note}{last_log_line(node.name, node.log)}")
+            if note := node._adopt_container_port():
+                node._on_progress(f"{node.name}: {note}{last_log_line(node.name, node.log)}")
         if Capability.CONVERGENCE in self.program.capabilities and disagreements(views, members):
             self.wait_converged(within_s=within_s)
         if self._roster.spec.cp:
@@ -314,10 +314,10 @@ class Waits:
         """
         for node in self._roster.nodes:
             if not self._roster.is_closed:
-                node.check_disk()
+                node._check_disk()
             elif node.process.exit is None or node.process.exit.signal not in _CRASH_SIGNALS:
                 continue  # Closing has stopped all nodes, so only a crash signal is certainly not our doing.
-            if (end := node.detect_crash()) is not None:
+            if (end := node._detect_crash()) is not None:
                 raise self._error_for_exit(node, end)
 
     def check_alive_now(self) -> None:
@@ -374,7 +374,7 @@ class Waits:
             )
         except WaitTimeout as timeout:
             for node in self._roster.nodes:
-                node.dump_stacks()
+                node._dump_stacks()
             lines = [excerpt(str(timeout)), take_snapshot(self._roster).text()]
             if hint := self._time_scale_hint(within_s):
                 lines.append(hint)
@@ -409,14 +409,14 @@ class Waits:
             return isinstance(view, View) and view.ready and view.sees in (None, members)
 
         def describe_timeout(view: View | str) -> str:
-            status = node.startup_status(view)
+            status = node._startup_status(view)
             blocker = self._blocker_of(node)
             return f"{status}\n{log_tail(blocker.name, blocker.log)}{boot_timeout_hint(program)}"
 
         return self.wait(
             goal,
             node.view_or_reason,
-            with_progress(is_ready, node.name, partial(self._startup_progress, node), node.on_progress),
+            with_progress(is_ready, node.name, partial(self._startup_progress, node), node._on_progress),
             within_s,
             describe=describe_timeout,
             poll_real_s=BOOT_POLL_REAL_S,
@@ -424,7 +424,7 @@ class Waits:
 
     def _startup_progress(self, node: Node, view: View | str) -> str:
         """Describe a slow start: the node's status, its blocker's last log line, and the ready containers."""
-        status = node.startup_status(view)
+        status = node._startup_status(view)
         blocker = self._blocker_of(node)
         line = status + last_log_line(blocker.name, blocker.log)
         others = [other for other in self._roster.nodes if other is not node]
@@ -447,8 +447,8 @@ class Waits:
                 return Unsupported(f"speed={self._roster.speed:g}: {line}")
         died = ProcessDied(end)
         message = f"a node exited unexpectedly: {died}"
-        if node.working_directory and _MISSING_FILE.search("\n".join(end.last_lines)):
-            message += f"\n    it starts in {node.working_directory}: use absolute paths, or set cwd="
+        if node._working_directory and _MISSING_FILE.search("\n".join(end.last_lines)):
+            message += f"\n    it starts in {node._working_directory}: use absolute paths, or set cwd="
         return with_facts(NodeDied(message), node_exit=NodeExit(node.name, died.summary))
 
     def _time_scale_hint(self, within_s: float) -> str | None:
