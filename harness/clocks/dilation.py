@@ -43,7 +43,7 @@ _TRACER_PID = re.compile(r"^TracerPid:\s*([1-9]\d*)$", re.MULTILINE)
 # These constants mirror `struct shim_state` in shim/payload.h.
 _CLOCKS = (time.CLOCK_REALTIME, time.CLOCK_MONOTONIC, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 _RATE_ONE = 2**32
-_STATE_ADDRESS = 0x600000000000
+_STATE_ADDRESS = 0x555000000000
 _GENERATION = struct.Struct("<q")
 _CLOCK_MAP = struct.Struct("<3q")
 _BANK_BYTES = _CLOCK_MAP.size * len(_CLOCKS)

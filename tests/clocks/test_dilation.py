@@ -14,14 +14,15 @@ from pathlib import Path
 import pytest
 
 from cutheal import BadSpec, Command, Cut, ForeignProgram, Function, LogLine
-from cutheal.harness.clocks.dilation import SHIM, ClusterTime, dilation_problem
+from cutheal.harness.clocks.dilation import SHIM
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.failure_facts import FailureFacts, TimedOutWait
 from cutheal.harness.load.result_table import format_table
 from cutheal.harness.report.headline import headline
 from cutheal.harness.report.run_record import RunRecord
+from tests.clocks.shim_support import dilated, needs_dilation
 
-pytestmark = pytest.mark.skipif(bool(dilation_problem()), reason=dilation_problem() or "")
+pytestmark = needs_dilation
 
 WAITS = str(Path(__file__).with_name("timed_waits.py"))
 
@@ -37,11 +38,6 @@ def test_committed_shim_matches_its_source():
     if version != SHIM_COMPILER:
         pytest.skip(f"needs gcc {SHIM_COMPILER}, found {version}")
     subprocess.run(["make", "-C", SHIM.with_name("shim"), "check"], check=True)
-
-
-def dilated(speed, command, **options):
-    """Return a command line that runs a command at the given speed."""
-    return ClusterTime.start(speed, **options).wrap(None, command)[1]
 
 
 def wrongly_scaled_waits(output, speed):

@@ -20,15 +20,19 @@ from functools import partial
 
 TIMEOUT_S = 0.3
 CLOCK_MONOTONIC = 1
-SYS_CLOCK_GETTIME = 228
+SO_TIMESTAMPNS = 35
 LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def true_s() -> float:
-    """Read the true clock with a system call, which bypasses the patched vDSO."""
-    timespec = (ctypes.c_long * 2)()
-    LIBC.syscall(SYS_CLOCK_GETTIME, CLOCK_MONOTONIC, timespec)
-    return timespec[0] + timespec[1] / 1e9
+    """Read the true clock from the timestamp of a packet, which the shim does not scale."""
+    receiver, sender = socket.socketpair(type=socket.SOCK_DGRAM)
+    with receiver, sender:
+        receiver.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+        sender.send(b"")
+        _, [(_, _, timespec)], _, _ = receiver.recvmsg(0, 64)
+    seconds, nanoseconds = struct.unpack("qq", timespec)
+    return seconds + nanoseconds / 1e9
 
 
 def wait_until_deadline(function: str, *more: object) -> None:

@@ -7,19 +7,26 @@
 
 CC = gcc
 OUTPUT = ../timeshim
-# payload.c must come before trampoline.S, because its state has to be at the start of the payload section.
-SOURCES = main.c filter.c inject.c patch.c payload.c runtime.c threads.c tracee.c tracer.c trampoline.S
+SOURCES = $(sort $(wildcard *.c))
+PAYLOAD_SOURCES = $(sort $(wildcard payload/*.c payload/*.S))
 
 # There is no libc, so the compiler must not emit calls to it or rely on its stack canary.
-CFLAGS = -Os -Wall -Wextra -Werror -ffreestanding -fno-stack-protector -fno-tree-loop-distribute-patterns
-# The payload is copied into other processes, so it must be position-independent and use no jump tables.
-CFLAGS += -fpie -fno-jump-tables -fcf-protection=none -fno-asynchronous-unwind-tables
+CFLAGS = -Os -Wall -Wextra -Werror -Wno-missing-field-initializers
+CFLAGS += -ffreestanding -fno-stack-protector -fno-tree-loop-distribute-patterns
+CFLAGS += -fpie -fcf-protection=none -fno-asynchronous-unwind-tables
+# These flags follow from the rules in payload.h. The last one keeps the stack frames small.
+PAYLOAD_FLAGS = -nostdlib -r -Wl,-T,payload/payload.ld,-z,noexecstack -fno-jump-tables -mgeneral-regs-only
+PAYLOAD_FLAGS += -mpreferred-stack-boundary=3
 LDFLAGS = -nostdlib -static -s -Wl,--build-id=none,-z,noseparate-code,-z,noexecstack,-n,--no-warn-rwx-segments
 
 .PHONY: build check
 
+# The payload is linked first and on its own, so that `nm` can check that it refers to nothing else.
 build:
-	$(CC) $(CFLAGS) $(LDFLAGS) -o $(OUTPUT) $(SOURCES)
+	payload=$$(mktemp) && trap 'rm -f "$$payload"' EXIT && \
+		$(CC) $(CFLAGS) $(PAYLOAD_FLAGS) -o "$$payload" $(PAYLOAD_SOURCES) && \
+		! nm --undefined-only "$$payload" | grep . && \
+		$(CC) $(CFLAGS) $(LDFLAGS) -o $(OUTPUT) $(SOURCES) "$$payload"
 
 check:
 	rebuilt=$$(mktemp) && trap 'rm -f "$$rebuilt"' EXIT && \

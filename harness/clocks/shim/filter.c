@@ -1,9 +1,9 @@
-// Generates the seccomp filter, a classic BPF program:
+// Generates the seccomp filter from the table in payload/timed_calls.c. It is a classic BPF program:
 //
 //     allow the call unless the architecture is x86-64
 //     for each rule: if the number matches, return a verdict or go to check_origin
 //     allow the call
-//     check_origin: allow the call if the trampoline made it, and otherwise stop for the tracer
+//     check_origin: allow the call if the payload made it, and otherwise stop for the tracer
 //
 // Calls without a rule are decided by their number alone. The kernel caches such verdicts, and then does not
 // run the filter for them at all.
@@ -11,67 +11,22 @@
 
 #include <linux/audit.h>
 #include <linux/filter.h>
-#include <linux/futex.h>
 #include <linux/seccomp.h>
 
-#include "payload.h"
+#include "payload/clocks.h"
+#include "payload/timed_calls.h"
 
-enum action {
-    TRACE_ALWAYS,
-    TRACE_IF_POSITIVE,    // the timeout is an int, and zero and negative values need no scaling
-    TRACE_IF_NOT_NULL,    // the timeout is a pointer
-    TRACE_IF_FUTEX_WAIT,  // the timeout is a pointer, but only for the operations that wait
-    REJECT,               // fail with ENOSYS
-    SKIP_SYNC,            // report success, if syncs are skipped
-};
+static const short SYNC_CALLS[] = {__NR_fsync, __NR_fdatasync, __NR_sync, __NR_syncfs};
 
-static const struct rule {
-    short number;
-    short action;
-    short timeout_index;
-} RULES[] = {
-    {__NR_futex, TRACE_IF_FUTEX_WAIT, 3},
-    {__NR_epoll_wait, TRACE_IF_POSITIVE, 3},
-    {__NR_epoll_pwait, TRACE_IF_POSITIVE, 3},
-    {__NR_poll, TRACE_IF_POSITIVE, 2},
-    {__NR_epoll_pwait2, TRACE_IF_NOT_NULL, 3},
-    {__NR_ppoll, TRACE_IF_NOT_NULL, 2},
-    {__NR_select, TRACE_IF_NOT_NULL, 4},
-    {__NR_pselect6, TRACE_IF_NOT_NULL, 4},
-    {__NR_rt_sigtimedwait, TRACE_IF_NOT_NULL, 2},
-    {__NR_semtimedop, TRACE_IF_NOT_NULL, 3},
-    {__NR_recvmmsg, TRACE_IF_NOT_NULL, 4},
-    {__NR_io_getevents, TRACE_IF_NOT_NULL, 4},
-    {__NR_nanosleep, TRACE_ALWAYS, 0},
-    {__NR_clock_nanosleep, TRACE_ALWAYS, 0},
-    {__NR_timerfd_settime, TRACE_ALWAYS, 0},
-    {__NR_timer_settime, TRACE_ALWAYS, 0},
-    {__NR_setitimer, TRACE_ALWAYS, 0},
-    {__NR_alarm, TRACE_ALWAYS, 0},
-    {__NR_setsockopt, TRACE_ALWAYS, 0},
-    // io_uring passes timeouts through shared memory, where they cannot be scaled. Programs fall back to epoll.
-    {__NR_io_uring_setup, REJECT, 0},
-    {__NR_fsync, SKIP_SYNC, 0},
-    {__NR_fdatasync, SKIP_SYNC, 0},
-    {__NR_sync, SKIP_SYNC, 0},
-    {__NR_syncfs, SKIP_SYNC, 0},
-};
-
-static const uint8_t FUTEX_WAIT_OPERATIONS[] = {
-    FUTEX_WAIT,
-    FUTEX_LOCK_PI,
-    FUTEX_WAIT_BITSET,
-    FUTEX_WAIT_REQUEUE_PI,
-};
-
-#define FUTEX_OPERATION_MASK 0x7f
 #define INT32_SIGN_BIT 0x80000000
 #define FIELD(name) offsetof(struct seccomp_data, name)
+#define ARGUMENT(index) (FIELD(args) + (index) * sizeof(uint64_t))
+#define HIGH_HALF(offset) ((offset) + sizeof(uint32_t))
 
 struct assembler {
     struct sock_filter *code;
     int length;
-    int origin_jumps[ARRAY_LENGTH(RULES)];  // the forward jumps to check_origin, which are resolved last
+    int origin_jumps[SYSCALL_NUMBER_LIMIT];  // the forward jumps to check_origin, which are resolved last
     int origin_jump_count;
 };
 
@@ -108,50 +63,128 @@ static int distance_from(const struct assembler *bpf, int index) {
     return bpf->length - index - 1;
 }
 
-static void emit_allow_unless_futex_waits(struct assembler *bpf) {
-    emit_load(bpf, FIELD(args[1]));
+static void emit_trap(struct assembler *bpf) {
+    bpf->origin_jumps[bpf->origin_jump_count++] = emit(bpf, BPF_JMP | BPF_JA, 0);
+}
+
+static void emit_trap_if_equal(struct assembler *bpf, uint32_t operand) {
+    emit_branch(bpf, BPF_JEQ, operand, 0, 1);
+    emit_trap(bpf);
+}
+
+static void emit_allow_if_null(struct assembler *bpf, int index) {
+    emit_load(bpf, ARGUMENT(index));
+    int low_half_check = emit_branch(bpf, BPF_JEQ, 0, 0, 0);
+    emit_load(bpf, HIGH_HALF(ARGUMENT(index)));
+    emit_allow_if(bpf, BPF_JEQ, 0);
+    bpf->code[low_half_check].jf = distance_from(bpf, low_half_check);
+}
+
+static void emit_futex_rule(struct assembler *bpf, int time_index) {
+    emit_allow_if_null(bpf, time_index);
+    emit_load(bpf, ARGUMENT(1));
     emit(bpf, BPF_ALU | BPF_AND | BPF_K, FUTEX_OPERATION_MASK);
-    int count = ARRAY_LENGTH(FUTEX_WAIT_OPERATIONS);
-    for (int i = 0; i < count; i++) {
-        // A match skips the remaining comparisons and the return.
-        emit_branch(bpf, BPF_JEQ, FUTEX_WAIT_OPERATIONS[i], count - i, 0);
+    for (size_t i = 0; i < ARRAY_LENGTH(TIMED_FUTEX_OPERATIONS); i++) {
+        emit_trap_if_equal(bpf, TIMED_FUTEX_OPERATIONS[i]);
     }
     emit_return(bpf, SECCOMP_RET_ALLOW);
 }
 
-static void emit_action(struct assembler *bpf, const struct rule *rule) {
-    if (rule->action == REJECT) {
-        emit_return(bpf, SECCOMP_RET_ERRNO | ENOSYS);
-        return;
+// This checks only the name of the option. The payload also checks its level.
+static void emit_socket_option_rule(struct assembler *bpf) {
+    emit_load(bpf, ARGUMENT(2));
+    for (size_t i = 0; i < ARRAY_LENGTH(TIMEOUT_OPTIONS); i++) {
+        emit_trap_if_equal(bpf, TIMEOUT_OPTIONS[i].name);
     }
-    if (rule->action == SKIP_SYNC) {
-        emit_return(bpf, SECCOMP_RET_ERRNO | 0);  // an errno of 0 makes the call return 0
-        return;
-    }
-    if (rule->action != TRACE_ALWAYS) {
-        emit_load(bpf, FIELD(args) + rule->timeout_index * sizeof(uint64_t));
-        emit_allow_if(bpf, BPF_JEQ, 0);
-    }
-    if (rule->action == TRACE_IF_POSITIVE) {
-        emit_allow_if(bpf, BPF_JSET, INT32_SIGN_BIT);
-    } else if (rule->action == TRACE_IF_FUTEX_WAIT) {
-        emit_allow_unless_futex_waits(bpf);
-    }
-    bpf->origin_jumps[bpf->origin_jump_count++] = emit(bpf, BPF_JMP | BPF_JA, 0);
+    emit_return(bpf, SECCOMP_RET_ALLOW);
 }
 
-// The trampoline has already scaled the timeout of its call, so stopping that call again would loop forever.
+static void emit_clock_gettime_rule(struct assembler *bpf) {
+    emit_load(bpf, ARGUMENT(0));
+    for (int clock_id = 0; clock_id < MAX_CLOCKS; clock_id++) {
+        if (dilated_clock_of(clock_id) != NOT_DILATED) {
+            emit_trap_if_equal(bpf, clock_id);
+        }
+    }
+    emit_return(bpf, SECCOMP_RET_ALLOW);
+}
+
+// Emits the rule for one call. It mirrors `needs_payload`, and is empty if the call is always allowed.
+static void emit_rule(struct assembler *bpf, int number) {
+    struct timed_call row = timed_call(number);
+    switch (row.handling) {
+    case WAIT_MILLISECONDS:
+        emit_load(bpf, ARGUMENT(row.time_index));
+        emit_allow_if(bpf, BPF_JEQ, 0);
+        emit_allow_if(bpf, BPF_JSET, INT32_SIGN_BIT);
+        emit_trap(bpf);
+        break;
+    case WAIT_DURATION:
+    case WAIT_COUNTDOWN:
+    case WAIT_DEADLINE:
+    case WAIT_ON_CLOCK:
+    case SLEEP:
+        emit_allow_if_null(bpf, row.time_index);
+        emit_trap(bpf);
+        break;
+    case FUTEX:
+        emit_futex_rule(bpf, row.time_index);
+        break;
+    case SET_SOCKET_OPTION:
+    case GET_SOCKET_OPTION:
+        emit_socket_option_rule(bpf);
+        break;
+    case READ_CLOCK:
+        if (number == __NR_clock_gettime) {
+            emit_clock_gettime_rule(bpf);
+        } else {
+            emit_trap(bpf);
+        }
+        break;
+    case CREATE_TIMER:
+    case DELETE_TIMER:
+    case SET_TIMER:
+    case GET_TIMER:
+    case ALARM:
+        emit_trap(bpf);
+        break;
+    case DISABLED:
+        emit_return(bpf, SECCOMP_RET_ERRNO | ENOSYS);
+        break;
+    }
+}
+
+static void emit_timed_call_rules(struct assembler *bpf) {
+    for (int number = 0; number < SYSCALL_NUMBER_LIMIT; number++) {
+        int number_check = emit_branch(bpf, BPF_JEQ, number, 0, 0);
+        emit_rule(bpf, number);
+        int rule_length = distance_from(bpf, number_check);
+        bpf->code[number_check].jf = rule_length;
+        if (rule_length == 0) {
+            bpf->length = number_check;
+        }
+    }
+}
+
+static void emit_skipped_syncs(struct assembler *bpf) {
+    for (size_t i = 0; i < ARRAY_LENGTH(SYNC_CALLS); i++) {
+        emit_branch(bpf, BPF_JEQ, SYNC_CALLS[i], 0, 1);
+        emit_return(bpf, SECCOMP_RET_ERRNO | 0);  // an errno of 0 makes the call return 0
+    }
+}
+
+// The calls of the payload are in true time already, and stopping them again would loop forever.
 static void emit_check_origin(struct assembler *bpf) {
     for (int i = 0; i < bpf->origin_jump_count; i++) {
         int jump = bpf->origin_jumps[i];
         bpf->code[jump].k = distance_from(bpf, jump);
     }
-    uint64_t trampoline = REMOTE_ADDRESS(after_trampoline_syscall);
+    _Static_assert((uint32_t)PAYLOAD_ADDRESS == 0, "the low half of an address must be its offset in the payload");
     emit_load(bpf, FIELD(instruction_pointer));
-    int low_half_check = emit_branch(bpf, BPF_JEQ, (uint32_t)trampoline, 0, 0);
-    emit_load(bpf, FIELD(instruction_pointer) + sizeof(uint32_t));
-    emit_allow_if(bpf, BPF_JEQ, trampoline >> 32);
-    bpf->code[low_half_check].jf = distance_from(bpf, low_half_check);
+    int low_half_check = emit_branch(bpf, BPF_JGT, PAYLOAD_BYTES, 0, 0);
+    emit_load(bpf, HIGH_HALF(FIELD(instruction_pointer)));
+    emit_allow_if(bpf, BPF_JEQ, PAYLOAD_ADDRESS >> 32);
+    bpf->code[low_half_check].jt = distance_from(bpf, low_half_check);
     emit_return(bpf, SECCOMP_RET_TRACE);
 }
 
@@ -164,14 +197,9 @@ void build_filter(bool skip_syncs) {
     emit_return(&bpf, SECCOMP_RET_ALLOW);
 
     emit_load(&bpf, FIELD(nr));
-    for (size_t i = 0; i < ARRAY_LENGTH(RULES); i++) {
-        const struct rule *rule = &RULES[i];
-        if (rule->action == SKIP_SYNC && !skip_syncs) {
-            continue;
-        }
-        int number_check = emit_branch(&bpf, BPF_JEQ, rule->number, 0, 0);
-        emit_action(&bpf, rule);
-        bpf.code[number_check].jf = distance_from(&bpf, number_check);
+    emit_timed_call_rules(&bpf);
+    if (skip_syncs) {
+        emit_skipped_syncs(&bpf);
     }
     emit_return(&bpf, SECCOMP_RET_ALLOW);
     emit_check_origin(&bpf);

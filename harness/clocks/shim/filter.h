@@ -1,4 +1,4 @@
-// The seccomp filter that sends system calls with a timeout to the tracer.
+// The seccomp filter that sends system calls that involve a time to the tracer.
 #pragma once
 
 #include "runtime.h"

@@ -98,7 +98,7 @@ static i64 auxv_from_stack(int pid, i64 stack_pointer, uint64_t type) {
 
 // Returns what getauxval(type) would return in the process.
 static i64 remote_getauxval(int pid, i64 stack_pointer, uint64_t type) {
-    int fd = open_proc_file(pid, "auxv");
+    int fd = open_proc_file(pid, "auxv", O_RDONLY);
     if (fd < 0) {  // the process belongs to another user
         return auxv_from_stack(pid, stack_pointer, type);
     }
@@ -192,7 +192,8 @@ static void redirect_symbols(int pid, const struct vdso *vdso, struct shim_state
             continue;
         }
         if (replacement == REMOTE_ADDRESS(dilated_clock_gettime)) {
-            state->true_clock_gettime = (void *)(vdso->address + symbol->st_value);
+            state->vdso_clock_gettime = (void *)(vdso->address + symbol->st_value);
+            state->can_use_vdso = true;
         }
         repoint_symbols(pid, vdso, symbol->st_value, replacement - vdso->address);
     }
@@ -228,17 +229,18 @@ static i64 install_payload(int pid, const struct registers *saved, enum process_
 
     const struct shim_state *template = (void *)PAYLOAD_ADDRESS;
     struct shim_state state = *template;
-    state.true_clock_gettime = (void *)REMOTE_ADDRESS(syscall_clock_gettime);
-    state.stub_pages[NEAR_LIBRARIES] = remote_mmap(pid, saved, 0, PAGE_BYTES);
-    state.stub_pages[NEAR_EXECUTABLE] =
-        remote_mmap(pid, saved, executable - STUBS_BELOW_EXECUTABLE_BYTES, PAGE_BYTES);
+    state.stub_areas[NEAR_LIBRARIES] = remote_mmap(pid, saved, 0, STUB_AREA_BYTES);
+    state.stub_areas[NEAR_EXECUTABLE] =
+        remote_mmap(pid, saved, executable - STUBS_BELOW_EXECUTABLE_BYTES, STUB_AREA_BYTES);
 
     struct vdso vdso = read_vdso(pid, vdso_address);
+    state.vdso_start = vdso_address;
+    state.vdso_end = vdso_address + ((const Elf64_Ehdr *)vdso.image)->e_shoff;  // the section headers come last
     if (phase == JUST_EXECUTED) {
         write_memory(pid, PAYLOAD_ADDRESS, template, PAYLOAD_BYTES);
         redirect_symbols(pid, &vdso, &state);
     } else {
-        write_memory(pid, PAYLOAD_ADDRESS, template, PAYLOAD_MAPPING_BYTES);  // includes the filter
+        write_memory(pid, PAYLOAD_ADDRESS, template, CPU_TIMERS_ADDRESS - PAYLOAD_ADDRESS);  // includes the filter
         redirect_functions(pid, &vdso);
     }
     write_memory(pid, PAYLOAD_ADDRESS, &state, sizeof state);

@@ -10,11 +10,11 @@
 // also works for Go and for statically linked programs. It combines three techniques:
 //
 // 1. vDSO patching, for clocks. Programs read the clock through the vDSO, without a system call. At each exec,
-//    a tracer copies a payload (payload.c) into the process and redirects the vDSO to it (inject.c).
-// 2. seccomp and ptrace, for timeouts. A filter (filter.c) stops each system call that has a timeout. The
-//    tracer (tracer.c) sends the thread through a trampoline (trampoline.S), which scales the timeout.
+//    a tracer copies a payload (payload.h) into the process and redirects the vDSO to it (inject.c).
+// 2. seccomp and ptrace, for timeouts. A filter (filter.c) stops each system call that involves a time
+//    (payload/timed_calls.c). The tracer (tracer.c) sends the thread to the payload, which scales that time.
 // 3. Binary rewriting, for speed. A ptrace stop is slow, so the tracer also patches the call site (patch.c) to
-//    jump to the trampoline directly from then on.
+//    jump to the payload directly from then on.
 #include <linux/limits.h>
 #include <linux/mman.h>
 #include <linux/prctl.h>
@@ -109,6 +109,25 @@ static i64 execute(char **argv, char **environment) {
     return error;
 }
 
+// LeakSanitizer, which is part of AddressSanitizer, uses ptrace when the program exits. In a process that is traced
+// already, it fails and changes the exit status. This returns a copy of the environment that turns it off.
+static char **without_leak_detection(char **environment) {
+    size_t count = 0;
+    while (environment[count]) {
+        count++;
+    }
+    size_t size = (count + 2) * sizeof(char *);
+    char **copy = (void *)SYSCALL(mmap, 0, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    char **end = copy;
+    for (size_t i = 0; i < count; i++) {
+        if (!starts_with(environment[i], "LSAN_OPTIONS=")) {
+            *end++ = environment[i];
+        }
+    }
+    *end = "LSAN_OPTIONS=detect_leaks=0";
+    return copy;
+}
+
 // At process entry, the stack holds argc, the null-terminated argv, and the null-terminated environment.
 __attribute__((used)) static _Noreturn void shim_main(i64 *stack) {
     i64 argc = stack[0];
@@ -128,7 +147,7 @@ __attribute__((used)) static _Noreturn void shim_main(i64 *stack) {
     char *no_pids[] = {NULL};
     start_tracer(no_pids);
     install_filter();
-    i64 error = execute(command, environment);
+    i64 error = execute(command, without_leak_detection(environment));
     fail("cannot execute ", command[0], error);
 }
 

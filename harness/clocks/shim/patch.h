@@ -3,6 +3,6 @@
 
 #include "payload.h"
 
-// Patches the site whose `syscall` instruction ends at `return_address`, for one system call number. `state`
-// is a copy of the state of the process. A site that cannot be patched keeps working through the tracer.
-void patch_call_site(int tid, i64 return_address, int number, struct shim_state *state);
+// Patches the site whose `syscall` instruction ends at `return_address`. `state` is a copy of the state of the
+// process. A site that cannot be patched keeps working through the tracer.
+void patch_call_site(int tid, i64 return_address, const struct shim_state *state);

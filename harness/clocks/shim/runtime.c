@@ -1,8 +1,6 @@
 // System calls, strings and error output without libc.
 #include "runtime.h"
 
-#include <linux/fcntl.h>
-
 enum { STDERR = 2 };
 
 i64 raw_syscall(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4, i64 arg5) {
@@ -66,6 +64,19 @@ i64 parse_integer(const char **cursor) {
     return is_negative ? -value : value;
 }
 
+uint64_t parse_hexadecimal(const char **cursor) {
+    const char *next = *cursor;
+    if (starts_with(next, "0x")) {
+        next += 2;
+    }
+    uint64_t value = 0;
+    for (; (*next >= '0' && *next <= '9') || (*next >= 'a' && *next <= 'f'); next++) {
+        value = value * 16 + (*next <= '9' ? *next - '0' : *next - 'a' + 10);
+    }
+    *cursor = *next ? next + 1 : next;
+    return value;
+}
+
 // The append functions terminate the string, and return a pointer to the terminator.
 static char *append_string(char *end, const char *string) {
     size_t length = string_length(string);
@@ -82,13 +93,20 @@ static char *append_decimal(char *end, unsigned value) {
     return end + 1;
 }
 
-int open_proc_file(int pid, const char *name) {
+int open_proc_file(int pid, const char *name, int access_mode) {
     char path[64];
     char *end = append_string(path, "/proc/");
     end = append_decimal(end, pid);
     end = append_string(end, "/");
     append_string(end, name);
-    return SYSCALL(open, path, O_RDONLY | O_CLOEXEC);
+    return SYSCALL(open, path, access_mode | O_CLOEXEC);
+}
+
+void read_proc_file(int pid, const char *name, char *text, size_t size) {
+    int fd = open_proc_file(pid, name, O_RDONLY);
+    i64 length = SYSCALL(read, fd, text, size - 1);
+    SYSCALL(close, fd);
+    text[length > 0 ? length : 0] = '\0';
 }
 
 void print_error(const char *text) {

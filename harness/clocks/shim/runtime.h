@@ -3,6 +3,7 @@
 
 #include <asm/unistd.h>
 #include <linux/errno.h>
+#include <linux/fcntl.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -30,8 +31,14 @@ bool starts_with(const char *string, const char *prefix);
 // Parses a decimal integer, and advances the cursor past it and past one separator.
 i64 parse_integer(const char **cursor);
 
-// Opens /proc/PID/NAME for reading. Returns a descriptor, or a negated errno value.
-int open_proc_file(int pid, const char *name);
+// Parses a hexadecimal integer, with or without 0x, in the same way.
+uint64_t parse_hexadecimal(const char **cursor);
+
+// Opens /proc/PID/NAME. Returns a descriptor, or a negated errno value.
+int open_proc_file(int pid, const char *name, int access_mode);
+
+// Reads the start of /proc/PID/NAME as a string, which is empty if the file cannot be read.
+void read_proc_file(int pid, const char *name, char *text, size_t size);
 
 void print_error(const char *text);
 _Noreturn void exit_process(int status);

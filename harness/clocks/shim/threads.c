@@ -4,6 +4,7 @@
 #include <linux/time_types.h>
 #include <linux/wait.h>
 
+#include "payload/timed_calls.h"
 #include "tracee.h"
 
 enum {
@@ -11,6 +12,7 @@ enum {
     MAX_POLLS = 2000,
     POLL_INTERVAL_NS = 50000,
     POLLS_PER_STATE_CHECK = 20,
+    MSG_WAITALL = 0x100,
 };
 
 // The kernel's `struct linux_dirent64`.
@@ -28,13 +30,11 @@ static int held_count;
 // Returns whether a thread cannot react to an interrupt: it is gone, a zombie, or in uninterruptible sleep.
 // The usual case is a thread in vfork, which waits for a child that is itself waiting for this tracer.
 static bool cannot_stop(int tid) {
-    char stat[512] = {0};
-    int fd = open_proc_file(tid, "stat");
-    SYSCALL(read, fd, stat, sizeof stat - 1);
-    SYSCALL(close, fd);
+    char stat[512];
+    read_proc_file(tid, "stat", stat, sizeof stat);
 
     // The format is "pid (name) state ...", and the name may itself contain parentheses.
-    const char *name_end = stat + sizeof stat - 1;
+    const char *name_end = stat + string_length(stat);
     while (name_end > stat && *name_end != ')') {
         name_end--;
     }
@@ -85,25 +85,23 @@ bool hold_thread(int tid) {
     return false;
 }
 
-// Holds each thread that an open /proc/PID/task directory lists, except for the one that is already stopped.
-static bool hold_listed_threads(int directory_fd, int stopped_tid) {
+// Calls a function for each other thread in the process of a thread. Stops as soon as it returns false.
+static bool all_other_threads(int own_tid, bool (*function)(int tid)) {
     static _Alignas(struct directory_entry) char buffer[32768];
+    int directory_fd = open_proc_file(own_tid, "task", O_RDONLY);
+    bool result = true;
     i64 size;
-    while ((size = SYSCALL(getdents64, directory_fd, buffer, sizeof buffer)) > 0) {
-        for (i64 offset = 0; offset < size;) {
+    while (result && (size = SYSCALL(getdents64, directory_fd, buffer, sizeof buffer)) > 0) {
+        for (i64 offset = 0; result && offset < size;) {
             const struct directory_entry *entry = (void *)(buffer + offset);
             offset += entry->size;
             const char *name = entry->name;
-            if (name[0] == '.') {
-                continue;
-            }
-            int tid = parse_integer(&name);
-            if (tid != stopped_tid && !hold_thread(tid)) {
-                return false;
-            }
+            int tid = parse_integer(&name);  // 0 for "." and ".."
+            result = tid == 0 || tid == own_tid || function(tid);
         }
     }
-    return true;
+    SYSCALL(close, directory_fd);
+    return result;
 }
 
 bool hold_other_threads(int tid) {
@@ -111,14 +109,34 @@ bool hold_other_threads(int tid) {
     int count_before;
     do {
         count_before = held_count;
-        int directory_fd = open_proc_file(tid, "task");
-        bool all_held = hold_listed_threads(directory_fd, tid);
-        SYSCALL(close, directory_fd);
-        if (!all_held) {
+        if (!all_other_threads(tid, hold_thread)) {
             return false;
         }
     } while (held_count > count_before);
     return true;
+}
+
+static bool is_not_transferring(int tid) {
+    // For a blocked thread, the file has the number of its system call and then the arguments.
+    char text[256];
+    read_proc_file(tid, "syscall", text, sizeof text);
+    const char *cursor = text;
+    struct system_call call;
+    call.number = parse_integer(&cursor);
+    for (size_t i = 0; i < ARRAY_LENGTH(call.args); i++) {
+        call.args[i] = parse_hexadecimal(&cursor);
+    }
+    if (call.number == __NR_recvfrom) {
+        return !(call.args[3] & MSG_WAITALL);
+    }
+    if (call.number == __NR_recvmsg) {
+        return !(call.args[2] & MSG_WAITALL);
+    }
+    return timed_call(call.number).handling != SOCKET_SEND || call.number == __NR_connect;
+}
+
+bool is_other_thread_transferring(int tid) {
+    return !all_other_threads(tid, is_not_transferring);
 }
 
 bool is_held_thread_between(i64 start, i64 end) {

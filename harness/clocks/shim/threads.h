@@ -17,6 +17,10 @@ bool hold_thread(int tid);
 // Stops all other threads in the process of a stopped thread.
 bool hold_other_threads(int tid);
 
+// Returns whether another thread in the process is blocked partway through a transfer, such as a large write to
+// a pipe. Stopping that thread would end its call early, with a short count.
+bool is_other_thread_transferring(int tid);
+
 // Returns whether the next instruction of a held thread lies strictly between two addresses.
 bool is_held_thread_between(i64 start, i64 end);
 

@@ -43,7 +43,7 @@ static size_t at_most_one_word(size_t size) {
 
 void read_memory(int tid, i64 address, void *target, size_t size) {
     // This reads /proc/PID/mem because Docker forbids process_vm_readv.
-    int fd = open_proc_file(tid, "mem");
+    int fd = open_proc_file(tid, "mem", O_RDONLY);
     i64 bytes_read = SYSCALL(pread64, fd, target, size, address);
     SYSCALL(close, fd);
     if (bytes_read == (i64)size) {
@@ -59,7 +59,19 @@ void read_memory(int tid, i64 address, void *target, size_t size) {
     }
 }
 
+bool read_shim_state(int tid, struct shim_state *state) {
+    read_memory(tid, PAYLOAD_ADDRESS, state, sizeof *state);
+    return state->vdso_start != 0;
+}
+
 void write_memory(int tid, i64 address, const void *source, size_t size) {
+    int fd = open_proc_file(tid, "mem", O_WRONLY);
+    i64 bytes_written = SYSCALL(pwrite64, fd, source, size, address);
+    SYSCALL(close, fd);
+    if (bytes_written == (i64)size) {
+        return;
+    }
+    // Either the process has changed its user, or the kernel lets only ptrace write to read-only memory.
     for (size_t offset = 0; offset < size; offset += WORD_BYTES) {
         size_t count = at_most_one_word(size - offset);
         i64 word = 0;

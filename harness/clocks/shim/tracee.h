@@ -3,7 +3,7 @@
 
 #include <linux/ptrace.h>
 
-#include "runtime.h"
+#include "payload.h"
 
 enum { SIGNAL_TRAP = 5 };
 
@@ -34,6 +34,9 @@ bool wait_for_stop(int tid);
 
 // Reads the memory of a thread. Unmapped memory reads as zeros.
 void read_memory(int tid, i64 address, void *target, size_t size);
+
+// Returns false if the process has no payload, or if its memory is unreadable while it changes its user.
+bool read_shim_state(int tid, struct shim_state *state);
 
 // Writes the memory of a thread, even where it is mapped read-only.
 void write_memory(int tid, i64 address, const void *source, size_t size);

@@ -2,14 +2,13 @@
 #include "tracer.h"
 
 #include <asm/signal.h>
-#include <linux/fcntl.h>
 #include <linux/prctl.h>
 #include <linux/wait.h>
 
 #include "inject.h"
-#include "layout.h"
 #include "patch.h"
 #include "payload.h"
+#include "restart.h"
 #include "threads.h"
 #include "tracee.h"
 
@@ -17,22 +16,24 @@ enum { STDIN, STDOUT, STDERR };
 enum { READ_END, WRITE_END };
 enum { MAX_ATTACH_ATTEMPTS = 100, ANY_PROCESS = -1 };
 
-// Handles a stop by the seccomp filter: the thread is about to make a system call with an unscaled timeout.
+// Handles a stop by the seccomp filter: the thread is about to make a system call that involves a time.
 static void handle_filtered_call(int tid) {
     struct shim_state state;
-    read_memory(tid, PAYLOAD_ADDRESS, &state, sizeof state);
-    if (!state.true_clock_gettime) {
-        return;  // the process has no payload, or its memory is unreadable while it changes its user
-    }
     struct registers registers;
-    get_registers(tid, &registers);
-    patch_call_site(tid, registers.rip, registers.orig_rax, &state);
+    if (!read_shim_state(tid, &state) || get_registers(tid, &registers) != 0) {
+        return;
+    }
+    if (registers.rip >= state.vdso_start && registers.rip < state.vdso_end) {
+        // The payload is reading the true clock, and this machine's clock source makes the vDSO ask the kernel.
+        // The call proceeds unchanged, and from now on the payload asks the kernel itself.
+        write_memory(tid, REMOTE_STATE(can_use_vdso), &(bool){false}, sizeof(bool));
+        return;
+    }
+    patch_call_site(tid, registers.rip, &state);
 
-    // Cancel the system call, and emulate a call of the trampoline from the same place.
-    i64 return_address = registers.rip;
-    registers.rsp -= RED_ZONE_BYTES + sizeof return_address;
-    write_memory(tid, registers.rsp, &return_address, sizeof return_address);
-    registers.rip = REMOTE_ADDRESS(syscall_trampoline);
+    // Cancel the system call, and continue in the payload.
+    registers.rcx = registers.rip;
+    registers.rip = REMOTE_ADDRESS(enter_from_tracer);
     registers.rax = registers.orig_rax;
     registers.orig_rax = NO_SYSCALL;
     set_registers(tid, &registers);
@@ -58,15 +59,20 @@ static void handle_event(int tid, int wait_status) {
     int signal = (wait_status >> 8) & 0xff;
     if (event == PTRACE_EVENT_STOP && signal != SIGNAL_TRAP) {
         // A group-stop, as after SIGSTOP. The thread must stay stopped until the process gets SIGCONT.
+        keep_interruption(tid);
         ptrace_request(PTRACE_LISTEN, tid, 0, NULL);
         return;
     }
+    bool is_signal_delivery = event == 0;
     if (event == PTRACE_EVENT_SECCOMP) {
         handle_filtered_call(tid);
     } else if (event == PTRACE_EVENT_EXEC) {
         handle_exec(tid);
+    } else if (event == PTRACE_EVENT_STOP) {
+        undo_interruption(tid);
+    } else if (is_signal_delivery) {
+        undo_interruption_by_signal(tid, signal);
     }
-    bool is_signal_delivery = event == 0;
     resume(tid, is_signal_delivery ? signal : 0);
 }
 
