@@ -128,6 +128,8 @@ class _RemoveFaults(ast.NodeTransformer):
 
     def __init__(self, failed_statement: str) -> None:
         self._failed_statement = failed_statement
+        self._waits: set[str] = set()
+        """The `wait` methods of the removed faults, such as "fault.wait", which triggered faults have."""
 
     def visit_Assert(self, node: ast.Assert) -> ast.stmt:
         """Remove an assertion if another assertion is the one that failed."""
@@ -137,12 +139,19 @@ class _RemoveFaults(ast.NodeTransformer):
 
     def visit_With(self, node: ast.With) -> ast.stmt | list[ast.stmt]:
         """Remove the faults from a `with` statement, and unwrap its body if no other item remains."""
+        for item in node.items:
+            if item.optional_vars and called_method(item.context_expr) in FAULT_METHODS:
+                self._waits.add(f"{ast.unparse(item.optional_vars)}.wait")
         self.generic_visit(node)
         node.items = [item for item in node.items if called_method(item.context_expr) not in FAULT_METHODS]
         return node if node.items else node.body
 
     def visit_Expr(self, node: ast.Expr | ast.Assign) -> ast.stmt:
         """Remove statements such as `node.kill()` and `cut = cluster.partition(...)`."""
-        return ast.Pass() if called_method(node.value) in FAULT_METHODS else node
+        if called_method(node.value) in FAULT_METHODS:
+            self._waits.update(f"{ast.unparse(target)}.wait" for target in getattr(node, "targets", ()))
+            return ast.Pass()
+        waits_for_fault = isinstance(node.value, ast.Call) and ast.unparse(node.value.func) in self._waits
+        return ast.Pass() if waits_for_fault else node
 
     visit_Assign = visit_Expr  # noqa: N815 - the ast module dictates this name

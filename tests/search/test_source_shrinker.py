@@ -50,3 +50,18 @@ def test_the_control_keeps_the_work_but_drops_faults_and_other_assertions() -> N
             assert answer.ok
             pass"""
     )
+
+
+def test_the_control_does_not_wait_for_a_trigger_that_it_has_dropped() -> None:
+    source = dedent(
+        """\
+        def test_it(cluster):
+            paused = cluster.on_message("vote").pause()
+            with cluster.on_log("elected").kill() as fault:
+                fault.wait(within_s=30)
+                writer.wait()
+            paused.wait()
+        """
+    )
+    statements = [line.strip() for line in remove_faults(source, "writer.wait()").splitlines()[1:]]
+    assert statements == ["pass", "pass", "writer.wait()", "pass"]
