@@ -1,7 +1,10 @@
 """Finds the leader of a running cluster: from nodecore's Raft state, a program's `leader=`, or the logs."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import Future, wait
 from dataclasses import dataclass
+from functools import partial
+from threading import Thread
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -14,6 +17,9 @@ from cutheal.harness.programs.protocol import Capability, ProgramError, Unsuppor
 from cutheal.harness.programs.system import program_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+QUERY_WITHIN_REAL_S = 5.0
+"""How long the nemesis waits for `leader=`. A node may not respond until the nemesis has healed a fault."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +58,15 @@ class LeaderFinder:
         return self._roster.spec.cp or not self._is_nodecore
 
     @property
+    def is_reported(self) -> bool:
+        """Whether the nodes respond to a query for their role, so that their logs are not needed."""
+        return self._roster.spec.cp or self.is_declared
+
+    @property
     def is_known(self) -> bool:
         """Whether cutheal can certainly find the leader. Logs count once one of them has named a leader."""
-        if self._is_nodecore:
-            return self._roster.spec.cp
-        if self.is_declared:
-            return True
+        if self._is_nodecore or self.is_reported:
+            return self.is_reported
         for node in self._roster.nodes:
             self._logged_claim(node)
         return self._roster.role_logs.has_seen_leader
@@ -89,7 +98,11 @@ class LeaderFinder:
         is_declared = self.is_declared
         if is_declared:
             nodes = [node for node in nodes if self._declaring_program(node)]
-        claims = {node.name: self._claim_or_reason(node, from_test_thread=from_test_thread) for node in nodes}
+        claim_of = partial(self._claim_or_reason, from_test_thread=from_test_thread)
+        if is_declared and not from_test_thread:
+            claims = _query_in_parallel(nodes, claim_of)
+        else:
+            claims = {node.name: claim_of(node) for node in nodes}
         group = self._group(claims)
         leader = claimed_leader(claims, self._cut_off([node.name for node in group]))
         details = describe_views(claims)
@@ -162,6 +175,25 @@ class LeaderFinder:
         edges = {frozenset(edge) for cut in cuts for edge in cut.edges}
         reachable = {name: sum(frozenset((name, peer)) not in edges for peer in group) for name in group}
         return {name for name, count in reachable.items() if count <= len(group) // 2}
+
+
+def _query_in_parallel(
+    nodes: Sequence[Node], claim_of: Callable[[Node], Claim | str]
+) -> dict[str, Claim | str]:
+    """Query each node in a daemon thread, which is abandoned if the node does not respond in time."""
+    futures: dict[str, Future[Claim | str]] = {node.name: Future() for node in nodes}
+
+    def query(node: Node) -> None:
+        try:
+            futures[node.name].set_result(claim_of(node))
+        except Exception as error:  # noqa: BLE001 - `result` raises it in the calling thread
+            futures[node.name].set_exception(error)
+
+    for node in nodes:
+        Thread(target=query, args=(node,), name=f"cutheal-leader-{node.name}", daemon=True).start()
+    wait(futures.values(), QUERY_WITHIN_REAL_S)
+    no_response = f"leader= did not return within {QUERY_WITHIN_REAL_S:g} s"
+    return {name: future.result() if future.done() else no_response for name, future in futures.items()}
 
 
 def _read_leader(program: ExternalProgram, node: Node, *, from_test_thread: bool) -> bool | str:

@@ -166,8 +166,9 @@ class NemesisFactory:
             if quorum and kind.startswith("all-"):
                 BLOCKS.unsupported_kinds[kind] = "the test asks for quorum=True"
                 continue
-            if kind in schedules.MIXES["leader"] and not self._leader_finder.is_known:
-                BLOCKS.unsupported_kinds[kind] = "no leader is known; give the program leader="
+            # Whether the logs already name a leader depends on timing, which must not change a seed's faults.
+            if kind in schedules.MIXES["leader"] and not self._leader_finder.is_reported:
+                BLOCKS.unsupported_kinds[kind] = "the program does not report its leader; give it leader="
                 continue
             try:
                 self._exempt_nodes(kind)

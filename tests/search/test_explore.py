@@ -93,7 +93,8 @@ def test_faults_all_selects_every_kind_that_the_program_supports(
     argv = ["explore", f"{inner.pytester.path}/test_inner.py", "--budget=1s", "-n1", "--json"]
     assert cli.main([*argv, "--faults", "all"]) == ExitCode.OK
     result = json.loads(capsys.readouterr().out)
-    assert set(result["left_out"]) == {"all-kill", "all-power", "power", "rot", "disk"}
+    leader_kinds = {"kill-leader", "pause-leader", "isolate-leader"}
+    assert set(result["left_out"]) == {"all-kill", "all-power", "power", "rot", "disk", *leader_kinds}
     assert set(result["faults"]) - {"pause"}
     assert list(directory.iterdir()) == []
     with pytest.raises(SystemExit):

@@ -1,15 +1,27 @@
 """`cluster.leader()`, and faults and commands that name a role, on a store that really elects its leader."""
 
+import sys
 from dataclasses import replace
 from itertools import pairwise
+from threading import Event
 from typing import Any
 
 import pytest
 
-from cutheal import Cluster, ConditionNotMet, FaultNotApplied, ProgramError, Schedule, Unsupported
+from cutheal import (
+    Cluster,
+    Command,
+    ConditionNotMet,
+    ExternalProgram,
+    FaultNotApplied,
+    ProgramError,
+    Schedule,
+    Unsupported,
+)
 from cutheal.fixtures.clusters import ClusterFactory
-from cutheal.harness.cluster import fault_targets
+from cutheal.harness.cluster import fault_targets, leader_finder
 from cutheal.harness.cluster.nemesis import BLOCKS
+from cutheal.harness.cluster.reset import ClusterReset
 from cutheal.harness.cluster.roles import CommandRoles, RoleNotResolved
 from cutheal.harness.faults.cluster_commands import (
     ClusterCommand,
@@ -20,6 +32,7 @@ from cutheal.harness.faults.cluster_commands import (
     Resume,
 )
 from cutheal.harness.faults.schedule import Fault, Kill, Partition, Pause
+from cutheal.harness.processes import Mark
 from tests.search.examples.elected import LOGS_ITS_ROLE, NAMES_THE_LEADER, REPORTS_ITS_ROLE
 
 QUIET = {"quiet": True}
@@ -142,6 +155,26 @@ def test_a_role_that_no_node_has_fails_the_block(
         play(cluster, Kill(node=role, at_s=0, for_s=1))
 
 
+def test_a_node_that_never_responds_to_the_query_does_not_block_the_nemesis(
+    cluster_factory: ClusterFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leader_finder, "QUERY_WITHIN_REAL_S", 0.5)
+    is_over = Event()
+    program = replace(LOGS_ITS_ROLE, leader=lambda api: api.get("/leads").json() or not is_over.wait())
+    try:
+        play(cluster_factory(program=program, nodes=2), Pause(node="follower", at_s=0, for_s=0.1))
+    finally:
+        is_over.set()
+    [[start]] = BLOCKS.starts
+    assert {start.leader, *start.roles["follower"]} == {"s1", "s2"}
+
+
+@pytest.mark.cluster(program=replace(LOGS_ITS_ROLE, leader=lambda _api: {}["role"]), nodes=1)
+def test_a_bug_in_the_leader_function_fails_the_block(cluster: Cluster) -> None:
+    with pytest.raises(KeyError, match="role"):
+        play(cluster, Kill(node="leader", at_s=0, for_s=1))
+
+
 @pytest.mark.cluster(nodes=1)
 def test_leader_faults_are_refused_at_once_for_nodecore_without_raft(cluster: Cluster) -> None:
     with pytest.raises(Unsupported, match="cp=True"):
@@ -203,3 +236,28 @@ def test_leader_faults_leave_a_small_cluster_a_majority_and_time_to_recover(seed
         assert round(fault.end_s - following.at_s, 1) <= 0.1  # Times are rounded to tenths.
     last = schedule.faults[-1]
     assert last.for_s == 3 or last.end_s <= 58.6
+
+
+STATELESS_LEADER = ExternalProgram(
+    Command(
+        [
+            "sh",
+            "-c",
+            'echo leads term 1; exec "$0" -m http.server -b {host} {port} >/dev/null 2>&1',
+            sys.executable,
+        ]
+    ),
+    reset=lambda _api: None,
+    digest=lambda _api: "",
+)
+
+
+@pytest.mark.cluster(program=STATELESS_LEADER, nodes=1)
+def test_the_leader_is_still_known_after_a_reset_has_truncated_the_logs(cluster: Cluster) -> None:
+    reset = ClusterReset(cluster._deployment, cluster.wait_ready(within_s=60), cluster._keys)
+    reset._log_marks = {"s1": Mark(0)}  # As if the node had been ready before it was elected.
+    [node] = cluster.nodes
+    node.log.wait_for("leads term")
+    assert reset.prepare_for_reuse(None) is None
+    assert node.log.lines() == []
+    assert cluster.leader() is node
