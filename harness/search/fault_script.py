@@ -25,6 +25,9 @@ START_DELAYS_S = (0.3, 0.6, 0.9)
 REPETITIONS = (3, 9)
 """How many times a script that rarely fails may repeat its faults."""
 
+MAX_REPETITIONS = 15
+"""The length of the first loop that is tried around a fault, if there is time for it."""
+
 RECOVERY_FRACTION = 0.25
 """In a loop around a fault, the wait after it as a fraction of its duration."""
 
@@ -127,19 +130,16 @@ class FaultScript:
     def repeated(self, within_s: float, *, has_loop: bool) -> Iterator["FaultScript"]:
         """Yield loops around each fault alone, and then around all of them, that fit into some time."""
         groups = sorted(self._simultaneous_faults(), key=lambda group: -self.faults[group[0]].for_s)
-        bodies = [self.with_only(group)._as_loop_body(has_loop=has_loop) for group in groups]  # noqa: SLF001
-        for body in [*bodies, self] if len(bodies) > 1 else bodies:
+        longest_of_its_kind: dict[tuple[str, ...], FaultScript] = {}
+        for group in groups:
+            descriptions = tuple(str(self.faults[index]) for index in group)
+            longest_of_its_kind.setdefault(descriptions, self.with_only(group))
+        bodies = [_as_loop_body(script, has_loop=has_loop) for script in longest_of_its_kind.values()]
+        for body in [*bodies, self] if len(groups) > 1 else bodies:
             duration_s = max(SHORT_WAIT_S, sum(phase.wait_s for phase in body.phases))
-            repetitions = int(min(max(REPETITIONS), within_s / duration_s))
+            repetitions = int(min(MAX_REPETITIONS, within_s / duration_s))
             if repetitions >= min(REPETITIONS):
                 yield replace(body, repetitions=repetitions)
-
-    def _as_loop_body(self, *, has_loop: bool) -> "FaultScript":
-        """Return a script that begins with its first fault, and ends with a short time for recovery."""
-        _, *during, last = self.phases
-        recovery_s = max(SHORT_WAIT_S, round(RECOVERY_FRACTION * sum(phase.wait_s for phase in during)))
-        rounds = min(last.rounds, len(self.nodes)) if has_loop else 0
-        return replace(self, phases=(Phase(), *during, Phase(rounds, recovery_s)))
 
     def with_other_start_times(self, *, has_clients: bool) -> Iterator["FaultScript"]:
         """Yield variants whose first fault comes right after an acknowledged write, or slightly later."""
@@ -287,6 +287,14 @@ def _timed_events(faults: Sequence[Fault]) -> list[tuple[float, int]]:
 def round_duration(duration_s: float) -> float:
     """Round a duration to the precision that a person would write in a test."""
     return round(duration_s) if duration_s >= ROUND_TO_SECONDS_FROM_S else round(duration_s, 1)
+
+
+def _as_loop_body(script: FaultScript, *, has_loop: bool) -> FaultScript:
+    """Return a script that begins with its first fault, and ends with a short time for recovery."""
+    _, *during, last = script.phases
+    recovery_s = max(SHORT_WAIT_S, round(RECOVERY_FRACTION * sum(phase.wait_s for phase in during)))
+    rounds = min(last.rounds, len(script.nodes)) if has_loop else 0
+    return replace(script, phases=(Phase(), *during, Phase(rounds, recovery_s)))
 
 
 def _shorter_phases(phase: Phase, *, has_loop: bool) -> Iterator[Phase]:

@@ -5,6 +5,7 @@ sometimes, because shrinking cannot tell a worse variant from bad luck; and then
 """
 
 import dataclasses
+import math
 from collections.abc import Callable, Iterator, Sequence
 
 from cutheal.harness.faults.schedule import Schedule
@@ -18,6 +19,13 @@ from cutheal.harness.search.syntax_trees import to_source
 
 MAX_REPEATED_SCRIPTS = 4
 """How many ways of repeating faults are tried. Each of those runs is long."""
+
+MIN_LOOP_RATE = 0.5
+"""A loop that fails this often can be made reliable with more iterations."""
+
+TARGET_PASS_PROBABILITY = 0.05
+
+MAX_LOOP_GROWTH = 3
 
 
 class ScriptShrinker:
@@ -65,7 +73,9 @@ class ScriptShrinker:
     def shrink(self, script: FaultScript, on_step: Callable[[FaultScript], object]) -> FaultScript:
         """Return the smallest script that still fails. `on_step` receives each better one."""
         smallest = self._oracle.shrink(script, self._smaller, on_step)
-        if self._oracle.rate.fraction < ACCEPTABLE_RATE and self._can_repeat:
+        if smallest.repetitions > 1:
+            on_step(self._with_enough_repetitions(smallest))
+        elif self._oracle.rate.fraction < ACCEPTABLE_RATE and self._can_repeat:
             variants = list(
                 smallest.with_other_start_times(has_clients=self._rewriter.clients_name is not None)
             )
@@ -83,19 +93,26 @@ class ScriptShrinker:
         if oracle.always_fails_differently:
             return None
         within_s = oracle.affordable_run_real_s / (self._case.time_scale or 1.0)
-        repeated = script.repeated(within_s, has_loop=self._rewriter.has_loop)
-        by_request = {self.request_for(variant): variant for variant in repeated}
-        variants = list(by_request.values())[:MAX_REPEATED_SCRIPTS]
+        variants = list(script.repeated(within_s, has_loop=self._rewriter.has_loop))[:MAX_REPEATED_SCRIPTS]
         if not variants:
             return None
         self._log("it does not fail every time; running the test with its faults repeated")
-        return oracle.first_reliable([self._candidate(variant, ACCEPTABLE_RATE) for variant in variants])
+        return oracle.best_in_few_runs([self._candidate(variant, MIN_LOOP_RATE) for variant in variants])
+
+    def _with_enough_repetitions(self, script: FaultScript) -> FaultScript:
+        """Lengthen a loop until it should rarely pass, taking its iterations as independent chances."""
+        rate = self._oracle.rate
+        pass_probability = (rate.runs - rate.failed + 1) / (rate.runs + 2)  # Laplace's rule of succession
+        needed_growth = math.log(TARGET_PASS_PROBABILITY) / math.log(pass_probability)
+        growth = max(1.0, min(needed_growth, MAX_LOOP_GROWTH, self._oracle.affordable_growth))
+        return dataclasses.replace(script, repetitions=round(growth * script.repetitions))
 
     def _smaller(self, script: FaultScript) -> Iterator[Candidate[FaultScript]]:
         variants = list(script.smaller(has_loop=self._rewriter.has_loop))
         if script.repetitions > 1:
             # Shorter waits would save no line, and a few runs cannot show that they fail less often.
-            yield self._candidate(dataclasses.replace(script, repetitions=1), RELIABLE_RATE)
+            if self._oracle.rate.fraction >= RELIABLE_RATE:
+                yield self._candidate(dataclasses.replace(script, repetitions=1), RELIABLE_RATE)
             for variant in variants:
                 if set(variant.events) != set(script.events):
                     yield self._candidate(variant, ACCEPTABLE_RATE)

@@ -34,9 +34,6 @@ RUNS_PER_ESTIMATE = 4
 ATTEMPTS_PER_WORKER = 3
 """How many times each worker runs a test before we conclude that it does not fail."""
 
-RUNS_TO_TRUST = 5
-"""The number of runs after which a candidate that rarely failed alone counts as reliable in a loop."""
-
 AFFORDABLE_RUN_FRACTION = 0.1
 """The share of the whole budget that one run may take."""
 
@@ -128,19 +125,20 @@ class ShrinkOracle:
                 break
         return None
 
-    def first_reliable(self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
-        """Return a candidate that reaches its `min_rate`. This needs fewer runs than `first_failing`."""
+    def best_in_few_runs(self, candidates: Sequence[Candidate[Variant]]) -> Candidate[Variant] | None:
+        """Return the candidate that fails most often, for long runs that `first_failing` cannot afford.
+
+        It has to reach its `min_rate` or the current failure rate, whichever is lower.
+        """
         copies = ceil(self._workers / len(candidates))
         runs = self._run([candidate.request for candidate in candidates] * copies)
-        for candidate in sorted(
-            candidates, key=lambda candidate: -self._failure_rate(runs, candidate).fraction
-        ):
-            rate = self._failure_rate(runs, candidate)
-            if not rate.failed or self.is_out_of_time:
+        ranked = sorted(candidates, key=lambda candidate: -self._failure_rate(runs, candidate).fraction)
+        for candidate in ranked:
+            if not self._count_failures(runs, candidate) or self.is_out_of_time:
                 break
-            runs += self._run([candidate.control, *repeat(candidate.request, RUNS_TO_TRUST - rate.runs)])
+            runs += self._run([candidate.control, *repeat(candidate.request, RUNS_PER_ESTIMATE - 1)])
             rate = self._failure_rate(runs, candidate)
-            if self._is_acceptable(candidate, rate):
+            if self._needs_faults(candidate) and rate.fraction >= min(candidate.min_rate, self.rate.fraction):
                 self.rate = rate
                 return candidate
         return None
@@ -179,6 +177,13 @@ class ShrinkOracle:
     def affordable_run_real_s(self) -> float:
         """How long a variant may take, so that there is time to confirm it and for the final runs."""
         return AFFORDABLE_RUN_FRACTION * (self._deadline - self._started)
+
+    @property
+    def affordable_growth(self) -> float:
+        """The factor by which a failing run may become longer, so that the final runs still end in time."""
+        final_runs_real_s = FINAL_RUNS_MARGIN * self._final_batches * self._failing_run_real_s
+        remaining_real_s = self._deadline - monotonic() - self.startup_real_s
+        return max(1.0, remaining_real_s / final_runs_real_s) if final_runs_real_s else inf
 
     @property
     def reproductions(self) -> FailureRate:
@@ -264,10 +269,12 @@ class ShrinkOracle:
 
     def _is_acceptable(self, candidate: Candidate[Variant], rate: FailureRate) -> bool:
         """Return whether a candidate fails as often as the previous one, and only because of its faults."""
-        control = self._last_conclusive.get(candidate.control)
-        needs_faults = control is not None and control.outcome is RunOutcome.PASSED
         required_rate = max(candidate.min_rate, min(RELIABLE_RATE, self.rate.fraction))
-        return needs_faults and rate.failed > 0 and rate.fraction >= required_rate
+        return self._needs_faults(candidate) and rate.failed > 0 and rate.fraction >= required_rate
+
+    def _needs_faults(self, candidate: Candidate[Variant]) -> bool:
+        control = self._last_conclusive.get(candidate.control)
+        return control is not None and control.outcome is RunOutcome.PASSED
 
     def _failure_rate(self, runs: Iterable[RunReport], candidate: Candidate[Variant]) -> FailureRate:
         """Return a candidate's failure rate. Inconclusive runs lower it, because they make a poor test."""

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
+from itertools import count
 from math import inf
 from pathlib import Path
 from textwrap import dedent
@@ -15,7 +16,7 @@ from cutheal.harness.commands.output import ExitCode
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Fault, Kill, OneWay, Partition, Pause, Schedule
 from cutheal.harness.search.failure_signature import FailureSignature
-from cutheal.harness.search.fault_script import WorkloadSize, script_from_schedule
+from cutheal.harness.search.fault_script import MAX_REPETITIONS, WorkloadSize, script_from_schedule
 from cutheal.harness.search.minimizer import Minimizer, NotReproduced
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter
 from cutheal.harness.search.replay_case import ReplayCase
@@ -171,7 +172,7 @@ def test_a_fault_that_rarely_makes_the_test_fail_is_repeated_alone(tmp_path: Pat
         dedent(
             """\
             def it(cluster):
-                for _ in range(9):
+                for _ in range(23):
                     leader = cluster.wait_leader(within_s=60)
                     with cluster.isolate(leader):
                         cluster.run_for(5)
@@ -182,11 +183,22 @@ def test_a_fault_that_rarely_makes_the_test_fail_is_repeated_alone(tmp_path: Pat
 
 
 def test_repetitions_fit_into_the_budget(tmp_path: Path) -> None:
-    assert "range(4)" in minimized(tmp_path, fails_rarely, budget_real_s=250)
+    """Four iterations fit into a tenth of it. Five failures in five runs justify half as many again."""
+    assert "range(6)" in minimized(tmp_path, fails_rarely, budget_real_s=250)
+
+
+def test_a_loop_that_fails_only_half_of_the_time_gets_more_iterations(tmp_path: Path) -> None:
+    loop_runs = count()
+
+    def fails(source: str, _run_number: int) -> bool:
+        return "range(" in source and "isolate" in source and next(loop_runs) % 2 == 0
+
+    [repetitions] = re.findall(r"range\((\d+)\)", minimized(tmp_path, fails))
+    assert int(repetitions) > 2 * MAX_REPETITIONS
 
 
 def test_a_failure_that_only_repetition_brings_back_is_not_given_up(tmp_path: Path) -> None:
-    assert "range(9)" in minimized(tmp_path, lambda source, _: "range(" in source and "isolate" in source)
+    assert "range(" in minimized(tmp_path, lambda source, _: "range(" in source and "isolate" in source)
     with pytest.raises(NotReproduced):
         minimized(tmp_path, lambda _source, _: False)
 
