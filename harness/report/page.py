@@ -42,7 +42,7 @@ _SCRIPTS = (
 )
 """These are concatenated, and share one scope. The last one starts the page."""
 
-_LIVE_SCRIPTS = ("map.js", "live.js")
+_LIVE_SCRIPTS = ("map.js", "live_commands.js", "live_events.js", "live.js")
 
 
 class Failed(NamedTuple):
@@ -78,7 +78,13 @@ def live_page(*, netns: bool) -> bytes:
     """Return the web UI of a running cluster. It starts empty, and fetches its data from the control API."""
     lists = ["nodes", "faults", "leaders", "messages", "logs", "loads", "lanes", "operations", "findings"]
     empty = dict.fromkeys([*lists, "requests", "moments", "seen", "open", "leftOut"], ())
-    settings = {"live": True, "test": "cutheal up", "failed": None, "cuts": kinds_between_nodes(netns=netns)}
+    settings = {
+        "live": True,
+        "test": "cutheal up",
+        "headline": "Loading the cluster\u2026",
+        "failed": None,
+        "cuts": kinds_between_nodes(netns=netns),
+    }
     return _render_html(empty | settings, (*_SCRIPTS, *_LIVE_SCRIPTS)).encode()
 
 

@@ -28,7 +28,7 @@ def live_page(browser: "Browser", url: str, *, animated: bool = False) -> Iterat
     page = browser.new_page(viewport=VIEWPORT, color_scheme="light", reduced_motion=motion)
     page.on("pageerror", lambda error: script_errors.append(str(error)))
     page.goto(f"{url}/")
-    page.wait_for_selector("[data-party='s3']")
+    page.wait_for_selector("[data-endpoint='s3']")
     yield page
     page.close()
     assert script_errors == []
@@ -36,10 +36,10 @@ def live_page(browser: "Browser", url: str, *, animated: bool = False) -> Iterat
 
 def isolate_leader(page: "Page") -> None:
     """Isolate the leader by clicking, and wait until there is a new leader and a message has been lost."""
-    page.click(".party:has-text('leads')")
-    page.click("#order-apart")
+    page.click(".endpoint:has-text('leads')")
+    page.click("#command-partition")
     page.wait_for_selector("#map .cut")
-    page.wait_for_selector(".party[aria-pressed='false']:has-text('leads')")
+    page.wait_for_selector(".endpoint[aria-pressed='false']:has-text('leads')")
     wait_for("a lost message", lambda: page.evaluate("messages.some((row) => row.end === null)"), bool, 60)
 
 

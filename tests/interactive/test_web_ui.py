@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.interactive.conftest import UP_COMMAND, ControlClient, running_cluster
+from cutheal.harness.processes.waiting import wait_for
+from tests.interactive.conftest import TIMEOUT_REAL_S, UP_COMMAND, ControlClient, running_cluster
 from tests.interactive.picture import UP_ARGUMENTS, isolate_leader, live_page
 
 if TYPE_CHECKING:
@@ -38,15 +39,15 @@ S1_ISOLATED = {("s1", "s2"), ("s2", "s1"), ("s1", "s3"), ("s3", "s1")}
 
 def test_clicks_isolate_a_node_and_heal_it(web_ui: "Page", client: ControlClient) -> None:
     """The cut appears on the map, among the active faults, and in the isolated node's row."""
-    web_ui.click("[data-party='s1']")
-    web_ui.click("#order-apart")
+    web_ui.click("[data-endpoint='s1']")
+    web_ui.click("#command-partition")
     web_ui.wait_for_selector("#map .cut")
     assert cut_edges(client) == [S1_ISOLATED]
     assert web_ui.locator("#map .cut").count() == len(S1_ISOLATED)
     assert web_ui.evaluate("layout.cutOffs.map((row) => [row.node, row.label])") == [
         ["s1", "cut off from s2, s3"]
     ]
-    web_ui.click("#order-heal")
+    web_ui.click("#command-heal")
     web_ui.wait_for_selector("#map .cut", state="detached")
     assert cut_edges(client) == []
     web_ui.keyboard.press("Escape")
@@ -64,21 +65,21 @@ def test_dragging_a_line_through_the_map_partitions_the_cluster(
     web_ui.mouse.up()
     web_ui.wait_for_selector("#map .cut")
     assert cut_edges(client) == [S1_ISOLATED]
-    web_ui.click("#order-heal")
+    web_ui.click("#command-heal")
     web_ui.wait_for_selector("#map .cut", state="detached")
 
 
 def test_the_keyboard_kills_and_restarts_a_node(web_ui: "Page", client: ControlClient) -> None:
-    web_ui.focus("[data-party='s2']")
+    web_ui.focus("[data-endpoint='s2']")
     web_ui.keyboard.press("Enter")
-    web_ui.focus("#order-kill")
+    web_ui.focus("#command-kill")
     web_ui.keyboard.press("Enter")
-    web_ui.wait_for_selector("[data-party='s2'].down >> text=killed")
+    web_ui.wait_for_selector("[data-endpoint='s2'].down >> text=killed")
     assert node_states(client) == ["running", "killed", "running"]
     assert "s2 is killed" in web_ui.inner_text("h1")
-    web_ui.focus("#order-restart")
+    web_ui.focus("#command-restart")
     web_ui.keyboard.press("Enter")
-    web_ui.wait_for_selector("[data-party='s2'].up")
+    web_ui.wait_for_selector("[data-endpoint='s2'].up")
     assert node_states(client) == ["running"] * 3
 
 
@@ -86,11 +87,11 @@ def test_html_in_commands_and_errors_is_escaped(web_ui: "Page", client: ControlC
     client.execute(command="ask", node="s1", path="/<b>bold</b>")
     web_ui.locator(".line.command", has_text="<b>bold</b>").wait_for()
     web_ui.fill("#cut", "<i>no such cut</i>")
-    web_ui.focus("[data-party='s3']")
+    web_ui.focus("[data-endpoint='s3']")
     web_ui.keyboard.press("Enter")
-    web_ui.click("#order-apart")
-    web_ui.locator("#told", has_text="<i>no such cut</i>").wait_for()
-    assert web_ui.locator("#list span b, #told i").count() == 0
+    web_ui.click("#command-partition")
+    web_ui.locator("#status", has_text="<i>no such cut</i>").wait_for()
+    assert web_ui.locator("#list span b, #status i").count() == 0
     web_ui.fill("#cut", "")
 
 
@@ -105,10 +106,10 @@ def test_a_new_leader_is_shown_and_the_save_form_reports_errors(browser: "Browse
         isolate_leader(page)
         assert page.evaluate("leaders.filter(isOngoing).length") >= 1
         assert page.evaluate("leaders.length") > 1
-        page.click("#order-heal")
+        page.click("#command-heal")
         page.fill("#file", "found.py")
-        page.click("#keep button")
-        page.locator("#told", has_text="'found.py'").wait_for()  # pytest would not collect this file.
+        page.click("#save-form button")
+        page.locator("#status", has_text="'found.py'").wait_for()  # pytest would not collect this file.
 
 
 def test_the_live_demo_starts_when_a_client_connects() -> None:
@@ -130,3 +131,17 @@ def test_the_live_demo_starts_when_a_client_connects() -> None:
             assert len(json.loads(demo.communicate()[0])["phases"]) == 3
         finally:
             demo.kill()
+
+
+def test_the_page_says_that_it_is_loading_until_the_state_arrives(
+    client: ControlClient, browser: "Browser"
+) -> None:
+    with browser.new_page(reduced_motion="reduce") as page:
+        held_requests = []
+        page.route("**/cluster", lambda route: held_requests.append(route))  # noqa: PLW0108 - needs a function
+        page.goto(f"{client.url}/")
+        wait_for("the page's request", lambda: page.title() and held_requests, bool, TIMEOUT_REAL_S)
+        assert page.inner_text("h1").startswith("Loading")
+        assert not page.is_visible("#command-kill")
+        held_requests[0].abort()
+        page.locator("h1", has_text="cutheal up").wait_for()

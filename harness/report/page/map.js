@@ -1,182 +1,216 @@
-// The map of the cluster: the state of each node and link. Commands apply to the nodes selected here.
+// The map of the cluster: the state of each node and link. Commands apply to the endpoints selected here.
 
-const WIDE = 480,
-  TALL = 260,
-  BOX = 38,
-  LETTER = 8,
-  NAME_MAX = 16;
-const map = element("map");
-const endpoints = new Map(),
-  links = [],
-  selection = new Set();
+// All sizes are in the units of the SVG's viewBox.
+const MAP_WIDTH = 480;
+const MAP_HEIGHT = 260;
+const MAP_MARGIN = 6;
+const ENDPOINT_HEIGHT = 38;
+const ENDPOINT_PADDING = 28;
+const LETTER_WIDTH = 8;
+const MAX_NAME_LETTERS = 16;
+const MIN_PARTITION_LINE_LENGTH = 40;
 
-function shape(tag, attributes, parent = map) {
-  const created = document.createElementNS("http://www.w3.org/2000/svg", tag);
-  for (const [name, value] of Object.entries(attributes)) created.setAttribute(name, value);
-  parent.append(created);
-  return created;
+const mapSvg = element("map");
+const endpoints = new Map(); // By name.
+const selection = new Set(); // The names of the selected endpoints.
+let mapLinks = [];
+
+const isOngoing = (item) => item.end === null;
+const currentLeaders = () => leaders.filter(isOngoing).map((item) => item.node);
+
+function conditionOf(name) {
+  const state = states.findLast((item) => item.node === name && isOngoing(item));
+  return state?.label ?? "running";
 }
 
-// Places the endpoints in a circle and connects each pair. The half of a line next to an endpoint shows the
-// traffic towards it.
+function addShape(tag, attributes, parent = mapSvg) {
+  const shape = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) shape.setAttribute(name, value);
+  parent.append(shape);
+  return shape;
+}
+
+// Rebuilds the map with these endpoints on an ellipse, and a link between each pair.
 function placeEndpoints(names) {
-  map.replaceChildren();
+  mapSvg.replaceChildren();
   endpoints.clear();
-  links.length = 0;
-  const nodes = new Set(report.nodes.filter((node) => node.isNode).map((node) => node.name));
-  names.forEach((name, place) => {
-    const turn = (2 * Math.PI * place) / names.length - Math.PI / 2,
-      isAlone = names.length === 1;
-    const wide = Math.min(NAME_MAX, name.length) * LETTER + 28;
-    const away = [(WIDE - wide) / 2 - 6, (TALL - BOX) / 2 - 6];
-    const at = isAlone
-      ? [WIDE / 2, TALL / 2]
-      : [WIDE / 2 + away[0] * Math.cos(turn), TALL / 2 + away[1] * Math.sin(turn)];
-    endpoints.set(name, { name, at, wide, isNode: nodes.has(name) });
-  });
-  const all = [...endpoints.values()];
-  all.forEach((endpoint, place) =>
-    all.slice(place + 1).forEach((other) => links.push(linkOf(endpoint, other))),
+  const nodeNames = new Set(report.nodes.filter((node) => node.isNode).map((node) => node.name));
+  for (const [index, name] of names.entries()) {
+    const width = Math.min(MAX_NAME_LETTERS, name.length) * LETTER_WIDTH + ENDPOINT_PADDING;
+    const position = positionOnEllipse(index, names.length, width);
+    endpoints.set(name, { name, width, isNode: nodeNames.has(name), ...position });
+  }
+
+  // The links come first, so that the endpoints cover their ends.
+  const placed = [...endpoints.values()];
+  mapLinks = placed.flatMap((first, index) =>
+    placed.slice(index + 1).map((second) => addLink(first, second)),
   );
-  for (const endpoint of all) drawEndpoint(endpoint);
-  for (const name of selection) if (!endpoints.has(name)) selection.delete(name);
+  placed.forEach(addEndpointBox);
+  for (const name of selection) {
+    if (!endpoints.has(name)) selection.delete(name);
+  }
 }
 
-function linkOf(endpoint, other) {
-  const middle = [0, 1].map((axis) => (endpoint.at[axis] + other.at[axis]) / 2),
-    mark = shape("g", { class: "link" });
-  const halves = [
-    [endpoint, other],
-    [other, endpoint],
-  ].map(([source, target]) => {
-    const [x1, y1, x2, y2] = [...middle, ...target.at],
-      at = [x1 + (x2 - x1) * 0.3, y1 + (y2 - y1) * 0.3];
-    const half = shape("g", {}, mark);
-    shape("line", { x1, y1, x2, y2 }, half);
-    shape("path", { class: "cross", d: `M${at[0] - 5},${at[1] - 5}l10,10m0,-10l-10,10` }, half);
-    return { source: source.name, target: target.name, half };
-  });
-  shape(
-    "line",
-    { class: "hit", x1: endpoint.at[0], y1: endpoint.at[1], x2: other.at[0], y2: other.at[1] },
-    mark,
-  );
-  const title = shape("title", {}, mark);
-  mark.addEventListener("click", () => choose([endpoint.name, other.name]));
-  return { halves, title };
+function positionOnEllipse(index, count, boxWidth) {
+  if (count === 1) return { x: MAP_WIDTH / 2, y: MAP_HEIGHT / 2 };
+  const angle = (2 * Math.PI * index) / count - Math.PI / 2;
+  const radiusX = (MAP_WIDTH - boxWidth) / 2 - MAP_MARGIN;
+  const radiusY = (MAP_HEIGHT - ENDPOINT_HEIGHT) / 2 - MAP_MARGIN;
+  return { x: MAP_WIDTH / 2 + radiusX * Math.cos(angle), y: MAP_HEIGHT / 2 + radiusY * Math.sin(angle) };
 }
 
-function drawEndpoint(endpoint) {
-  const [left, top] = [endpoint.at[0] - endpoint.wide / 2, endpoint.at[1] - BOX / 2];
-  endpoint.mark = shape("g", { class: "party", tabindex: 0, role: "button", "data-party": endpoint.name });
-  shape(
-    "rect",
-    { x: left, y: top, width: endpoint.wide, height: BOX, rx: endpoint.isNode ? 8 : 0 },
-    endpoint.mark,
-  );
-  endpoint.called = shape("text", { x: endpoint.at[0], class: "name" }, endpoint.mark);
-  endpoint.called.textContent =
-    endpoint.name.length > NAME_MAX
-      ? `${printable(endpoint.name).slice(0, NAME_MAX - 1)}\u2026`
-      : printable(endpoint.name);
-  endpoint.how = shape("text", { x: endpoint.at[0], y: endpoint.at[1] + 12 }, endpoint.mark);
-  endpoint.mark.addEventListener("click", (event) =>
-    choose([endpoint.name], event.shiftKey || event.ctrlKey || event.metaKey),
-  );
-  endpoint.mark.addEventListener("keydown", (event) => {
+function addLink(first, second) {
+  const group = addShape("g", { class: "link" });
+  const directions = [addDirection(first, second, group), addDirection(second, first, group)];
+  // A wide, invisible line makes the link easy to click.
+  addShape("line", { class: "hit", x1: first.x, y1: first.y, x2: second.x, y2: second.y }, group);
+  group.addEventListener("click", () => toggleSelection([first.name, second.name]));
+  return { directions, tooltip: addShape("title", {}, group) };
+}
+
+// Adds the half of a link that is next to the target. It shows the traffic towards the target.
+function addDirection(source, target, parent) {
+  const middleX = (source.x + target.x) / 2;
+  const middleY = (source.y + target.y) / 2;
+  const crossX = middleX + (target.x - middleX) * 0.3;
+  const crossY = middleY + (target.y - middleY) * 0.3;
+  const group = addShape("g", {}, parent);
+  addShape("line", { x1: middleX, y1: middleY, x2: target.x, y2: target.y }, group);
+  addShape("path", { class: "cross", d: `M${crossX - 5},${crossY - 5}l10,10m0,-10l-10,10` }, group);
+  return { source: source.name, target: target.name, group };
+}
+
+function addEndpointBox(endpoint) {
+  const { name, x, y, width } = endpoint;
+  const group = addShape("g", { class: "endpoint", tabindex: 0, role: "button", "data-endpoint": name });
+  const corner = { x: x - width / 2, y: y - ENDPOINT_HEIGHT / 2 };
+  addShape("rect", { ...corner, width, height: ENDPOINT_HEIGHT, rx: endpoint.isNode ? 8 : 0 }, group);
+  endpoint.group = group;
+  endpoint.nameText = addShape("text", { x, class: "name" }, group);
+  endpoint.nameText.textContent = shortenName(name);
+  endpoint.statusText = addShape("text", { x, y: y + 12 }, group);
+
+  group.addEventListener("click", (event) => {
+    toggleSelection([name], { keepsOthers: event.shiftKey || event.ctrlKey || event.metaKey });
+  });
+  group.addEventListener("keydown", (event) => {
     if (event.key !== "Enter" && event.key !== " ") return;
     event.preventDefault();
-    choose([endpoint.name], event.key === " ");
+    toggleSelection([name], { keepsOthers: event.key === " " });
   });
 }
 
-// Selects these endpoints, or deselects them if they were selected. With isMore, the others stay as they are.
-function choose(names, isMore = false) {
-  const isOver = names.every((name) => selection.has(name)) && (isMore || selection.size === names.length);
-  if (!isMore) selection.clear();
-  for (const name of names) selection[isOver ? "delete" : "add"](name);
+function shortenName(name) {
+  if (name.length <= MAX_NAME_LETTERS) return printable(name);
+  return `${printable(name).slice(0, MAX_NAME_LETTERS - 1)}\u2026`;
+}
+
+// Selects these endpoints, or deselects them if they were already selected.
+function toggleSelection(names, { keepsOthers = false } = {}) {
+  const areSelected = names.every((name) => selection.has(name));
+  const shouldDeselect = areSelected && (keepsOthers || selection.size === names.length);
+  if (!keepsOthers) selection.clear();
+  for (const name of names) {
+    if (shouldDeselect) selection.delete(name);
+    else selection.add(name);
+  }
   drawMap();
 }
 
-const isOngoing = (item) => item.end === null;
-const conditionOf = (name) =>
-  states.findLast((item) => item.node === name && isOngoing(item))?.label ?? "running";
-const leadersNow = () => leaders.filter(isOngoing).map((item) => item.node);
-
 function drawMap() {
-  const cut = new Map(),
-    leading = leadersNow();
-  for (const fault of faults.filter(isOngoing))
-    for (const [source, target] of fault.edges) cut.set(`${source} ${target}`, fault.cut);
-  for (const { halves, title } of links) {
-    for (const { source, target, half } of halves)
-      half.setAttribute("class", cut.has(`${source} ${target}`) ? "cut" : "");
-    title.textContent = halves
-      .map(
-        ({ source, target }) =>
-          `${printable(source)} \u2192 ${printable(target)}: ${cut.get(`${source} ${target}`) ?? "connected"}`,
-      )
-      .join("\n");
-  }
-  for (const endpoint of endpoints.values()) {
-    const condition = conditionOf(endpoint.name),
-      how = condition === "running" ? (leading.includes(endpoint.name) ? "leads" : "") : condition;
-    endpoint.how.textContent = how;
-    endpoint.called.setAttribute("y", endpoint.at[1] + (how ? -3 : 4));
-    endpoint.mark.setAttribute(
-      "class",
-      `party ${condition === "running" ? "up" : condition === "paused" ? "paused" : "down"}`,
-    );
-    endpoint.mark.setAttribute("aria-pressed", String(selection.has(endpoint.name)));
-    endpoint.mark.setAttribute("aria-label", `${printable(endpoint.name)} ${how || "running"}`);
-  }
-  updateCommandButtons(leading);
+  drawLinks();
+  for (const endpoint of endpoints.values()) drawEndpoint(endpoint);
+  updateCommandButtons();
+  updateHeading();
 }
 
-// ---- dragging a line across the map partitions the cluster along it ----
+function drawLinks() {
+  const cutByEdge = new Map();
+  for (const fault of faults.filter(isOngoing)) {
+    for (const [source, target] of fault.edges) cutByEdge.set(`${source} ${target}`, fault.cut);
+  }
+  for (const { directions, tooltip } of mapLinks) {
+    const descriptions = [];
+    for (const { source, target, group } of directions) {
+      const cut = cutByEdge.get(`${source} ${target}`);
+      group.setAttribute("class", cut === undefined ? "" : "cut");
+      descriptions.push(`${printable(source)} \u2192 ${printable(target)}: ${cut ?? "connected"}`);
+    }
+    tooltip.textContent = descriptions.join("\n");
+  }
+}
 
-let line = null;
-const pointIn = (event) => {
-  const box = map.getBoundingClientRect(),
-    times = Math.max(WIDE / box.width, TALL / box.height);
-  return [
-    WIDE / 2 + (event.clientX - box.left - box.width / 2) * times,
-    TALL / 2 + (event.clientY - box.top - box.height / 2) * times,
-  ];
-};
-function sidesOf([[x1, y1], [x2, y2]]) {
+function drawEndpoint({ name, y, group, nameText, statusText }) {
+  const condition = conditionOf(name);
+  let status = condition;
+  if (condition === "running") status = currentLeaders().includes(name) ? "leads" : "";
+  const style = { running: "up", paused: "paused" }[condition] ?? "down";
+  statusText.textContent = status;
+  nameText.setAttribute("y", y + (status ? -3 : 4));
+  group.setAttribute("class", `endpoint ${style}`);
+  group.setAttribute("aria-pressed", String(selection.has(name)));
+  group.setAttribute("aria-label", `${printable(name)} ${status || "running"}`);
+}
+
+// The line that the user is dragging across the map, which partitions the cluster when it is released.
+let partitionLine = null;
+
+function pointOnMap(event) {
+  const box = mapSvg.getBoundingClientRect();
+  const unitsPerPixel = Math.max(MAP_WIDTH / box.width, MAP_HEIGHT / box.height);
+  return {
+    x: MAP_WIDTH / 2 + (event.clientX - box.left - box.width / 2) * unitsPerPixel,
+    y: MAP_HEIGHT / 2 + (event.clientY - box.top - box.height / 2) * unitsPerPixel,
+  };
+}
+
+// A shorter line is only a click with an unsteady hand.
+const isLongEnough = ({ from, to }) => Math.hypot(to.x - from.x, to.y - from.y) > MIN_PARTITION_LINE_LENGTH;
+
+function sidesOf({ from, to }) {
   const sides = [[], []];
-  for (const { name, at } of endpoints.values())
-    sides[Number((x2 - x1) * (at[1] - y1) - (y2 - y1) * (at[0] - x1) > 0)].push(name);
+  for (const { name, x, y } of endpoints.values()) {
+    const crossProduct = (to.x - from.x) * (y - from.y) - (to.y - from.y) * (x - from.x);
+    sides[crossProduct > 0 ? 1 : 0].push(name);
+  }
   return sides;
 }
-map.addEventListener("pointerdown", (event) => {
-  if (event.target.closest(".party")) return;
-  line = { points: [pointIn(event), pointIn(event)], drawn: shape("line", { class: "knife" }) };
+
+function removePartitionLine() {
+  partitionLine?.shape.remove();
+  partitionLine = null;
+}
+
+mapSvg.addEventListener("pointerdown", (event) => {
+  if (event.target.closest(".endpoint")) return;
+  const point = pointOnMap(event);
+  partitionLine = { from: point, to: point, shape: addShape("line", { class: "partition-line" }) };
 });
+
 window.addEventListener("pointermove", (event) => {
-  if (!line) return;
-  line.points[1] = pointIn(event);
-  const [[x1, y1], [x2, y2]] = line.points;
-  for (const [name, value] of Object.entries({ x1, y1, x2, y2 })) line.drawn.setAttribute(name, value);
-  if (isLong(line))
-    showStatus(
-      sidesOf(line.points)
-        .map((side) => side.join(" "))
-        .join(" | "),
-    );
+  if (!partitionLine) return;
+  partitionLine.to = pointOnMap(event);
+  const { from, to, shape } = partitionLine;
+  const coordinates = { x1: from.x, y1: from.y, x2: to.x, y2: to.y };
+  for (const [name, value] of Object.entries(coordinates)) shape.setAttribute(name, value);
+  if (isLongEnough(partitionLine)) {
+    const sideTexts = sidesOf(partitionLine).map((side) => side.join(" "));
+    showStatus(sideTexts.join(" | "));
+  }
 });
-const isLong = ({ points: [[x1, y1], [x2, y2]] }) => Math.hypot(x2 - x1, y2 - y1) > 40;
+
 window.addEventListener("pointerup", () => {
-  const drawn = line;
-  line = null;
-  drawn?.drawn.remove();
-  if (!drawn || !isLong(drawn)) return;
-  const sides = sidesOf(drawn.points);
-  if (sides.every((side) => side.length)) sendCommand({ order: "partition", sides, cut: cutKind() });
+  const line = partitionLine;
+  removePartitionLine();
+  if (!line || !isLongEnough(line)) return;
+  const sides = sidesOf(line);
+  if (sides.every((side) => side.length)) sendPartition(sides);
   else showStatus("All nodes are on the same side of that line.");
 });
-window.addEventListener("pointercancel", () => {
-  line?.drawn.remove();
-  line = null;
+
+window.addEventListener("pointercancel", removePartitionLine);
+
+document.addEventListener("keydown", (event) => {
+  if (event.key === "Escape") toggleSelection([]);
 });
