@@ -131,9 +131,9 @@ class ClusterTime(Struct, frozen=True, kw_only=True):
 REAL_TIME = ClusterTime(speed=1.0, since_ns=())
 
 
-def attach(pids: Iterable[int], config: str) -> None:
+def attach(pids: Iterable[int], config: str, timeout_s: float | None = _SHIM_TIMEOUT_S) -> None:
     """Put running processes under the shim. Raises CannotSetClock."""
-    error = _run_shim([config, "", *map(str, pids)])
+    error = _run_shim([config, "", *map(str, pids)], timeout_s)
     if error is not None:
         is_denied = error.startswith(SHIM_NOT_PERMITTED)
         raise CannotSetClock(f"{error}; {ptrace_advice()}" if is_denied else error)
@@ -143,7 +143,8 @@ def run_dilated(argv: Sequence[str]) -> int:
     """Attach the shim to this process and run a Python entry point. `ClusterTime.wrap` launches this."""
     config, entry, *arguments = argv
     with traceable_by_descendants():
-        attach([os.getpid()], config)
+        # Attaching moves this process's own clock ahead to the cluster's time, which would expire a timeout.
+        attach([os.getpid()], config, timeout_s=None)
     return run_entry(sys.argv[0], entry, arguments)
 
 
@@ -157,10 +158,10 @@ def dilation_problem() -> str | None:
     return None if error is None else f"{error}; {ptrace_advice()}"
 
 
-def _run_shim(arguments: Sequence[str]) -> str | None:
+def _run_shim(arguments: Sequence[str], timeout_s: float | None = _SHIM_TIMEOUT_S) -> str | None:
     """Run the shim, and return its error message, or None if it succeeded."""
     try:
-        result = run_captured([str(SHIM), *arguments], _SHIM_TIMEOUT_S)
+        result = run_captured([str(SHIM), *arguments], timeout_s)
     except (OSError, subprocess.TimeoutExpired) as error:
         return str(error)
     if result.returncode == 0:

@@ -59,9 +59,12 @@ class NodeClock:
             self._apply(process)
         except Exception as error:
             self._faults.pop()
-            self._apply(process)
             if isinstance(error, skew.CannotSetClock):
+                # Undo the skew in the processes that accepted it. The one that refused will refuse again.
+                with suppress(skew.CannotSetClock):
+                    self._apply(process)
                 raise Unsupported(f"{self.node}.clock({text!r}): {error}") from None
+            self._apply(process)
             raise
         self.on_fault(fault)
         return fault
