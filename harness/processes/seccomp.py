@@ -25,6 +25,7 @@ _NUMBERS_ON_X86_64_AND_AARCH64 = {
     "epoll_wait": (232, None),
     "getpeername": (52, 205),
     "listen": (50, 201),
+    "memfd_create": (319, 279),
     "pidfd_getfd": (438, 438),
     "pidfd_open": (434, 434),
     "poll": (7, None),

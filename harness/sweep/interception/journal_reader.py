@@ -6,6 +6,7 @@ import os
 from array import array
 from collections.abc import Callable, Iterable
 
+from cutheal.harness.processes.seccomp import syscall
 from cutheal.harness.sweep.interception import journal_format
 from cutheal.harness.sweep.interception.journal_format import HEADER
 from cutheal.harness.sweep.interception.records import Stack, StackFrame
@@ -14,6 +15,12 @@ from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
 _READ_BYTES = 64 * 1024
 _FREE_EVERY_BYTES = 1024 * 1024
 _PUNCH_HOLE_AND_KEEP_SIZE = 3
+_MFD_CLOEXEC = 1
+
+
+def create_memory_file(name: str) -> int:
+    """Return the descriptor of a file without a path. Some builds of Python lack `os.memfd_create`."""
+    return syscall("memfd_create", name.encode(), _MFD_CLOEXEC)
 
 
 class JournalReader:
@@ -27,7 +34,7 @@ class JournalReader:
 
     def __init__(self, sends_of: Callable[[int], AnnouncedSends | None]) -> None:
         self._sends_of = sends_of
-        self._descriptor = os.memfd_create("cutheal-journal")
+        self._descriptor = create_memory_file("cutheal-journal")
         self._unparsed = b""
         self._read_bytes = self._freed_bytes = 0
         self._stacks: dict[int, Stack] = {}

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from cutheal.harness.forwarding.event_loop import EventLoop
 from cutheal.harness.processes.seccomp import Notification, syscall
 from cutheal.harness.sweep.interception.journal_format import STACK_DUMP_SIGNAL
+from cutheal.harness.sweep.interception.journal_reader import create_memory_file
 
 DUMP_TIMEOUT_S = 2.0
 """A thread that has not returned by then has been killed or stopped, and must not hold up the others."""
@@ -43,7 +44,7 @@ class StackDumps:
 
     def __init__(self, loop: EventLoop) -> None:
         self._loop = loop
-        self._descriptor = os.memfd_create("cutheal-stack-dump")
+        self._descriptor = create_memory_file("cutheal-stack-dump")
         self._current: _Sender | None = None
         self._waiting: deque[_Sender] = deque()
         self.path = f"/proc/{os.getpid()}/fd/{self._descriptor}"
