@@ -30,6 +30,7 @@ from cutheal.harness.commands.bench.ratio_charts import (
 )
 from cutheal.harness.commands.bench.results import conditions_of, document
 from cutheal.harness.commands.bench.speed import speed
+from cutheal.harness.commands.bench.sweep import sweep
 from cutheal.harness.commands.bench.tables import (
     show,
     show_compared,
@@ -64,6 +65,7 @@ BENCHES: Mapping[str, tuple[str, Callable[[BenchRun], None], int]] = {
     ),
     "speed": ("failover time under time dilation, against normal speed", speed, 3),
     "suite": ("a suite of tests with -n, against -n 0", suite, 3),
+    "sweep": ("the reference run and the fault runs of --cutheal-sweep, against plain pytest", sweep, 5),
     "verify": ("a steady cluster's verify with many instances, against one with few", verify, 10),
     "whole": ("whole tests, boot to teardown, against the protocol's own timers", whole, PAIRS),
 }
@@ -92,7 +94,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         "--instances", type=_counts, metavar="N,N", help="verify and large: instance counts, one case each"
     )
     parser.add_argument("--workers", type=_counts, metavar="N,N", help="suite: values of -n, one case each")
-    parser.add_argument("--tests", type=_count, metavar="N", help="suite and plugin: number of tests")
+    parser.add_argument("--tests", type=_count, metavar="N", help="suite, plugin and sweep: number of tests")
     parser.add_argument(
         "--operations", type=_counts, metavar="N,N", help="check: history lengths, one case each"
     )

@@ -28,7 +28,7 @@ def plugin_overhead(run: BenchRun) -> None:
     for count, arguments in ((0, ()), (0, ("-q",)), (run.sizes.tests or TESTS, ())):
         project = run.directory / f"project-{count}"
         project.mkdir(exist_ok=True)
-        (project / "pytest.ini").write_text(f"[pytest]\naddopts = {' '.join(_disable_other_plugins())}\n")
+        write_minimal_config(project)
         if count:
             tests = (f"def test_{number}(): pass\n" for number in range(count))
             (project / "test_plain.py").write_text("".join(tests))
@@ -37,6 +37,18 @@ def plugin_overhead(run: BenchRun) -> None:
         name = f"{' '.join(('pytest', *arguments))}, {count} plain tests: CPU time / -p no:cutheal"
         case = BenchCase(name, "ms", Goal.ratio_at_most(1.05))
         run.compare_all([case], partial(_take_pair, project, arguments))
+
+
+def write_minimal_config(project: Path) -> None:
+    """Write a pytest.ini that disables all plugins except the required ones."""
+    (project / "pytest.ini").write_text(f"[pytest]\naddopts = {' '.join(_disable_other_plugins())}\n")
+
+
+def plain_environment() -> dict[str, str]:
+    """Return this environment without the variables that would change how pytest starts."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)
+    return environment
 
 
 def _disable_other_plugins() -> Iterator[str]:
@@ -56,12 +68,10 @@ def _take_pair(project: Path, arguments: Sequence[str]) -> list[SamplePair]:
 
 @contextmanager
 def _running_pytest(project: Path, arguments: Sequence[str]) -> Iterator["subprocess.Popen[str]"]:
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
-    environment.pop("PYTHONDONTWRITEBYTECODE", None)
     with subprocess.Popen(
         [sys.executable, "-m", "pytest", *arguments],
         cwd=project,
-        env=environment,
+        env=plain_environment(),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -65,9 +65,10 @@ def test_every_benchmark_runs_and_reports_a_baseline(
     assert document["bench"] == "all"
     assert document["machine"]["cores"] == os.cpu_count()
     has_servers = shutil.which("etcd") or shutil.which("redis-benchmark")  # `speed` needs one of them
-    assert {case["bench"] for case in document["cases"]} == set(BENCHES) - (
-        set() if has_servers else {"speed"}
-    )
+    skipped = {"speed": not has_servers, "sweep": not shutil.which("redis-server")}
+    assert {case["bench"] for case in document["cases"]} == {
+        name for name in BENCHES if not skipped.get(name)
+    }
     for case in document["cases"]:
         check_case(case)
 
