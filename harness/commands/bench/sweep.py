@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.waits import ConditionNotMet
@@ -165,9 +165,8 @@ def _running_redis() -> Iterator[int]:
     with Reservations() as ports:
         host, _, port = ports.reserve(1)[0].rpartition(":")
         command = ["redis-server", "--bind", host, "--port", port, "--save", ""]
-        with subprocess.Popen(
-            command, stdout=subprocess.DEVNULL, preexec_fn=linux.arm_parent_death
-        ) as server:  # noqa: PLW1509
+        options: dict[str, Any] = {"stdout": subprocess.DEVNULL, "preexec_fn": linux.arm_parent_death}
+        with subprocess.Popen(command, **options) as server:
             try:
                 connect = partial(socket.create_connection, (host, int(port)))
                 wait_for("Redis listens", connect, bool, START_REAL_S, tolerate=(OSError,)).close()

@@ -13,7 +13,7 @@ from random import Random
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.faults.effects import Effect, EffectKind
-from cutheal.harness.forwarding.event_loop import EventLoop
+from cutheal.harness.forwarding.event_loop import CHUNK_BYTES, READ, EventLoop
 from cutheal.harness.forwarding.preview import preview
 from cutheal.harness.server_link.proxy.closing import LingeringClose
 from cutheal.harness.server_link.proxy.commands import Message
@@ -106,28 +106,46 @@ class ProxiedConnection:
 
     def drain(self) -> None:
         """Process everything that has already arrived."""
+        if self._was_closed_idle:
+            self._read_after_close()
+            return
         with suppress(OSError):
             self._relay.drain()
 
     def close_like_idle_server(self) -> None:
         """Send both peers a FIN. If the client sends another request, it is recorded and reset."""
+        if self._was_closed_idle:
+            return
         self._was_closed_idle = True
         self._faulted = None
-        replies = self._relay.server.pipe
-        replies.discard_data()
-        replies.set_effects({})
-        replies.has_lost_data = False
-        for side in (self._relay.client, self._relay.server):
-            with suppress(OSError):
-                side.socket.shutdown(socket.SHUT_WR)
-        self._relay.run()
+        self._relay.stop()
+        LingeringClose(self._state.loop, self._relay.server.socket, self._state.lingering)
+        client = self._relay.client.socket
+        with suppress(OSError):
+            client.shutdown(socket.SHUT_WR)
+        self._state.loop.watch(client, READ, lambda _events: self._read_after_close())
 
     def reset_client(self) -> None:
         """Reset the client. The server gets a FIN, so that it can finish a request that it has received."""
-        if self._is_open:
-            self._detach()
-            self._relay.reset(self._relay.client)
+        if not self._is_open:
+            return
+        self._detach()
+        self._relay.reset(self._relay.client)
+        if not self._was_closed_idle:
             LingeringClose(self._state.loop, self._relay.server.socket, self._state.lingering)
+
+    def _read_after_close(self) -> None:
+        try:
+            data = self._relay.client.socket.recv(CHUNK_BYTES)
+        except BlockingIOError:
+            return
+        except OSError:
+            data = b""
+        if data:
+            self._on_request_bytes(data)
+        else:
+            self._on_eof(self._relay.client)
+            self.reset_client()
 
     def _on_end(self, end: End) -> None:
         self._detach()
@@ -139,7 +157,8 @@ class ProxiedConnection:
 
     def _detach(self) -> None:
         self._is_open = False
-        self._relay.stop()
+        if not self._was_closed_idle:
+            self._relay.stop()
         self._state.on_closed(self)
 
     def _on_data(self, sender: Side, data: memoryview) -> bool:
@@ -324,7 +343,7 @@ class ProxiedConnection:
             self._call_after(0, self._resume)
 
     def _resume(self) -> None:
-        if self._is_open:
+        if self._is_open and not self._was_closed_idle:
             self._relay.run()
 
     # ---- replies ----

@@ -204,8 +204,8 @@ def test_request_on_a_closed_idle_connection_is_recorded_and_not_executed(client
         client.sendall(PING)
         print(client.recv(100))
         print(client.recv(100))
-        client.sendall(INCR)
         input()
+        client.sendall(INCR)
     """
     process = clients.start(source, PORT=redis_port, INCR=INCR, PING=PING)
     process.stdout.readline()
@@ -213,6 +213,9 @@ def test_request_on_a_closed_idle_connection_is_recorded_and_not_executed(client
     assert connection.is_idle
     interceptor.close_connection(connection.id)
     assert interceptor.open_connections() == []
+    wait_for(
+        "the server has closed too", redis_client.client_list, lambda found: len(found) == 1, START_REAL_S
+    )
     print(file=process.stdin, flush=True)
     assert finish(process) == ["b''"]
     _, request = interceptor.take_requests()
