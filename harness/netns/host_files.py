@@ -1,10 +1,11 @@
-"""The files that are bind-mounted over the machine's own on a host: /etc/hosts, /etc/resolv.conf and /run."""
+"""The files that are bind-mounted over the machine's own on a host, such as /etc/hosts and /run."""
 
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from cutheal.harness.clocks.tsc import CPUINFO, cpuinfo_without_invariant_tsc
 from cutheal.harness.processes.ports import HOST
 
 RUN = "/run"
@@ -24,17 +25,21 @@ class HostAddresses(NamedTuple):
 
 
 class HostFiles:
-    """Creates these files in a cluster's directory."""
+    """Creates these files in a cluster's directory. With `hides_tsc`, they include /proc/cpuinfo."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, hides_tsc: bool = False) -> None:
         self._directory = directory
         self._etc_hosts = directory / "hosts"
-        resolv_conf = directory / "resolv.conf"
-        for path, content in ((self._etc_hosts, ""), (resolv_conf, _RESOLV_CONF)):
+        contents = {"/etc/hosts": "", "/etc/resolv.conf": _RESOLV_CONF}
+        if hides_tsc:
+            contents[CPUINFO] = cpuinfo_without_invariant_tsc()
+        self.shared: dict[str, str] = {}
+        """The files that all hosts have in common, by their path on a host."""
+        for target, content in contents.items():
+            path = directory / Path(target).name
             path.write_text(content)
             path.chmod(0o644)  # servers in containers run as other users
-        self.shared = {"/etc/hosts": str(self._etc_hosts), "/etc/resolv.conf": str(resolv_conf)}
-        """The files that all hosts have in common, by their path on a host."""
+            self.shared[target] = str(path)
 
     def write_etc_hosts(
         self, hosts: Mapping[str, HostAddresses], aliases: Mapping[str, Sequence[str]]

@@ -86,7 +86,7 @@ class Hosts:
         self._locks = subnet_lock, pids_lock
         self._control_addresses = ports.reserve(2)
         directory.mkdir(parents=True, exist_ok=True)
-        self._files = HostFiles(directory)
+        self._files = HostFiles(directory, hides_tsc=time.speed > 1)
 
         switch_address, forwarder_address = self._control_addresses
         self._switch_process = self._start("switch", "switch_server", switch_address, seed, time.speed)

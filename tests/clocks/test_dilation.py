@@ -156,6 +156,16 @@ def test_failure_during_a_machine_stall_is_inconclusive(cluster_factory, monkeyp
     assert "after 20.0 s" in headline(failed(error=waited, failure=facts, speed=10))
 
 
+@pytest.mark.parametrize("speed", [1, 10])
+def test_invariant_tsc_is_hidden_only_in_accelerated_time(cluster_factory, speed):
+    """Redis reads the TSC, which keeps true time, only if /proc/cpuinfo has the flag `constant_tsc`."""
+    cluster = cluster_factory(program=NODES["command"], nodes=1, speed=speed)
+    on_machine = set(Path("/proc/cpuinfo").read_text().split())
+    on_host = set(cluster.host("s1").run(["cat", "/proc/cpuinfo"]).stdout.split())
+    assert "sse2" in on_host
+    assert ("constant_tsc" in on_host) == ("constant_tsc" in on_machine and speed == 1)
+
+
 PRINT_RTO_US = """
 import socket, struct, sys
 with socket.create_connection(("test", int(sys.argv[1]))) as server:
