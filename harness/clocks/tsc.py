@@ -1,7 +1,7 @@
 """Hides the CPU's time stamp counter (TSC) from programs that run in accelerated time.
 
-A program reads the TSC with an instruction, so the shim cannot scale it. But a careful program, such as Redis,
-uses it as a clock only if /proc/cpuinfo says that it runs at a constant rate.
+A program reads the TSC with an instruction, so the shim cannot scale it. But a careful program, such as
+Redis, uses it as a clock only if /proc/cpuinfo says that it runs at a constant rate.
 """
 
 import re

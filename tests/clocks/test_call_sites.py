@@ -128,12 +128,17 @@ def test_site_with_only_short_instructions_needs_padding(shim):
 
 
 COUNT_STOPS = """
-import os, resource, select
+import ctypes, os, resource, select
+libc, semaphore, past = ctypes.CDLL(None), ctypes.create_string_buffer(32), (ctypes.c_long * 2)(1, 0)
 reader, writer = os.pipe()
 os.write(writer, b"x")
+poller = select.epoll()
+poller.register(reader)
 before = resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw
 for _ in range(1000):
     select.select([reader], [], [], 1)
+    poller.poll(1)
+    libc.sem_timedwait(semaphore, past)
 print(resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw - before)
 """
 
