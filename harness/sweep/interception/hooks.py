@@ -29,7 +29,7 @@ from cutheal.harness.sweep.interception.journal_format import (
     UNKNOWN_SIZE,
     UNSENT,
 )
-from cutheal.harness.sweep.interception.journal_writer import HIDDEN_FILES, JournalWriter, open_inherited
+from cutheal.harness.sweep.interception.journal_writer import JournalWriter, open_inherited
 
 Method = Callable[..., Any]
 Wrap = Callable[[JournalWriter, Method], Method]
@@ -87,8 +87,7 @@ def set_scope(scope: str, *, stacks: bool = True, call_ids: bool = False) -> Non
 def _journal() -> JournalWriter | None:
     if journal_format.JOURNAL_VARIABLE not in os.environ:
         return None
-    journal = JournalWriter(os.environ[journal_format.JOURNAL_VARIABLE])
-    HIDDEN_FILES.add(install_hooks.__code__.co_filename)
+    journal = JournalWriter(os.environ[journal_format.JOURNAL_VARIABLE], install_hooks.__code__.co_filename)
     dump_file = open_inherited(os.environ[journal_format.STACK_DUMP_VARIABLE])
     faulthandler.register(journal_format.STACK_DUMP_SIGNAL, dump_file, all_threads=False)
     os.register_at_fork(after_in_child=journal.announce_process)
@@ -153,6 +152,8 @@ def _wrap_create_task(journal: JournalWriter, original: Method) -> Method:
 
 def _wrap_submit(journal: JournalWriter, original: Method) -> Method:
     def submit(executor: ThreadPoolExecutor, function: Method, /, *args: Any, **kwargs: Any) -> Any:
+        if type(executor).__name__ == "InterpreterPoolExecutor":  # It would have to pickle the job below.
+            return original(executor, function, *args, **kwargs)
         origin = journal.capture(sys._getframe(1))  # noqa: SLF001
 
         def job() -> Any:

@@ -23,12 +23,15 @@ FRAMES_MAX = 200
 _HIGH_DESCRIPTOR = 900
 _PYTEST_HOOK_CALL = _multicall.__code__
 
+Frames = tuple[tuple[str, int, str], ...]
+"""The path, line and function of each frame."""
+
 
 class CapturedStack(NamedTuple):
-    """A stack that was captured earlier. `frames` has the path, line and function of each frame."""
+    """A stack that was captured earlier."""
 
     id: int
-    frames: tuple[tuple[str, int, str], ...]
+    frames: Frames
     call_ids: tuple[int, ...] = ()
 
 
@@ -58,16 +61,22 @@ def open_inherited(path: str) -> int:
 class JournalWriter:
     """The test process's end of the journal. It takes no locks, because finalizers may send at any moment.
 
+    Args:
+        path: The journal.
+        hidden_file: The source file whose frames are left out of stacks.
+
     Attributes:
         task_origins: The stack that created each asyncio task.
         thread_origin: Its attribute `stack` is the stack that submitted this thread's current job.
     """
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, hidden_file: str) -> None:
         self._descriptor = open_inherited(path)
+        self._hidden_file = hidden_file
         # Tests replace these functions, for example with pyfakefs.
         self._write, self._fstat, self._getpid = os.write, os.fstat, os.getpid
         self._stacks: dict[tuple[int, ...], CapturedStack] = {}
+        self._stacks_by_frames: dict[Frames, CapturedStack] = {}
         self._code_objects: dict[int, CodeType] = {}
         """Keeps the code objects alive whose `id` is part of a key. Hashing them would be much slower."""
         self.task_origins: WeakKeyDictionary[Any, CapturedStack] = WeakKeyDictionary()
@@ -111,7 +120,7 @@ class JournalWriter:
         origin, outermost = self._origin()
         frames, key = [], [origin.id]
         while frame is not None and (code := frame.f_code) is not _PYTEST_HOOK_CALL:
-            if code.co_filename not in HIDDEN_FILES:
+            if code.co_filename != self._hidden_file:
                 frames.append(frame)
                 key += (id(code), frame.f_lasti)
             frame = None if frame is outermost else frame.f_back
@@ -132,8 +141,13 @@ class JournalWriter:
     def _define(self, key: tuple[int, ...], frames: list[FrameType], origin: CapturedStack) -> CapturedStack:
         self._code_objects.update((id(frame.f_code), frame.f_code) for frame in frames)
         own = [(frame.f_code.co_filename, frame.f_lineno or 0, frame.f_code.co_qualname) for frame in frames]
-        stack = CapturedStack(next(self._ids), (*own, *origin.frames)[:FRAMES_MAX])
-        self.append(journal_format.STACK, stack_id=stack.id, payload=marshal.dumps(stack.frames))
+        all_frames = (*own, *origin.frames)[:FRAMES_MAX]
+        # Tasks that each create their successor would otherwise define new stacks without end.
+        stack = self._stacks_by_frames.get(all_frames)
+        if stack is None:
+            stack = CapturedStack(next(self._ids), all_frames)
+            self.append(journal_format.STACK, stack_id=stack.id, payload=marshal.dumps(all_frames))
+            self._stacks_by_frames[all_frames] = stack
         self._stacks[key] = stack
         return stack
 
@@ -143,7 +157,3 @@ class JournalWriter:
                 frame.f_trace = _CallId(next(self._ids))
         marker = frame.f_trace
         return int(marker) if isinstance(marker, _CallId) else 0
-
-
-HIDDEN_FILES: set[str] = set()
-"""The files of the hooks, whose frames are left out of stacks."""

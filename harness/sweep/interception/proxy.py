@@ -110,6 +110,13 @@ class Proxy:
         return self.connections.get(inode_of(call.thread_id, call.int_argument(0)))
 
     def _on_connect(self, call: Notification) -> None:
+        try:
+            self._answer_connect(call)
+        except PermissionError:
+            self.redirector.note_unreadable_client()
+            raise
+
+    def _answer_connect(self, call: Notification) -> None:
         connection = self._connection_of(call)
         if connection is None:
             self.redirector.on_connect(call)

@@ -38,6 +38,8 @@ from cutheal.harness.sweep.interception.unix_sockets import passing_descriptors
 CONNECT_TIMEOUT_S = 0.5
 """The caller is suspended meanwhile, even if its socket does not block. It may also be the server itself."""
 
+UNKNOWN_ADDRESS = "an unknown address"
+
 _SOCKADDR_BYTES_MAX = 128
 _TCP_CLOSE = 7
 _PROTOCOL_ATTRIBUTE = "system.sockprotoname"
@@ -105,6 +107,12 @@ class Redirector:
             self._start(call, inode, status.pid, destination)
         except OSError as error:
             self._bypass(call, inode, destination, f"its socket is not accessible ({error})")
+
+    def note_unreadable_client(self) -> None:
+        """List a connect() whose address could not be read, as under Yama after the caller has daemonized."""
+        record = self.servers.setdefault(UNKNOWN_ADDRESS, ServerRecord(UNKNOWN_ADDRESS))
+        record.bypassed_connections += 1
+        record.bypass_reason = "the client's memory cannot be read"
 
     def close(self) -> None:
         """Close all sockets."""

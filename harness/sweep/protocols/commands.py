@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum
+from typing import NamedTuple
 
 
 class WireProtocol(StrEnum):
@@ -32,8 +33,7 @@ class CommandEffect(IntEnum):
     NON_IDEMPOTENT_WRITE = 6
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
+class Command(NamedTuple):
     """One Redis or memcached command, SQL statement or HTTP request.
 
     Attributes:

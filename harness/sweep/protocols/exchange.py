@@ -2,7 +2,6 @@
 
 import hashlib
 import os
-from dataclasses import replace
 
 from cutheal.harness.sweep.protocols.byte_stream import Hasher
 from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, Reply
@@ -10,13 +9,13 @@ from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, Rep
 COMMANDS_MAX = 100
 LABELS_MAX = 12
 
-_KEYED_HASH = hashlib.blake2b(digest_size=8, key=os.urandom(16))
-"""The key is random, so that nobody can guess a password from a digest in a report."""
+_SALTED_HASH = hashlib.blake2b(digest_size=8, salt=os.urandom(16))
+"""The salt is secret, so that nobody can guess a password from a digest in a report."""
 
 
 def new_hasher(start: bytes = b"") -> Hasher:
     """Return a hash object for a digest that is comparable within this process."""
-    hasher = _KEYED_HASH.copy()
+    hasher = _SALTED_HASH.copy()
     hasher.update(start)
     return hasher
 
@@ -33,7 +32,7 @@ class Exchange:
         self.owed_replies = 0
         self.reply = Reply()
         self._labels: dict[str, None] = {}
-        self._hasher = _KEYED_HASH.copy()
+        self._hasher = _SALTED_HASH.copy()
 
     @property
     def label(self) -> str:
@@ -57,5 +56,5 @@ class Exchange:
     def set_last_digest(self, digest: bytes) -> None:
         """Complete a command that was added with an empty digest, before all of its payload had arrived."""
         if self.commands and not self.commands[-1].digest:
-            self.commands[-1] = replace(self.commands[-1], digest=digest)
+            self.commands[-1] = self.commands[-1]._replace(digest=digest)
         self._hasher.update(digest)

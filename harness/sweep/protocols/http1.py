@@ -12,6 +12,7 @@ from cutheal.harness.sweep.protocols.exchange import new_hasher
 from cutheal.harness.sweep.protocols.parser import MessageParser
 
 PATH_SEGMENTS_MAX = 8
+QUERY_NAMES_MAX = 3
 
 _REQUEST_LINE = re.compile(rb"([A-Z]{3,16}) (\S+) HTTP/1\.[01](?:\r\n|\Z)")
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
@@ -20,6 +21,10 @@ _PLAIN_SEGMENT = re.compile(r"[a-z]?|v\d{1,2}(?:\.\d+)?|(?:[._-]{0,2}[A-Za-z][a-
 """A path segment that is made of words. Any other may be an identifier, which varies, or a secret."""
 _HEX_IDENTIFIER = re.compile(r"[a-f]{8,}")
 _IDEMPOTENCY_HEADER = re.compile(rb"idempoten|\Aif-match\Z|\Aif-none-match\Z|\Arepeatability-request-id\Z")
+_POST_THAT_MAY_BE_HARMLESS = re.compile(
+    r"/_?(?:m?search|query|count|mget|refresh|graphql|(?:json)?rpc|token|login|delete)/?(?:\?|\Z)|[?&]delete\b"
+)
+"""Searches, logins and deletions use POST too, and so do protocols that name the operation elsewhere."""
 _EFFECTS = {
     **dict.fromkeys(("GET", "HEAD", "OPTIONS", "TRACE", "QUERY", "PROPFIND"), CommandEffect.READ),
     **dict.fromkeys(("PUT", "DELETE"), CommandEffect.IDEMPOTENT_WRITE),
@@ -41,10 +46,27 @@ def starts_http(data: bytes) -> bool:
 def path_template(target: str) -> str:
     """Return a request's path without its query, and with `{id}` for each segment that is not plain words."""
     segments = _ORIGIN.sub("", target).partition("?")[0].split("/")[: PATH_SEGMENTS_MAX + 1]
-    return "/".join(
-        segment if _PLAIN_SEGMENT.fullmatch(segment) and not _HEX_IDENTIFIER.fullmatch(segment) else "{id}"
-        for segment in segments
-    )
+    return "/".join(segment if _is_plain(segment) else "{id}" for segment in segments)
+
+
+def _is_plain(text: str) -> bool:
+    return _PLAIN_SEGMENT.fullmatch(text) is not None and _HEX_IDENTIFIER.fullmatch(text) is None
+
+
+def _command(method: str, target: str, headers: dict[bytes, bytes]) -> Command:
+    effect, template = _EFFECTS.get(method, CommandEffect.UNKNOWN), path_template(target)
+    if effect is CommandEffect.READ:
+        return Command(method, template, effect, b"")
+    # Some APIs, such as S3's, name the operation in the query.
+    names = {parameter.partition("=")[0] for parameter in target.partition("?")[2].split("&")}
+    if plain_names := sorted(name for name in names if name and _is_plain(name)):
+        template += "?" + "&".join(plain_names[:QUERY_NAMES_MAX])
+    if effect is CommandEffect.NON_IDEMPOTENT_WRITE:
+        if any(map(_IDEMPOTENCY_HEADER.search, headers)):
+            effect = CommandEffect.IDEMPOTENT_WRITE
+        elif _POST_THAT_MAY_BE_HARMLESS.search(template) or b"x-amz-target" in headers:
+            effect = CommandEffect.UNKNOWN
+    return Command(method, template, effect, b"")
 
 
 class HttpParser(MessageParser[str]):
@@ -66,13 +88,8 @@ class HttpParser(MessageParser[str]):
         request_line = _REQUEST_LINE.match(head.start_line)
         if request_line is None:
             raise ValueError("malformed request line")
-        method, target = request_line[1].decode(), request_line[2]
-        effect = _EFFECTS.get(method, CommandEffect.UNKNOWN)
-        if effect is CommandEffect.NON_IDEMPOTENT_WRITE and any(
-            map(_IDEMPOTENCY_HEADER.search, head.headers)
-        ):
-            effect = CommandEffect.IDEMPOTENT_WRITE
-        self._exchange.add(Command(method, path_template(target.decode("latin-1")), effect, b""))
+        method = request_line[1].decode()
+        self._exchange.add(_command(method, request_line[2].decode("latin-1"), head.headers))
         self._expect(method)
         hasher = new_hasher(head.start_line)
         self.may_await_server = b"expect" in head.headers

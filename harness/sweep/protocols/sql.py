@@ -5,7 +5,6 @@ lead to a finding. A statement that this module does not understand has an unkno
 """
 
 import re
-from dataclasses import replace
 
 from cutheal.harness.sweep.protocols.commands import Command, CommandEffect
 from cutheal.harness.sweep.protocols.exchange import new_hasher
@@ -84,7 +83,7 @@ def sql_commands(sql: bytes, digest: bytes, *, is_mysql: bool) -> list[Command]:
 
 def with_parameters(statement: Command, parameters_digest: bytes) -> Command:
     """Return the command that executes a prepared statement with these parameters."""
-    return replace(statement, digest=new_hasher(statement.digest + parameters_digest).digest())
+    return statement._replace(digest=new_hasher(statement.digest + parameters_digest).digest())
 
 
 def preparation_of(statement: Command) -> Command:

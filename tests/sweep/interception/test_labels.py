@@ -215,7 +215,7 @@ def test_http(clients, api):
     """
     requests = clients.requests_of(source, PORT=api.server_port)
     assert list(map(summary, requests)) == [
-        *["POST /orders/{id}/items: non_idempotent_write"] * 3,
+        *["POST /orders/{id}/items?key: non_idempotent_write"] * 3,
         "POST /orders: idempotent_write",
         "HEAD /: read",
         "GET /missing: read error",

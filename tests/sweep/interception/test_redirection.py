@@ -9,7 +9,7 @@ import pytest
 
 from cutheal.harness.processes import linux, seccomp
 from cutheal.harness.processes.waiting import START_REAL_S, wait_for
-from cutheal.harness.sweep.interception import caller_sockets, proxy
+from cutheal.harness.sweep.interception import caller_sockets, proxy, redirector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from tests.sweep.interception.clients import Clients, finish
 from tests.sweep.interception.servers import echo_server
@@ -225,3 +225,16 @@ def test_close_ends_the_processes_and_leaves_no_descriptor(tmp_path, echo_addres
 def test_missing_program_raises_in_the_caller(interceptor):
     with pytest.raises(FileNotFoundError):
         interceptor.start(["/nonexistent/program"], stdin=subprocess.DEVNULL)
+
+
+def test_client_whose_memory_is_unreadable_connects_directly_and_is_listed(
+    clients, echo_address, monkeypatch
+):
+    def forbidden(*_arguments):
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    monkeypatch.setattr(redirector, "read_memory", forbidden)
+    assert clients.run(ECHO_ONCE, FAMILY=int(socket.AF_INET), ADDRESS=echo_address) == [
+        f"b'hello' {echo_address}"
+    ]
+    assert counts(clients.interceptor) == [(0, 1)]

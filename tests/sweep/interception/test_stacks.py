@@ -225,3 +225,24 @@ def test_partial_sends_do_not_shift_the_stacks_of_later_requests(clients, redis_
         ("SET", "store"),
         ("INCRBY", "count"),
     ]
+
+
+def test_endless_chain_of_tasks_defines_a_bounded_number_of_stacks(clients):
+    source = """
+        import asyncio
+        from cutheal.harness.sweep.interception import hooks
+        async def step(remaining, done):
+            if remaining:
+                asyncio.create_task(step(remaining - 1, done))
+            else:
+                done.set()
+        async def main():
+            for length in (1000, 2000):
+                done = asyncio.Event()
+                await step(length, done)
+                await done.wait()
+                print(len(hooks._journal()._stacks))
+        asyncio.run(main())
+    """
+    after_short_chain, after_long_chain = clients.run(source)
+    assert after_short_chain == after_long_chain

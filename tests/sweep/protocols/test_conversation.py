@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cutheal.harness.sweep.protocols.commands import WireProtocol
+from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.protocols.conversation import Conversation
 from cutheal.harness.sweep.protocols.exchange import Exchange
 from cutheal.harness.sweep.protocols.http1 import path_template
@@ -123,3 +123,19 @@ def test_connection_is_split_by_turn_after_an_upgrade():
 )
 def test_identifiers_and_secrets_are_removed_from_paths(target, template):
     assert path_template(target) == template
+
+
+@pytest.mark.parametrize(
+    ("request_line", "label", "effect"),
+    [
+        ("POST /bucket?uploads", "POST /bucket?uploads", CommandEffect.NON_IDEMPOTENT_WRITE),
+        ("POST /bucket?uploadId=7&s3cr3t", "POST /bucket?uploadId", CommandEffect.NON_IDEMPOTENT_WRITE),
+        ("POST /bucket?delete", "POST /bucket?delete", CommandEffect.UNKNOWN),
+        ("POST /index/_search?size=1", "POST /index/_search?size", CommandEffect.UNKNOWN),
+        ("GET /orders?page=2", "GET /orders", CommandEffect.READ),
+    ],
+)
+def test_write_is_labeled_with_the_names_in_its_query(request_line, label, effect):
+    exchange = Exchange()
+    Conversation().feed_request(f"{request_line} HTTP/1.1\r\n\r\n".encode(), exchange)
+    assert (exchange.label, exchange.effect) == (label, effect)
