@@ -9,6 +9,7 @@ from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import (
     Finding,
     FindingGroup,
+    FindingKind,
     RequestOutcome,
     RequestRecord,
     ServerTraffic,
@@ -77,11 +78,19 @@ def describe_group(group: FindingGroup, findings: Sequence[Finding], others_max:
         lines.append(f"failure: {example.failure}")
     lines += [f"reproduce: {example.reproduce}", f"regression test: {example.mark}"]
     if others:
-        cause = f" ({group.cause})" if group.cause else ""
-        lines.append(f"{pluralize(len(others), 'more finding')} with the same cause{cause}:")
+        lines.append(f"{others_heading(group, len(others))}:")
         items = [f"{title(finding)}, --cutheal-fault={finding.fault.id}" for finding in others]
         lines += [f"  {item}" for item in shortened(items, others_max)]
     return lines
+
+
+def others_heading(group: FindingGroup, count: int) -> str:
+    """Introduce the findings that follow a group's example, and say what they have in common."""
+    others = pluralize(count, "more finding")
+    if group.kind is FindingKind.PARTIAL_WRITE:
+        endpoints = dict.fromkeys(finding.site.endpoint for finding in group.findings)
+        return f"{others} in {', '.join(filter(None, endpoints))}"
+    return f"{others} with the same cause" + (f" ({group.cause})" if group.cause else "")
 
 
 def shortened(items: Sequence[str], items_max: int | None) -> list[str]:

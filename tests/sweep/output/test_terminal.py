@@ -4,11 +4,12 @@ from io import BytesIO, TextIOWrapper
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from rich.console import Console
 
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
-from cutheal.harness.sweep.results import Server, ServerTraffic, SiteStatus
+from cutheal.harness.sweep.results import FindingKind, Server, ServerTraffic, SiteStatus
 from tests.sweep.output.samples import UNTRUSTED, finding, full_sweep, published, sweep, untried
 
 
@@ -45,6 +46,14 @@ def test_findings_with_one_cause_are_one_report_and_verbose_lists_them_all() -> 
     assert len(short.output.splitlines()) < 20
     verbose = published(sweep(findings), verbosity=1).output
     assert all(f"--cutheal-fault={member.fault.id}\n" in verbose for member in findings)
+
+
+def test_partial_writes_are_grouped_under_their_endpoint_and_not_under_a_retry() -> None:
+    findings = [finding(name, kind=FindingKind.PARTIAL_WRITE) for name in ("order", "bill")]
+    in_endpoint = [replace(member, site=replace(member.site, endpoint="POST /orders")) for member in findings]
+    output = published(sweep(in_endpoint)).output
+    assert output.count("POST /orders") == 1
+    assert "retry.py" not in output
 
 
 def test_verbose_output_points_out_the_faulted_request_and_its_repeat() -> None:
