@@ -93,6 +93,7 @@ nav:
           - guides/rolling-upgrades.md
           - guides/interactive.md
       - Find and debug failures:
+          - guides/sweep.md
           - guides/consistency.md
           - guides/explore.md
           - guides/load.md
