@@ -127,19 +127,28 @@ class FaultScript:
         for repetitions in REPETITIONS:
             yield replace(self, repetitions=repetitions)
 
-    def repeated(self, within_s: float, *, has_loop: bool) -> Iterator["FaultScript"]:
-        """Yield loops around each fault alone, and then around all of them, that fit into some time."""
+    def single_faults(self) -> list["FaultScript"]:
+        """Return a script for each fault alone, longest first. Of equal faults, only the longest is taken."""
         groups = sorted(self._simultaneous_faults(), key=lambda group: -self.faults[group[0]].for_s)
-        longest_of_its_kind: dict[tuple[str, ...], FaultScript] = {}
+        by_description: dict[tuple[str, ...], FaultScript] = {}
         for group in groups:
-            descriptions = tuple(str(self.faults[index]) for index in group)
-            longest_of_its_kind.setdefault(descriptions, self.with_only(group))
-        bodies = [_as_loop_body(script, has_loop=has_loop) for script in longest_of_its_kind.values()]
-        for body in [*bodies, self] if len(groups) > 1 else bodies:
-            duration_s = max(SHORT_WAIT_S, sum(phase.wait_s for phase in body.phases))
-            repetitions = int(min(MAX_REPETITIONS, within_s / duration_s))
-            if repetitions >= min(REPETITIONS):
-                yield replace(body, repetitions=repetitions)
+            by_description.setdefault(
+                tuple(str(self.faults[index]) for index in group), self.with_only(group)
+            )
+        return list(by_description.values())
+
+    def as_loop_body(self, *, has_loop: bool) -> "FaultScript":
+        """Return a script that begins with its first fault, and ends with a short time for recovery."""
+        _, *during, last = self.phases
+        recovery_s = max(SHORT_WAIT_S, round(RECOVERY_FRACTION * sum(phase.wait_s for phase in during)))
+        rounds = min(last.rounds, len(self.nodes)) if has_loop else 0
+        return replace(self, phases=(Phase(), *during, Phase(rounds, recovery_s)))
+
+    def repeated(self, within_s: float) -> "FaultScript | None":
+        """Return a loop around the script that fits into some time, or None if too few iterations would."""
+        duration_s = max(SHORT_WAIT_S, sum(phase.wait_s for phase in self.phases))
+        repetitions = int(min(MAX_REPETITIONS, within_s / duration_s))
+        return replace(self, repetitions=repetitions) if repetitions >= min(REPETITIONS) else None
 
     def with_other_start_times(self, *, has_clients: bool) -> Iterator["FaultScript"]:
         """Yield variants whose first fault comes right after an acknowledged write, or slightly later."""
@@ -287,14 +296,6 @@ def _timed_events(faults: Sequence[Fault]) -> list[tuple[float, int]]:
 def round_duration(duration_s: float) -> float:
     """Round a duration to the precision that a person would write in a test."""
     return round(duration_s) if duration_s >= ROUND_TO_SECONDS_FROM_S else round(duration_s, 1)
-
-
-def _as_loop_body(script: FaultScript, *, has_loop: bool) -> FaultScript:
-    """Return a script that begins with its first fault, and ends with a short time for recovery."""
-    _, *during, last = script.phases
-    recovery_s = max(SHORT_WAIT_S, round(RECOVERY_FRACTION * sum(phase.wait_s for phase in during)))
-    rounds = min(last.rounds, len(script.nodes)) if has_loop else 0
-    return replace(script, phases=(Phase(), *during, Phase(rounds, recovery_s)))
 
 
 def _shorter_phases(phase: Phase, *, has_loop: bool) -> Iterator[Phase]:

@@ -17,7 +17,7 @@ from cutheal.harness.search.schedule_shrinker import on_fewer_nodes
 from cutheal.harness.search.shrink_oracle import ACCEPTABLE_RATE, RELIABLE_RATE, Candidate, ShrinkOracle
 from cutheal.harness.search.syntax_trees import to_source
 
-MAX_REPEATED_SCRIPTS = 4
+MAX_LOOPS = 4
 """How many ways of repeating faults are tried. Each of those runs is long."""
 
 MIN_LOOP_RATE = 0.5
@@ -65,13 +65,17 @@ class ScriptShrinker:
         candidates = [self._candidate(script) for script in scripts]
         failing = self._oracle.most_reliable(candidates, attempts=1)
         if failing is None or self._oracle.rate.fraction < RELIABLE_RATE:
-            failing = self._find_repeated(scripts[0]) or failing
+            failing = self._find_loop(scripts[0]) or failing
         if failing is None and not self._oracle.always_fails_differently:
             failing = self._oracle.most_reliable(candidates, attempts=attempts - 1)
         return None if failing is None else failing.variant
 
     def shrink(self, script: FaultScript, on_step: Callable[[FaultScript], object]) -> FaultScript:
         """Return the smallest script that still fails. `on_step` receives each better one."""
+        is_reliable = script.repetitions == 1 and self._oracle.rate.fraction >= RELIABLE_RATE
+        if self._can_repeat and is_reliable and (single := self._with_one_fault(script)):
+            script = single
+            on_step(script)
         smallest = self._oracle.shrink(script, self._smaller, on_step)
         if smallest.repetitions > 1:
             on_step(self._with_enough_repetitions(smallest))
@@ -85,19 +89,36 @@ class ScriptShrinker:
                 on_step(reliable.variant)
         return smallest
 
-    def _find_repeated(self, script: FaultScript) -> Candidate[FaultScript] | None:
+    def _with_one_fault(self, script: FaultScript) -> FaultScript | None:
+        """Return a script with one of the faults, in a loop if the others only gave a race more chances."""
+        singles = [single for single in script.single_faults() if single.events != script.events]
+        has_loop = self._rewriter.has_loop
+        candidates = [self._candidate(single.without_idle_time(has_loop=has_loop)) for single in singles]
+        self._oracle.sample(candidates)
+        failing = self._oracle.first_failing(candidates)
+        if failing is None:
+            pairs = zip(singles, candidates, strict=True)
+            flaky = [single for single, candidate in pairs if self._oracle.has_failed(candidate)]
+            failing = self._best_loop([single.as_loop_body(has_loop=has_loop) for single in flaky])
+        return None if failing is None else failing.variant
+
+    def _find_loop(self, script: FaultScript) -> Candidate[FaultScript] | None:
         """Give a race many chances in one run, with a loop around one of the faults or around all of them."""
+        singles = script.single_faults()
+        loop = self._best_loop([single.as_loop_body(has_loop=self._rewriter.has_loop) for single in singles])
+        if loop is None and any(single.events != script.events for single in singles):
+            return self._best_loop([script])
+        return loop
+
+    def _best_loop(self, bodies: Sequence[FaultScript]) -> Candidate[FaultScript] | None:
         oracle = self._oracle
-        if not self._can_repeat or oracle.is_out_of_time or oracle.why_inconclusive():
-            return None
-        if oracle.always_fails_differently:
-            return None
+        is_hopeless = oracle.is_out_of_time or oracle.always_fails_differently or oracle.why_inconclusive()
         within_s = oracle.affordable_run_real_s / (self._case.time_scale or 1.0)
-        variants = list(script.repeated(within_s, has_loop=self._rewriter.has_loop))[:MAX_REPEATED_SCRIPTS]
-        if not variants:
+        loops = [loop for body in bodies if (loop := body.repeated(within_s))][:MAX_LOOPS]
+        if is_hopeless or not loops or not self._can_repeat:
             return None
-        self._log("it does not fail every time; running the test with its faults repeated")
-        return oracle.best_in_few_runs([self._candidate(variant, MIN_LOOP_RATE) for variant in variants])
+        self._log("it does not fail every time; running the test with faults in a loop")
+        return oracle.best_in_few_runs([self._candidate(loop, MIN_LOOP_RATE) for loop in loops])
 
     def _with_enough_repetitions(self, script: FaultScript) -> FaultScript:
         """Lengthen a loop until it should rarely pass, taking its iterations as independent chances."""

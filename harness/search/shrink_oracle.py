@@ -143,6 +143,15 @@ class ShrinkOracle:
                 return candidate
         return None
 
+    def sample(self, candidates: Sequence[Candidate[Variant]]) -> None:
+        """Run a few candidates as often as there are workers for, so that a rare failure shows."""
+        if candidates:
+            self._run([candidate.request for candidate in candidates] * (self._workers // len(candidates)))
+
+    def has_failed(self, candidate: Candidate[Variant]) -> bool:
+        """Return whether any run of a candidate so far has reproduced the original failure."""
+        return self._count_failures(self.runs, candidate) > 0
+
     def first_failing(self, candidates: Iterable[Candidate[Variant]]) -> Candidate[Variant] | None:
         """Return the first candidate that is confirmed to fail, or None if none is before the time is up."""
         remaining = iter(candidates)

@@ -164,7 +164,7 @@ def test_names_are_kept_if_only_they_make_the_test_fail(tmp_path: Path) -> None:
 
 
 def fails_rarely(source: str, run_number: int) -> bool:
-    return "isolate(leader" in source and ("range(" in source or run_number % 3 == 0)
+    return "isolate(leader" in source and ("range(" in source or run_number % 4 == 0)
 
 
 def test_a_fault_that_rarely_makes_the_test_fail_is_repeated_alone(tmp_path: Path) -> None:
@@ -180,6 +180,15 @@ def test_a_fault_that_rarely_makes_the_test_fail_is_repeated_alone(tmp_path: Pat
             """
         )
     )
+
+
+def test_faults_that_only_add_chances_become_a_loop_around_one_of_them(tmp_path: Path) -> None:
+    def fails(source: str, run_number: int) -> bool:
+        return fails_rarely(source, run_number) or ("isolate(leader" in source and "pause" in source)
+
+    source = minimized(tmp_path, fails)
+    assert "range(" in source
+    assert "pause" not in source
 
 
 def test_repetitions_fit_into_the_budget(tmp_path: Path) -> None:
