@@ -190,6 +190,34 @@ static void branch_into_prologue(void) {
     }
 }
 
+// Each repetition has a site of its own, which the tracer patches while the other threads are running through it.
+static void *poll_at_many_sites(void *unused) {
+    struct pollfd ready = {.fd = sockets[0], .events = POLLOUT};
+    for (int round = 0; round < 20; round++) {
+        long total = 0;
+        __asm__ volatile(
+            ".rept 100\n"
+            "mov $7, %%eax; syscall; add %%rax, %0\n"
+            ".endr"
+            : "+b"(total)
+            : "D"(&ready), "S"(1), "d"(1000)
+            : "rax", "rcx", "r11", "memory", "cc");
+        assert(total == 100);
+    }
+    return unused;
+}
+
+static void patch_while_threads_run(void) {
+    pthread_t threads[4];
+    open_sockets();
+    for (int i = 0; i < 4; i++) {
+        pthread_create(&threads[i], NULL, poll_at_many_sites, NULL);
+    }
+    for (int i = 0; i < 4; i++) {
+        pthread_join(threads[i], NULL);
+    }
+}
+
 static void sleep_briefly(void) {
     double started_s = now_s();
     usleep(100000);
@@ -210,6 +238,7 @@ static const struct {
     SCENARIO(cancel_endless_wait_at_patched_site),
     SCENARIO(site_that_resembles_another),
     SCENARIO(branch_into_prologue),
+    SCENARIO(patch_while_threads_run),
     SCENARIO(sleep_briefly),
 };
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.clocks.dilation import ClusterTime
-from tests.clocks.shim_support import dilated, needs_dilation, run_gcc
+from tests.clocks.shim_support import SHIM_SOURCE, dilated, needs_dilation, run_gcc
 
 pytestmark = needs_dilation
 
@@ -56,3 +56,10 @@ def test_every_kind_of_build_runs_in_dilated_time(tmp_path, flag):
     _, dilated_command = ClusterTime(speed=2, since_ns=since_ns).wrap(None, command)
     printed_s = int(subprocess.check_output(dilated_command, timeout=TIMEOUT_S))
     assert printed_s - time.time_ns() / 1e9 == pytest.approx(DAY_S, abs=TIMEOUT_S)
+
+
+def test_shim_stops_using_a_vdso_that_makes_system_calls(tmp_path):
+    """Otherwise the shim would trap its own reading of the true clock, and recurse forever."""
+    program = tmp_path / "vdso_fallback"
+    run_gcc("-iquote", SHIM_SOURCE, "-o", program, "vdso_fallback.c")
+    subprocess.run(dilated(10, [program]), check=True, timeout=TIMEOUT_S)

@@ -7,6 +7,12 @@
 
 enum { MAX_ERRNO = 4095, NS_PER_CLOCK_TICK = NS_PER_S / 100 };
 
+// The result of `times` counts ticks since an arbitrary moment, which must not move when the tracer attaches.
+static i64 ticks_gained(void) {
+    i64 true_ns = true_monotonic_ns();
+    return (dilated_time_ns(CLOCK_MONOTONIC) - true_ns) / NS_PER_CLOCK_TICK;
+}
+
 // The kernel makes the call first, so that it checks the arguments and fills in everything that is not a time.
 i64 read_clock(struct system_call *call, int time_index) {
     i64 result = call_kernel(call);
@@ -21,8 +27,8 @@ i64 read_clock(struct system_call *call, int time_index) {
         return dilated_gettimeofday(output, NULL);
     case __NR_time:
         return dilated_time(output);
-    case __NR_times:  // the result counts ticks since an arbitrary moment
-        return dilated_time_ns(CLOCK_MONOTONIC) / NS_PER_CLOCK_TICK;
+    case __NR_times:
+        return result + ticks_gained();
     default:
         ((struct sysinfo *)output)->uptime = (dilated_time_ns(CLOCK_BOOTTIME) + NS_PER_S - 1) / NS_PER_S;
         return result;
