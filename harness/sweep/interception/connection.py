@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from random import Random
 
 from cutheal.clock import monotonic_ns
-from cutheal.harness.faults.effects import Effect, EffectKind
 from cutheal.harness.forwarding.event_loop import CHUNK_BYTES, READ, EventLoop
 from cutheal.harness.forwarding.preview import preview
 from cutheal.harness.server_link.proxy.closing import LingeringClose
@@ -22,13 +21,13 @@ from cutheal.harness.server_link.proxy.relay import Relay, Side
 from cutheal.harness.server_link.proxy.transcript import HEAD_BYTES
 from cutheal.harness.sweep.interception.journal_reader import JournalReader
 from cutheal.harness.sweep.interception.records import (
-    ClientReaction,
     ConnectionRecord,
     FaultChooser,
     Request,
     RequestFault,
 )
 from cutheal.harness.sweep.interception.redirector import Redirection
+from cutheal.harness.sweep.interception.reply_fault import ReplyFault, reply_s_max
 from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
 from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.protocols.conversation import Conversation
@@ -37,13 +36,6 @@ from cutheal.harness.sweep.protocols.exchange import Exchange
 HELD_BYTES_MAX = 32 * 1024 * 1024
 STALLED_REQUEST_S = 1.0
 """While a fault is armed, a request is held until it is complete, unless it grows too large or stalls."""
-
-UNFINISHED_REPLY_S = 10.0
-"""A lost reply turns into a reset when it is complete, or this long after it has begun."""
-UNFINISHED_REPLY_S_BY_PROTOCOL = {WireProtocol.HTTP: 1.0, WireProtocol.TLS: 0.1, WireProtocol.UNKNOWN: 0.1}
-"""An HTTP response may be an endless stream. In the others, the end cannot be seen, and the first bytes may
-only be a TLS session ticket.
-"""
 
 _UNUSED_RANDOM = Random(0)
 
@@ -83,8 +75,8 @@ class ProxiedConnection:
         self._incoming: _Pending | None = None
         """The request that the client is still sending."""
         self._unanswered: deque[_Pending] = deque()
-        self._faulted: _Pending | None = None
-        """The request whose reply is being lost or held."""
+        self._reply_fault: ReplyFault | None = None
+        self._follows_handshake = False
         self._was_closed_idle = False
         self._is_open = True
         client, server = redirection.client, redirection.server
@@ -97,7 +89,9 @@ class ProxiedConnection:
     def is_usable(self) -> bool:
         """Whether neither the proxy nor a peer has closed the connection."""
         has_ended = self._relay.client.pipe.has_ended or self._relay.server.pipe.has_ended
-        return self._is_open and not self._was_closed_idle and (self._faulted is not None or not has_ended)
+        return (
+            self._is_open and not self._was_closed_idle and (self._reply_fault is not None or not has_ended)
+        )
 
     @property
     def is_inside_request(self) -> bool:
@@ -117,7 +111,7 @@ class ProxiedConnection:
         if self._was_closed_idle:
             return
         self._was_closed_idle = True
-        self._faulted = None
+        self._cancel_reply_fault()
         self._relay.stop()
         LingeringClose(self._state.loop, self._relay.server.socket, self._state.lingering)
         client = self._relay.client.socket
@@ -157,6 +151,7 @@ class ProxiedConnection:
 
     def _detach(self) -> None:
         self._is_open = False
+        self._cancel_reply_fault()
         if not self._was_closed_idle:
             self._relay.stop()
         self._state.on_closed(self)
@@ -176,15 +171,15 @@ class ProxiedConnection:
             return
         if self._incoming is not None:
             self._end_request(self._incoming)
-        if self._faulted is not None and self._faulted.request.fault is not RequestFault.LOSE_REPLY:
-            self._note_reaction(ClientReaction.CLOSED)
+        if self._reply_fault is not None and not self._reply_fault.loses_reply:
+            self._reply_fault.note_close()
             self.reset_client()
 
     def _update_record(self) -> None:
         parser, record = self._conversation.parser, self.record
         if parser.protocol is not WireProtocol.UNKNOWN:
             record.protocol = self.redirection.server_record.protocol = parser.protocol
-        record.is_idle = not (self._incoming or self._unanswered or self._faulted or parser.is_subscribed)
+        record.is_idle = not (self._incoming or self._unanswered or self._reply_fault or parser.is_subscribed)
         record.is_in_transaction = parser.is_in_transaction
 
     # ---- requests ----
@@ -203,7 +198,7 @@ class ProxiedConnection:
                 piece = self._on_piece(piece, send, is_send_over=is_send_over, is_forwarded=not may_be_held)
 
     def _holds_new_requests(self) -> bool:
-        return self._state.chooser is not None or self._faulted is not None or self._was_closed_idle
+        return self._state.chooser is not None or self._reply_fault is not None or self._was_closed_idle
 
     def _on_piece(self, piece: bytes, send: Send | None, *, is_send_over: bool, is_forwarded: bool) -> bytes:
         """Process bytes of a single send, and return those that belong to the next request."""
@@ -236,9 +231,8 @@ class ProxiedConnection:
                 # A send of unknown size may also cover later requests, which get the scope of their time.
                 request.scope, send.scope = send.scope, None
         if state.keeps_previews:
-            request.preview = preview(
-                Message(request.time_ns, self.record.id, True, head[:HEAD_BYTES], len(head))
-            )
+            message = Message(request.time_ns, self.record.id, True, head[:HEAD_BYTES], len(head))
+            request.preview = preview(message)
         state.requests.append(request)
         pending = self._incoming = _Pending(request, Exchange(), [] if self._holds_new_requests() else None)
         self._release_if_stalled(pending, None)
@@ -259,8 +253,13 @@ class ProxiedConnection:
         self._describe_and_release(pending)
         if pending.exchange.expects_reply and pending.request.is_delivered:
             self._unanswered.append(pending)
-        if pending is self._faulted and not pending.exchange.owed_replies and pending.exchange.reply.status:
-            pending.request.fault = self._faulted = None  # The server has replied early, so nothing was lost.
+        self._follows_handshake = pending.request.effect is CommandEffect.HANDSHAKE
+        if pending.exchange.reply.status and not pending.exchange.owed_replies:
+            # An HTTP server has responded before the end of the request, so no reply is left to fault.
+            if self._is_faulted(pending):
+                self._cancel_reply_fault()
+                pending.request.fault = None
+            self._collect_replies()
 
     def _describe_and_release(self, pending: _Pending) -> None:
         request, exchange = pending.request, pending.exchange
@@ -284,8 +283,8 @@ class ProxiedConnection:
         if self._was_closed_idle:
             request.is_delivered, request.found_connection_closed = False, True
             self.reset_client()
-        elif self._faulted is not None:
-            self._on_request_during_fault(request, self._faulted.request.fault)
+        elif self._reply_fault is not None:
+            self._reply_fault.note_next_request(request)
         elif self._state.chooser is not None:
             self._update_record()
             fault = self._state.chooser(request)
@@ -293,54 +292,33 @@ class ProxiedConnection:
                 request.fault, request.is_delivered = fault, False
                 self.reset_client()
             elif fault is not None and request.expects_reply:
-                request.fault, self._faulted = fault, pending
+                request.fault = fault
+                self._reply_fault = self._reply_fault_for(request)
 
-    def _on_request_during_fault(self, request: Request, fault: RequestFault | None) -> None:
-        if fault is RequestFault.LOSE_REPLY:
-            return
-        is_goodbye = request.effect is CommandEffect.GOODBYE
-        self._note_reaction(ClientReaction.CLOSED if is_goodbye else ClientReaction.SENT_AGAIN)
-        if fault is RequestFault.HALF_OPEN:
-            request.is_delivered = False
+    def _reply_fault_for(self, request: Request) -> ReplyFault:
+        if request.fault is RequestFault.LATE_REPLY:
+            delay_s, on_due = self._state.late_reply_s, self._release_reply
         else:
-            self._release_late_reply(self._faulted)
+            delay_s = reply_s_max(request.protocol, follows_handshake=self._follows_handshake)
+            on_due = self.reset_client
+        return ReplyFault(request, self._state.loop, self._relay, delay_s, on_due)
 
-    def _note_reaction(self, reaction: ClientReaction) -> None:
-        if self._faulted is not None and self._faulted.request.reaction is None:
-            self._faulted.request.reaction = reaction
+    def _release_reply(self) -> None:
+        self._cancel_reply_fault()
+        self._update_record()
+        self._call_after(0, self._resume)
 
-    def _start_reply_fault(self, faulted: _Pending) -> None:
-        replies, fault = self._relay.server.pipe, faulted.request.fault
-        kind = EffectKind.HELD if fault is RequestFault.LATE_REPLY else EffectKind.LOST
-        if replies.has(kind):
-            return
-        replies.set_effects({kind: Effect(kind)})
-        if fault is RequestFault.LATE_REPLY:
-            self._call_after(self._state.late_reply_s, lambda: self._release_late_reply(faulted))
-        elif fault is RequestFault.LOSE_REPLY:
-            self._reset_after_unfinished_reply(is_due=False)
+    def _cancel_reply_fault(self) -> None:
+        if self._reply_fault is not None:
+            self._reply_fault.cancel()
+            self._reply_fault = None
 
-    def _reset_after_unfinished_reply(self, *, is_due: bool) -> None:
-        if is_due and self._relay.client.pipe.is_empty:  # The server must get all of the request.
-            self.reset_client()
-        elif self._is_open:
-            wait_s = UNFINISHED_REPLY_S_BY_PROTOCOL.get(
-                self._conversation.parser.protocol, UNFINISHED_REPLY_S
-            )
-            self._call_after(wait_s, lambda: self._reset_after_unfinished_reply(is_due=True))
+    def _is_faulted(self, pending: _Pending | None) -> bool:
+        fault = self._reply_fault
+        return fault is not None and pending is not None and pending.request is fault.request
 
     def _call_after(self, delay_s: float, callback: Callable[[], None]) -> None:
         self._state.loop.call_at(self._state.loop.now() + delay_s, callback)
-
-    def _can_see_end_of_reply(self) -> bool:
-        return self._conversation.parser.protocol not in (WireProtocol.TLS, WireProtocol.UNKNOWN)
-
-    def _release_late_reply(self, faulted: _Pending | None) -> None:
-        if faulted is self._faulted:
-            self._faulted = None
-            self._relay.server.pipe.set_effects({})
-            self._update_record()
-            self._call_after(0, self._resume)
 
     def _resume(self) -> None:
         if self._is_open and not self._was_closed_idle:
@@ -349,10 +327,11 @@ class ProxiedConnection:
     # ---- replies ----
 
     def _on_reply_bytes(self, data: bytes) -> None:
-        faulted, parser = self._faulted, self._conversation.parser
+        parser = self._conversation.parser
         # An interim response, such as "100 Continue", must arrive, or the request would never be executed.
-        if faulted is not None and (faulted is not self._incoming or not self._can_see_end_of_reply()):
-            self._start_reply_fault(faulted)
+        is_interim = self._is_faulted(self._incoming) and self._can_see_end_of_reply()
+        if self._reply_fault is not None and not is_interim:
+            self._reply_fault.start()
         self._relay.forward(self._relay.server, data)
         self._conversation.feed_reply(data)
         if self._incoming is not None and not self._can_see_end_of_reply():
@@ -361,11 +340,14 @@ class ProxiedConnection:
         if parser is not self._conversation.parser:
             self._unanswered.clear()  # The new parser cannot tell when they are answered.
 
+    def _can_see_end_of_reply(self) -> bool:
+        return self._conversation.parser.protocol not in (WireProtocol.TLS, WireProtocol.UNKNOWN)
+
     def _collect_replies(self) -> None:
         unanswered = self._unanswered
         while unanswered and not unanswered[0].exchange.owed_replies:
             pending = unanswered.popleft()
             pending.request.reply = pending.exchange.reply
-            is_lost = pending is self._faulted and pending.request.fault is RequestFault.LOSE_REPLY
+            is_lost = self._is_faulted(pending) and pending.request.fault is RequestFault.LOSE_REPLY
             if is_lost and self._can_see_end_of_reply():
                 self.reset_client()

@@ -233,3 +233,31 @@ def test_chooser_that_raises_does_not_block_the_client(clients, redis_port, caps
     clients.interceptor.arm(lambda _request: 1 / 0)
     assert clients.run(SEND_AND_REPORT, PORT=redis_port, REQUEST=INCR) == [repr(b":1\r\n")]
     assert "ZeroDivisionError" in capsys.readouterr().err
+
+
+def test_reply_that_never_ends_is_lost_too(clients):
+    clients.interceptor.arm(once(RequestFault.LOSE_REPLY, "GET /events"))
+    source = """
+        server = socket.create_server(("127.0.0.1", 0))
+        client = socket.create_connection(server.getsockname())
+        client.sendall(b"GET /events HTTP/1.1\\r\\n\\r\\n")
+        accepted, _ = server.accept()
+        accepted.recv(100)
+        accepted.sendall(b"HTTP/1.1 200 OK\\r\\n\\r\\ndata: first")
+        try:
+            client.recv(100)
+        except ConnectionResetError:
+            print("reset")
+    """
+    assert clients.run(source) == ["reset"]
+
+
+def test_request_that_stalls_halfway_is_forwarded_while_a_fault_is_armed(clients):
+    clients.interceptor.arm(lambda _request: None)
+    source = """
+        server = socket.create_server(("127.0.0.1", 0))
+        client = socket.create_connection(server.getsockname())
+        client.sendall(HALF)
+        print(server.accept()[0].recv(100) == HALF)
+    """
+    assert clients.run(source, HALF=INCR[:-3]) == ["True"]
