@@ -1,6 +1,6 @@
 """The program of a holder container, which owns a node's network namespace like Kubernetes' `pause`.
 
-Usage: `python3 holder.py TUN_DEVICE_PY UNIX_SOCKET HOST_NAME ADDRESS...`
+Usage: `python3 holder.py TUN_DEVICE_PY UNIX_SOCKET HOST_NAME LOOPBACK_ON ADDRESS...`
 
 It creates `eth0`, and passes the TUN device and a sock_diag socket to the port forwarder. Then it creates
 sockets on request, until the port forwarder disconnects. The container's image is empty except for
@@ -20,8 +20,8 @@ NETLINK_SOCK_DIAG = 4
 
 def main(argv: Sequence[str]) -> int:
     """Serve until the port forwarder disconnects."""
-    tun_device_path, socket_path, host, *addresses = argv
-    tun_fd = _load_module(tun_device_path).make_interface(addresses)
+    tun_device_path, socket_path, host, loopback_on, *addresses = argv
+    tun_fd = _load_module(tun_device_path).make_interface(addresses, loopback_on)
     with socket.socket(socket.AF_UNIX) as forwarder:
         forwarder.connect(socket_path)
         sock_diag = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)

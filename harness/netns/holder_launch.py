@@ -37,6 +37,7 @@ def holder_launch(
     container: str,
     hostname: str,
     addresses: Sequence[str],
+    loopback_on: str,
 ) -> Launch:
     """Return the launch of the holder container of a host."""
     argv = [engine.path, *_run_arguments(engine)]
@@ -44,7 +45,7 @@ def holder_launch(
     # With `--volume`, a daemon on another machine would create the missing directory instead of failing.
     argv += ["--mount", f"type=bind,source={cluster_directory},target={_CLUSTER_DIRECTORY_IN_CONTAINER}"]
     argv += [image, _INTERPRETER, "-I", str(_PACKAGE / "holder.py"), str(_PACKAGE / "tun_device.py")]
-    argv += [f"{_CLUSTER_DIRECTORY_IN_CONTAINER}/{socket_names.HOLDERS}", host, *addresses]
+    argv += [f"{_CLUSTER_DIRECTORY_IN_CONTAINER}/{socket_names.HOLDERS}", host, loopback_on, *addresses]
     return Launch(
         name=f"{host}-host",
         log_path=cluster_directory / f"{host}-host.log",

@@ -15,7 +15,7 @@ _RESOLV_CONF = "nameserver 127.0.0.1\noptions timeout:1 attempts:1\n"
 
 
 class HostAddresses(NamedTuple):
-    """The three addresses of a host. The first one is on its `lo`, and the others are on its `eth0`."""
+    """The three addresses of a host's `eth0`. For Consul, the first one is on `lo` instead."""
 
     loopback: str
     """The address in 127.0.0.0/8 that the host's name resolves to. The test can use it too."""

@@ -39,12 +39,12 @@ class NamespaceThread:
         self._thread = ThreadPoolExecutor(1, "networks")
         self._has_capabilities = False
 
-    def create(self, name: str, addresses: Sequence[str]) -> tuple[HostNamespace, int]:
+    def create(self, name: str, addresses: Sequence[str], loopback_on: str) -> tuple[HostNamespace, int]:
         """Create the namespace of a host. Return it, and a file descriptor that keeps it alive."""
         if not self._has_capabilities:  # this must happen before the first task starts the thread
             namespaces.gain_capabilities()
             self._has_capabilities = True
-        namespace_fd, tun_fd = self._thread.submit(_unshare_network, addresses).result()
+        namespace_fd, tun_fd = self._thread.submit(_unshare_network, addresses, loopback_on).result()
         socket_table = self._call_in(namespace_fd, SocketTable)
 
         def new_socket(family: int, kind: int, protocol: int) -> socket.socket:
@@ -77,6 +77,6 @@ def receive_from_holder(holder: socket.socket) -> HostNamespace:
     return HostNamespace(name, description["addresses"], tun_fd, socket_table, new_socket)
 
 
-def _unshare_network(addresses: Sequence[str]) -> tuple[int, int]:
-    tun_fd = make_network(addresses)
+def _unshare_network(addresses: Sequence[str], loopback_on: str) -> tuple[int, int]:
+    tun_fd = make_network(addresses, loopback_on)
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY), tun_fd

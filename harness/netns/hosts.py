@@ -70,6 +70,8 @@ class Hosts:
         self.bypasses = BypassDetector(self._forwarded_since)
         self.guests: dict[str, str] = {}
         """The host of each node that shares that of another node. A guest cannot be cut off on its own."""
+        self.consul_hosts: set[str] = set()
+        """The hosts that are to be created with a single IPv4 address on `eth0`. See `consul.py`."""
         self._launcher = launcher
         self._ports = ports
         self._directory = directory
@@ -127,7 +129,9 @@ class Hosts:
             raise self._namespace_error
         self._assign_addresses(names)
         for name in names:
-            response = self._forwarder.request(do="host", host=name, addresses=self._addresses[name])
+            response = self._forwarder.request(
+                do="host", host=name, addresses=self._addresses[name], loopback_on=self._loopback_on(name)
+            )
             if "refused" in response:
                 raise NamespacesUnavailable(f"cannot create a network namespace: {response['refused']}")
             self._namespace_fds[name] = response["network"]
@@ -281,7 +285,11 @@ class Hosts:
             container=f"{self.container(name)}-host",
             hostname=self._aliases[name][0],
             addresses=self._addresses[name],
+            loopback_on=self._loopback_on(name),
         )
+
+    def _loopback_on(self, name: str) -> str:
+        return "lo" if name in self.consul_hosts else "eth0"
 
     def _assign_addresses(self, names: Iterable[str]) -> None:
         for name in names:

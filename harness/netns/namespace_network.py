@@ -14,6 +14,7 @@ from msgspec import structs
 
 from cutheal.harness.faults.link import Link
 from cutheal.harness.forwarding.message_log import CapturedMessage
+from cutheal.harness.netns.consul import is_consul_without_address
 from cutheal.harness.netns.hosts import Hosts
 from cutheal.harness.netns.packet_matrix import PacketMatrix
 from cutheal.harness.netns.switch_faults import SwitchFaults, switch_must_respond
@@ -71,6 +72,8 @@ class NamespaceNetwork(SwitchFaults):
         containers: dict[str, tuple[str, ...]] = {}
         for name in names:
             program = program_of(self._program, name)
+            if is_consul_without_address(program, name):
+                self.hosts.consul_hosts.add(protocol.host_of(program) or name)
             if shared_host := protocol.host_of(program):
                 self.hosts.guests[name] = shared_host
             elif container_names := protocol.names_of_container(program):

@@ -109,7 +109,7 @@ class PortForwarder:
         """Execute a command from `Hosts`, and return the response."""
         match command["do"]:
             case "host":
-                return self._create_host(command["host"], command["addresses"])
+                return self._create_host(command["host"], command["addresses"], command["loopback_on"])
             case "port":
                 self._scan_all()
                 return {"port": self._localhost_port(self._hosts[command["host"]], int(command["port"]))}
@@ -124,9 +124,9 @@ class PortForwarder:
             case unknown:
                 raise ValueError(f"the port forwarder has no command {unknown!r}")
 
-    def _create_host(self, name: str, addresses: Sequence[str]) -> dict[str, object]:
+    def _create_host(self, name: str, addresses: Sequence[str], loopback_on: str) -> dict[str, object]:
         try:
-            namespace, namespace_fd = self._namespace_thread.create(name, addresses)
+            namespace, namespace_fd = self._namespace_thread.create(name, addresses, loopback_on)
             self._add_host(namespace)
         except OSError as error:
             return {"refused": str(diagnose(error))}

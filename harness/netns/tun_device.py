@@ -60,7 +60,7 @@ _RTA_DST, _RTA_OIF, _RTA_PREFSRC, _RTA_METRICS = 1, 4, 7, 8
 _RTAX_LOCK, _RTAX_RTO_MIN = 1, 13
 
 
-def make_network(addresses: Sequence[str]) -> int:
+def make_network(addresses: Sequence[str], loopback_on: str = "eth0") -> int:
     """Move this thread into a new network namespace, and return the file descriptor of its TUN device.
 
     The caller must be root, or have capabilities in a user namespace. Processes that it starts afterward are
@@ -68,6 +68,7 @@ def make_network(addresses: Sequence[str]) -> int:
 
     Args:
         addresses: The host's addresses. Each one's /24 or /64 subnet is routed through `eth0`.
+        loopback_on: The interface that gets the address in 127.0.0.0/8: `eth0`, or `lo` for `consul.py`.
 
     Example:
         `tun_fd = make_network(["127.77.0.1", "10.99.0.1"])`
@@ -75,10 +76,10 @@ def make_network(addresses: Sequence[str]) -> int:
     with _step("unshare the network namespace"):
         if _LIBC.unshare(_CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return make_interface(addresses)
+    return make_interface(addresses, loopback_on)
 
 
-def make_interface(addresses: Sequence[str]) -> int:
+def make_interface(addresses: Sequence[str], loopback_on: str = "eth0") -> int:
     """Create and configure `eth0` in the current network namespace, and return its file descriptor."""
     with _step("open /dev/net/tun"):
         tun_fd = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -87,7 +88,7 @@ def make_interface(addresses: Sequence[str]) -> int:
             flags = _IFF_TUN | _IFF_NO_PI | _IFF_VNET_HDR
             fcntl.ioctl(tun_fd, _TUNSETIFF, struct.pack("16sH22x", b"eth0", flags))
         set_segmentation_offload(tun_fd, enabled=True)
-        _configure(addresses)
+        _configure(addresses, loopback_on)
     except OSError:
         os.close(tun_fd)
         raise
@@ -123,11 +124,13 @@ def set_rto_min(netlink: socket.socket, inet: socket.socket, address: str, rto_m
         _send_request(netlink, _RTM_NEWROUTE, _NLM_F_REPLACE, route)
 
 
-def _configure(addresses: Sequence[str]) -> None:
+def _configure(addresses: Sequence[str], loopback_on: str) -> None:
     loopback_addresses = [address for address in addresses if address.startswith("127.")]
     private_addresses = [
         address for address in addresses if ":" not in address and address not in loopback_addresses
     ]
+    lo_addresses = loopback_addresses if loopback_on == "lo" else []
+    eth0_addresses = private_addresses if lo_addresses else loopback_addresses + private_addresses
     ipv6_addresses = [address for address in addresses if ":" in address]
     up = struct.pack("H", _IFF_UP | _IFF_RUNNING)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as inet:
@@ -140,7 +143,7 @@ def _configure(addresses: Sequence[str]) -> None:
             # The kernel has assigned 127.0.0.1/8. A /16 leaves the rest of that range to the other hosts.
             set_property(_SIOCSIFNETMASK, "lo", _sockaddr_in("255.255.0.0"))
         _set_sysctls()
-        for index, address in enumerate(private_addresses):
+        for index, address in enumerate(eth0_addresses):
             with _step(f"assign the address {address} to eth0"):
                 alias = f"eth0:{index}" if index else "eth0"
                 set_property(_SIOCSIFADDR, alias, _sockaddr_in(address))
@@ -150,18 +153,15 @@ def _configure(addresses: Sequence[str]) -> None:
             set_property(_SIOCSIFFLAGS, "eth0", up)
         for address in ipv6_addresses:
             _assign_ipv6(address)
-        for address in loopback_addresses:
-            _assign_loopback_address(address)
+        for address in lo_addresses:
+            _assign_to_lo(address)
         for address in private_addresses:
             with _step(f"add a default route from {address}"):
                 fcntl.ioctl(inet, _SIOCADDRT, _default_route(address))
 
 
-def _assign_loopback_address(address: str) -> None:
-    """Put an address in 127.0.0.0/8 on `lo`, and route the rest of its /24 through `eth0`.
-
-    On `eth0`, it would be a second private address to programs such as Consul, which then refuse to start.
-    """
+def _assign_to_lo(address: str) -> None:
+    """Put an address in 127.0.0.0/8 on `lo`, and route the rest of its /24 through `eth0`."""
     with (
         _step(f"assign the address {address} to lo"),
         socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink,

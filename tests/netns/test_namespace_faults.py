@@ -225,24 +225,3 @@ def test_a_node_may_be_named_test(cluster_factory):
                 connect(cluster, "test")
         with cluster.cut("app", "pytest", "refuse"), pytest.raises(ConnectionRefusedError):
             connect(cluster, "pytest", mock.getsockname()[1])
-
-
-def test_eth0_has_a_single_ipv4_address_and_a_node_is_reached_at_both_of_its_own(shared):
-    """Consul, for one, refuses to start if its interfaces other than `lo` have two private addresses."""
-    list_addresses = (
-        "import psutil, socket\n"
-        "for name, addresses in psutil.net_if_addrs().items():\n"
-        "    for entry in addresses:\n"
-        "        if entry.family == socket.AF_INET: print(name, entry.address)"
-    )
-    listing = shared.host("s1").run([sys.executable, "-c", list_addresses]).stdout
-    interface_by_address = {address: name for name, address in map(str.split, listing.splitlines())}
-    [private] = [address for address, name in interface_by_address.items() if name != "lo"]
-    named = shared.host("app").address_of("s1")
-    assert (private.startswith("10.99.0."), interface_by_address[named]) == (True, "lo")
-    for address in (named, private):
-        client = (
-            f"import socket; client = socket.create_connection(('{address}', {PORT}))\n"
-            "client.send(b'?'); print(client.recv(100).decode())"
-        )
-        assert shared.host("app").run([sys.executable, "-S", "-c", client]).stdout == "s1\n"
