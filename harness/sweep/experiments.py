@@ -88,8 +88,9 @@ class SiteExperiments:
             for _ in range(CONFIRMATIONS):
                 repeated = experiment() if standing else []
                 standing = [suspect for suspect in standing if any(_agree(suspect, new) for new in repeated)]
-        except NotRepeatable:
-            standing = []
+        except NotRepeatable:  # A bug may have left data behind that now fails the test.
+            self.outcome.unconfirmed += suspects
+            raise
         self.outcome.confirmed += standing
         self.outcome.unconfirmed += [suspect for suspect in suspects if suspect not in standing]
 

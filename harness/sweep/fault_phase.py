@@ -52,7 +52,7 @@ class FaultPhase:
             for planned in sites
         }
         self.findings: list[CausedFinding] = []
-        self.unconfirmed: list[Finding] = []
+        self.unconfirmed: dict[str, Finding] = {}
         self.advice: list[Advice] = []
         self.histories = {worker: RunHistory() for worker in pool.workers}
         self._settings = settings
@@ -113,8 +113,8 @@ class FaultPhase:
                 status = SiteStatus.NOT_REPEATABLE
         if outcome.faults and status is not SiteStatus.NOT_REPEATABLE:
             status = SiteStatus.TRIED
-            self._endless_waits[planned.client] += outcome.waits_forever
-            self._add_findings(planned, outcome)
+        self._endless_waits[planned.client] += outcome.waits_forever
+        self._add_findings(planned, outcome)
         if status is not SiteStatus.NOT_REPEATABLE or self.sites[planned].status is SiteStatus.OUT_OF_TIME:
             self.sites[planned] = SiteResult(
                 planned.site, status, test, planned.requests, tuple(outcome.faults)
@@ -127,10 +127,11 @@ class FaultPhase:
 
     def _add_findings(self, planned: PlannedSite, outcome: SiteOutcome) -> None:
         confirmed = self._writer.findings(outcome.confirmed, planned.site.key)
-        keys = {caused.finding.key for caused in confirmed}
         doubtful = [caused.finding for caused in self._writer.findings(outcome.unconfirmed, planned.site.key)]
         self.findings += confirmed
-        self.unconfirmed += [finding for finding in doubtful if finding.key not in keys]
+        self.unconfirmed |= {finding.key: finding for finding in doubtful}
+        for caused in confirmed:
+            self.unconfirmed.pop(caused.finding.key, None)
 
     def _try_client(self, worker: Worker, client: tuple[str, str]) -> None:
         """Timeouts and pools are properties of a client, so one call site answers for all."""

@@ -59,7 +59,7 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
         sites=tuple(faults.sites.values()),
         groups=group_by_cause(faults.findings),
         advice=tuple(sorted(faults.advice, key=lambda advice: (advice.kind, advice.site.server))),
-        unconfirmed=tuple(faults.unconfirmed),
+        unconfirmed=tuple(faults.unconfirmed.values()),
         fault_runs=sum(history.fault_runs for history in faults.histories.values()),
         control_runs=sum(history.control_runs for history in faults.histories.values()),
         reference_real_s=reference_real_s,
