@@ -9,10 +9,14 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
+from cutheal.harness.sweep.protocols.commands import WireProtocol
 from cutheal.harness.sweep.results import CallSite, Fault, FaultKind, Frame, Server
 
 SITE_DEPTH = 2
 """The number of project frames in a call site. With one, all callers of a shared helper would be one site."""
+
+HTTP_SITE_DEPTH = 4
+"""A site has no URL path, so it needs the frames above an API client's helpers to tell operations apart."""
 
 SITE_KEY_LENGTH = 9
 
@@ -27,6 +31,8 @@ _FAULT_CODES = {
 
 _TEST_PATH = re.compile(r"(^|/)(tests?/|test_[^/]*$|[^/]*_test\.py$|tests\.py$|conftest\.py$)")
 _INSTALLED_PATH = re.compile(r".*/(?:site|dist)-packages/(.*)")
+_HTTP_PATH = re.compile(r" [^?+]+")
+_DATA_LAYERS = ("django/db/", "sqlalchemy/", "psycopg/", "urllib3/", "requests/", "httpcore/", "httpx/")
 _DEFINITION = re.compile(r"\s*(async\s+)?def\s")
 
 
@@ -167,12 +173,28 @@ def client_library(stack: Sequence[Location]) -> str:
     return sender.frame.path.partition("/")[0] if sender.owner is Owner.LIBRARY else sender.frame.path
 
 
+def statement_of(protocol: str, label: str) -> str:
+    """Return a label without an HTTP path, which often has a name that differs from test to test."""
+    return _HTTP_PATH.sub("", label) if protocol == WireProtocol.HTTP else label
+
+
 def call_site(server: Server, label: str, stack: Sequence[Location], endpoint: str | None) -> CallSite:
-    """Return the site of a request. Only without a project frame does the endpoint tell sites apart."""
-    callers = project_callers(stack)[:SITE_DEPTH]
-    place = [caller.identity for caller in callers] or [endpoint or ""]
-    key = stable_key(server.protocol, label, *place, length=SITE_KEY_LENGTH)
+    """Return the site of a request. Without a frame of the project, it is in the framework that sent it."""
+    depth = HTTP_SITE_DEPTH if server.protocol == WireProtocol.HTTP else SITE_DEPTH
+    callers = project_callers(stack)[:depth]
+    place = [caller.identity for caller in callers]
+    if not callers and (caller := _caller_of_client(stack)):
+        # The text of a library's line changes with its version.
+        callers, place = [caller], [caller.frame.path, caller.frame.function]
+    statement = statement_of(server.protocol, label) if callers else label
+    key = stable_key(server.protocol, statement, *place, length=SITE_KEY_LENGTH)
     return CallSite(key, server, label, tuple(caller.frame for caller in callers), endpoint)
+
+
+def _caller_of_client(stack: Sequence[Location]) -> Location | None:
+    client = (f"{client_library(stack)}/", *_DATA_LAYERS)
+    own = (location for location in stack if location.owner is not Owner.STANDARD_LIBRARY)
+    return next((location for location in own if not location.frame.path.startswith(client)), None)
 
 
 def site_after_commit(site: CallSite, endpoint: str, commits: Sequence[str]) -> CallSite:

@@ -3,9 +3,11 @@
 An error that is passed on to the caller is correct behavior, so a failed test alone is never a finding.
 """
 
+import re
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
 from cutheal.harness.sweep.call_sites import Location, Owner
 from cutheal.harness.sweep.interception.records import ClientReaction
@@ -16,6 +18,14 @@ from cutheal.harness.sweep.transactions import AppliedWrite, applied_writes
 
 RETRYABLE_CLIENT_ERRORS = (408, 424, 429)
 """These 4xx statuses do not blame the request: Request Timeout, Failed Dependency and Too Many Requests."""
+
+DUPLICATE_WINDOW = 200
+"""How many writes before a fault are checked for a repeat. The limit keeps the check from being quadratic."""
+
+RESTART_WINDOW = 50
+"""How many requests of other threads may come between a fault and the first step of its retry."""
+
+_SESSION_TABLE = re.compile(r"[ .](web_|user_|django_|flask_)?sessions?$")
 
 _FAULT_PHRASES = {
     FaultKind.LOSE_REQUEST: "was lost",
@@ -33,7 +43,7 @@ class Suspect:
     Attributes:
         run: The run with the fault.
         repeat: The request that repeats an earlier one, if there was a retry.
-        retrier: The frame that sent both, if it is known.
+        cause: The frame that retried, or that made both commits of a partial write, if it is known.
         ignored_writes: The housekeeping writes that the check did not count.
         needs_second_run: Whether the bug shows only when the test runs again after the fault.
 
@@ -43,7 +53,7 @@ class Suspect:
     run: Run
     explanation: tuple[str, ...]
     repeat: SentRequest | None = None
-    retrier: Location | None = None
+    cause: Location | None = None
     ignored_writes: tuple[str, ...] = ()
     needs_second_run: bool = False
 
@@ -53,10 +63,15 @@ def unsafe_retry(lost_request: Run, lost_reply: Run) -> Suspect | None:
     faulted = lost_reply.faulted
     if faulted is None or not lost_request.has_passed or not lost_reply.has_failed:
         return None
-    repeat = _find_repeat(faulted, lost_reply.after_fault)
-    retrier = retrying_frame(faulted, repeat) if repeat else None
     verb = "hangs" if lost_reply.outcome == "hung" else "fails"
-    reaction = _sent_again(retrier) if repeat else "the code went on as if it had not been executed"
+    repeat = _find_repeat(faulted, lost_reply.after_fault)
+    retrier = shared_frame(faulted, repeat) if repeat else None
+    if repeat:
+        reaction = _sent_again(retrier)
+    elif retrier := _restarting_frame(lost_reply, faulted):
+        reaction = f"{retrier.frame.path}:{retrier.frame.line} started over"
+    else:
+        reaction = "the code went on as if it had not been executed"
     explanation = (
         f"the request was executed, its reply was lost, and {reaction}",
         f"{lost_reply.test} passes when the request is lost, and {verb} when the reply is lost",
@@ -65,17 +80,33 @@ def unsafe_retry(lost_request: Run, lost_reply: Run) -> Suspect | None:
 
 
 def _find_repeat(original: SentRequest, later: Sequence[SentRequest]) -> SentRequest | None:
-    record = original.record
-    similar = [request for request in later if request.site and request.record.label == record.label]
-    for request in similar:
-        if request.record.digest == record.digest or (original.site and request.is_from(original.site.key)):
-            return request
+    """Other threads may send the same request, so one from the same invocation is preferred."""
+    assert original.site is not None
+    equal = [
+        request
+        for request in later
+        if request.site
+        and (request.record.digest == original.record.digest or request.is_from(original.site.key))
+    ]
+    retries = (request for request in equal if shared_frame(original, request))
+    return next(retries, None) or (equal[0] if equal and not any(original.record.call_ids) else None)
+
+
+def _restarting_frame(run: Run, faulted: SentRequest) -> Location | None:
+    """Return the frame that went back to an earlier step after the fault, such as WATCH or BEGIN."""
+    for later in run.after_fault[:RESTART_WINDOW]:
+        frame = shared_frame(faulted, later) if later.site else None
+        if frame is None or later.site is None:
+            continue
+        earlier = run.requests[: run.requests.index(faulted)]
+        steps = [request for request in earlier if request.is_from(later.site.key)]
+        return frame if steps and shared_frame(later, steps[-1]) == shared_frame(later, faulted) else None
     return None
 
 
-def retrying_frame(original: SentRequest, repeat: SentRequest) -> Location | None:
-    """Return the innermost invocation that sent both requests. It caught the error and tried again."""
-    shared = set(repeat.record.call_ids) - {0}
+def shared_frame(original: SentRequest, other: SentRequest) -> Location | None:
+    """Return the innermost invocation that sent both requests. For a retry, it has caught the error."""
+    shared = set(other.record.call_ids) - {0}
     for location, call_id in zip(original.stack, original.record.call_ids, strict=False):
         if call_id in shared and location.owner is not Owner.STANDARD_LIBRARY:
             return None if location.owner is Owner.TESTS else location
@@ -88,24 +119,27 @@ def _sent_again(retrier: Location | None) -> str:
 
 def duplicate_write(run: Run, control: Run) -> Suspect | None:
     """A non-idempotent write took effect before the fault and again after it, more often than usual."""
-    if run.faulted is None or run.fault is None:
+    if (faulted := run.faulted) is None:
         return None
-    position = run.requests.index(run.faulted)
+    position = run.requests.index(faulted)
     writes, usual = applied_writes(run.requests), applied_writes(control.requests)
-    later = _until_compensation([write for write in writes if write.committed_at > position], usual)
+    earlier = [write for write in writes if write.committed_at <= position]
+    after_fault = _until_compensation(writes[len(earlier) :], usual)
     counts, usual_counts = _count(writes), _count(usual)
-    for write in reversed([write for write in writes if write.committed_at <= position]):
+    for write in reversed(earlier[-DUPLICATE_WINDOW:]):
         if write.command.effect is not CommandEffect.NON_IDEMPOTENT_WRITE or write.sender.site is None:
             continue
+        later = list(takewhile(lambda other: not other.overwrites(write), after_fault))  # noqa: B023
         peers = [peer for peer in usual if _is_same_statement(peer, write)]
-        repeat = next((other for other in later if other.command.digest == write.command.digest), None)
+        repeats = [other for other in later if other.command.digest == write.command.digest]
         count = counts[write.command.digest]
         usual_count = max((usual_counts[peer.command.digest] for peer in peers), default=count)
-        if repeat is None and write.committed_at == position:  # A retry may have a new ID or timestamp.
-            repeat = next((other for other in later if _is_same_statement(other, write)), None)
+        if not repeats and write.committed_at == position:  # A retry may have a new ID or timestamp.
+            repeats = [other for other in later if _is_same_statement(other, write)]
             count = sum(_is_same_statement(other, write) for other in writes)
             usual_count = len(peers) or count
-        if repeat is not None and count > usual_count:
+        if repeats and count > usual_count:
+            repeat = next((other for other in repeats if shared_frame(faulted, other.sender)), repeats[0])
             return _duplicate(run, write, repeat, f"{count} times instead of {usual_count}")
     return None
 
@@ -116,22 +150,19 @@ def _count(writes: Sequence[AppliedWrite]) -> Counter[bytes]:
 
 def _is_same_statement(write: AppliedWrite, other: AppliedWrite) -> bool:
     site = other.sender.site
-    return site is not None and write.sender.is_from(site.key) and write.command.label == other.command.label
+    return site is not None and write.sender.is_from(site.key) and write.statement == other.statement
 
 
 def _until_compensation(writes: list[AppliedWrite], usual: Sequence[AppliedWrite]) -> list[AppliedWrite]:
     """Cut the list at a write that only error handling sends, because it may undo the first attempt."""
-    usual_labels = {write.command.label for write in usual}
-    for position, write in enumerate(writes):
-        if write.command.label not in usual_labels:
-            return writes[:position]
-    return writes
+    usual_statements = {write.statement for write in usual}
+    return list(takewhile(lambda write: write.statement in usual_statements, writes))
 
 
 def _duplicate(run: Run, write: AppliedWrite, repeat: AppliedWrite, how_often: str) -> Suspect:
     assert run.faulted is not None
     assert run.fault is not None
-    retrier = retrying_frame(run.faulted, repeat.sender)
+    retrier = shared_frame(run.faulted, repeat.sender)
     if write.sender is run.faulted:
         problem = "its reply was lost" if run.fault is FaultKind.LOSE_REPLY else "its reply timed out"
         cause = f"the request was executed, {problem}, and {_sent_again(retrier)}"
@@ -144,7 +175,13 @@ def _duplicate(run: Run, write: AppliedWrite, repeat: AppliedWrite, how_often: s
 
 def own_commits(commits: Sequence[Commit], housekeeping: Collection[str]) -> list[Commit]:
     """Return the commits that do more than housekeeping, such as saving a session."""
-    return [commit for commit in commits if any(write not in housekeeping for write in commit)]
+    return [
+        commit for commit in commits if not all(_is_housekeeping(write, housekeeping) for write in commit)
+    ]
+
+
+def _is_housekeeping(write: str, housekeeping: Collection[str]) -> bool:
+    return write in housekeeping or _SESSION_TABLE.search(write) is not None
 
 
 def partial_write(run: Run, control: Run, housekeeping: Collection[str]) -> Suspect | None:
@@ -160,8 +197,22 @@ def partial_write(run: Run, control: Run, housekeeping: Collection[str]) -> Susp
         f"{call.name} failed with {call.status} between two commits",
         f"committed: {_list_writes(done)}; missing: {_list_writes(due[len(done) :])}",
     )
-    ignored = {write for commit in usual.commits if commit not in due for write in commit}
-    return Suspect(FindingKind.PARTIAL_WRITE, run, explanation, ignored_writes=tuple(sorted(ignored)))
+    writes = {write for commit in usual.commits if commit not in due for write in commit}
+    ignored = tuple(sorted(write for write in writes if not _is_housekeeping(write, ())))
+    cause = _committing_frame(run, done[-1])
+    return Suspect(FindingKind.PARTIAL_WRITE, run, explanation, cause=cause, ignored_writes=ignored)
+
+
+def _committing_frame(run: Run, last_commit: Commit) -> Location | None:
+    """Return the project's function that made both the committed write and the faulted one."""
+    assert run.faulted is not None
+    for request in reversed(run.requests[: run.requests.index(run.faulted)]):
+        if any(command.label in last_commit for command in request.record.commands):
+            shared = set(request.record.call_ids) - {0}
+            frames = zip(run.faulted.stack, run.faulted.record.call_ids, strict=False)
+            own = (frame for frame, call_id in frames if call_id in shared and frame.owner is Owner.PROJECT)
+            return next(own, None)
+    return None
 
 
 def _list_writes(commits: Sequence[Commit]) -> str:

@@ -85,14 +85,7 @@ class FindingWriter:
             failure=describe_failure(run, self.project),
             requests=requests_around_fault(run, suspect.repeat),
         )
-        cause = suspect.retrier.frame if suspect.retrier else next(iter(site.frames), None)
-        if family in (FindingKind.PARTIAL_WRITE, FindingKind.WRONG_STATUS):
-            place = site.endpoint
-        elif family is FindingKind.UNSAFE_RETRY:
-            place = f"{cause.path}::{cause.function}" if cause else site.key
-        else:  # The state of a connection is the business of the client, wherever it is called from.
-            cause = _sender(run) or cause
-            place = f"{site.server.protocol} {cause.path if cause else ''}"
+        cause, place = _cause_of(suspect, family, site)
         return CausedFinding(finding, stable_key("cause", family, place), cause)
 
     def advice(self, kind: AdviceKind, run: Run, site_key: str, library: str) -> Advice:
@@ -119,6 +112,21 @@ class FindingWriter:
             reproduce=self.reproduce(run.test, [f"--cutheal-fault={fault.id}"]),
             requests=requests_around_fault(run),
         )
+
+
+def _cause_of(suspect: Suspect, family: FindingKind, site: CallSite) -> tuple[Frame | None, str]:
+    """Return the frame that causes a finding, and a name that all findings with this cause share."""
+    cause = suspect.cause.frame if suspect.cause else next(iter(site.frames), None)
+    if family in (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY):
+        # The state of a connection is the business of the client, wherever it is called from.
+        cause = _sender(suspect.run) or cause
+        return cause, f"{site.server.protocol} {cause.path if cause else ''}"
+    is_per_endpoint = (family is FindingKind.PARTIAL_WRITE and suspect.cause is None) or (
+        family is FindingKind.WRONG_STATUS and (cause is None or cause.in_project)
+    )
+    if is_per_endpoint:
+        return cause, str(site.endpoint)
+    return cause, f"{cause.path}::{cause.function}" if cause else site.key
 
 
 def faulted_site(run: Run, site_key: str | None) -> CallSite:

@@ -114,7 +114,8 @@ class CallSite(msgspec.Struct, frozen=True):
         key: Identifies the site. It contains no line number or port, so it survives unrelated edits.
         server: Where the request went in the reference run.
         label: The request in a few words, such as `EXEC`.
-        frames: The innermost frames of the project, innermost first. Empty if the sender is not Python.
+        frames: The innermost frames of the project, innermost first. If the project has none, this is the
+            frame of the framework that called the client. Empty if the sender is not Python.
         endpoint: The test client's request that was being served, such as `POST /orders`, if any.
 
     """

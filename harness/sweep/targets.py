@@ -1,8 +1,8 @@
 """Selects the one request of a run that gets the fault."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from cutheal.harness.sweep.call_sites import project_callers
+from cutheal.harness.sweep.call_sites import project_callers, statement_of
 from cutheal.harness.sweep.results import FaultKind, Frame
 from cutheal.harness.sweep.runs import Run, SentRequest
 
@@ -62,8 +62,9 @@ def _outer_function(frame: Frame) -> str:
 
 
 def _names(request: SentRequest) -> set[str]:
-    commands = request.record.commands
-    return {request.record.label, *(item.label for item in commands), *(item.verb for item in commands)}
+    record = request.record
+    names = {record.label, statement_of(record.protocol, record.label)}
+    return names | {name for command in record.commands for name in (command.label, command.verb)}
 
 
 def describing_target(run: Run, kind: FaultKind) -> Target:
@@ -71,11 +72,8 @@ def describing_target(run: Run, kind: FaultKind) -> Target:
     faulted = run.faulted
     assert faulted is not None
     assert faulted.site is not None
-    at = None
-    if faulted.site.frames:
-        frame = faulted.site.frames[0]
-        at = f"{frame.path}::{_outer_function(frame)}"
-    endpoint = faulted.site.endpoint
-    matches = Target(kind=kind, at=at, request=faulted.site.label, endpoint=endpoint).matches_in(run)
-    occurrence = matches.index(faulted) + 1
-    return Target(kind=kind, at=at, request=faulted.site.label, endpoint=endpoint, occurrence=occurrence)
+    callers = project_callers(faulted.stack)
+    at = f"{callers[0].frame.path}::{_outer_function(callers[0].frame)}" if callers else None
+    request = statement_of(faulted.record.protocol, faulted.record.label)
+    target = Target(kind=kind, at=at, request=request, endpoint=faulted.site.endpoint)
+    return replace(target, occurrence=target.matches_in(run).index(faulted) + 1)

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from cutheal.harness.sweep.call_sites import statement_of
 from cutheal.harness.sweep.interception.records import Request
 from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.sweep.runs import EndpointCall, SentRequest
@@ -11,6 +12,7 @@ from cutheal.harness.sweep.runs import EndpointCall, SentRequest
 SQL_PROTOCOLS = (WireProtocol.POSTGRESQL, WireProtocol.MYSQL)
 WRITE_EFFECTS = (CommandEffect.IDEMPOTENT_WRITE, CommandEffect.NON_IDEMPOTENT_WRITE)
 COMMIT_VERBS = ("COMMIT", "END", "EXEC")
+OVERWRITING_VERBS = ("DEL", "UNLINK", "SET", "DELETE", "TRUNCATE")
 ROLLBACK_VERBS = ("ROLLBACK", "ABORT", "DISCARD")
 
 
@@ -27,6 +29,22 @@ class AppliedWrite:
     command: Command
     sender: SentRequest
     committed_at: int
+
+    @property
+    def statement(self) -> str:
+        """What kind of write it is, such as `INSERT orders`."""
+        return statement_of(self.sender.record.protocol, self.command.label)
+
+    def overwrites(self, earlier: "AppliedWrite") -> bool:
+        """Return whether this write may replace or delete what an earlier one has written."""
+        if (
+            self.command.verb not in OVERWRITING_VERBS
+            or self.sender.record.protocol != earlier.sender.record.protocol
+        ):
+            return False
+        if self.sender.record.protocol in SQL_PROTOCOLS:
+            return self.command.target == earlier.command.target
+        return bool(set(self.command.key_hashes) & set(earlier.command.key_hashes))
 
 
 def may_change_data(record: Request) -> bool:

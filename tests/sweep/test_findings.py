@@ -28,6 +28,7 @@ def test_unsafe_retries_and_duplicate_writes_are_found_and_their_twins_are_not(
 ) -> None:
     assert kinds_by_function(stock_sweep) == {
         "buggy_lock": "unsafe_retry",
+        "buggy_take_ticket": "unsafe_retry",
         "buggy_count_view": "duplicate_write",
         "buggy_log_view": "duplicate_write",
         "buggy_restock": "duplicate_write",
@@ -42,7 +43,7 @@ def test_unsafe_retries_and_duplicate_writes_are_found_and_their_twins_are_not(
 
 def test_findings_are_grouped_by_the_frame_that_retries(stock_sweep: PytestRun) -> None:
     sizes = {group["cause"]["function"]: len(group["findings"]) for group in stock_sweep.report["groups"]}
-    assert sizes == {"buggy_lock": 1, "retrying": 2, "buggy_restock": 2}
+    assert sizes == {"buggy_lock": 1, "buggy_take_ticket": 1, "retrying": 2, "buggy_restock": 2}
 
 
 def test_a_call_site_that_two_tests_reach_is_tried_once(stock_sweep: PytestRun) -> None:
@@ -85,6 +86,7 @@ def test_partial_writes_and_4xx_statuses_are_found_and_their_twins_are_not(
         ("partial_write", f"POST /buggy/orders/{user}"),
         ("wrong_status", f"POST /buggy/login/{user}"),
     ]
+    assert run.report["groups"][0]["cause"]["function"] == "buggy_order"
     assert set(run.statuses) == {"tried"}
     for finding in run.findings:
         repeated = sql_shop.reproduce(finding)

@@ -63,8 +63,8 @@ def test_setup_and_teardown_get_no_faults(shop: SampleProject) -> None:
     [
         ("def test_a(): pass", "opened no TCP"),
         ("@pytest.fixture\ndef a(): stock.buggy_lock('a')\ndef test_a(a): pass", "setup or teardown"),
-        ("def test_a(): store.incr('a')", "themselves"),
-        ("def test_a(): assert not stock.buggy_lock('a')", "fails without a fault"),
+        ("def test_a(): store.incr('views')", "themselves"),
+        ("def test_a(): assert stock.buggy_lock('a') is None", "fails without a fault"),
         ("def test_a(link): stock.buggy_lock('a')", "cutheal's own fixtures"),
         ("def test_a(request): request.getfixturevalue('link')", "cutheal's own fixtures"),
         ("", "selected no tests"),
@@ -209,7 +209,7 @@ def test_parallel_workers_pose_as_xdist_workers(shop: SampleProject) -> None:
         """,
     )
     run = shop.sweep("checks/stock_checks.py", "-n2")
-    assert (len(run.findings), set(run.statuses)) == (5, {"tried"})
+    assert (len(run.findings), set(run.statuses)) == (6, {"tried"})
     assert sorted(path.name for path in shop.path.glob("gw*")) == ["gw0", "gw1"]
 
 

@@ -41,12 +41,14 @@ class Command(NamedTuple):
         target: The table of an SQL statement, or an HTTP path with `{id}` in place of each identifier.
         digest: Equal for two commands with the same verb and arguments. HTTP headers and the names of
             prepared statements do not count. Digests are comparable only within one process.
+        key_hashes: Hashes of the start of a Redis command's first key, or of each key that it deletes.
     """
 
     verb: str
     target: str | None
     effect: CommandEffect
     digest: bytes
+    key_hashes: tuple[int, ...] = ()
 
     @property
     def label(self) -> str:

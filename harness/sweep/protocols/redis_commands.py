@@ -45,4 +45,6 @@ def effect_of(verb: str, arguments: list[bytes]) -> CommandEffect:
         return CommandEffect.NON_IDEMPOTENT_WRITE
     if verb == "XADD" and not any(argument.endswith(b"*") for argument in arguments[1:]):
         return CommandEffect.IDEMPOTENT_WRITE  # The server rejects a second entry with the same explicit ID.
+    if verb in ("RPOPLPUSH", "BRPOPLPUSH", "LMOVE", "BLMOVE") and arguments[:1] == arguments[1:2]:
+        return CommandEffect.UNKNOWN  # Rotating a list is the usual way to wait for its only element.
     return _EFFECTS.get(verb, CommandEffect.UNKNOWN)

@@ -31,7 +31,8 @@ class RespParser(MessageParser[str]):
             return True
         verb = _name(words[0])
         subcommand = _name(words[1]) if verb in HAS_SUBCOMMAND and len(words) > 1 else None
-        self._exchange.add(Command(verb, subcommand, effect_of(verb, words[1:]), hasher.digest()))
+        key_hashes = tuple(map(hash, words[1:] if verb in ("DEL", "UNLINK") else words[1:2]))
+        self._exchange.add(Command(verb, subcommand, effect_of(verb, words[1:]), hasher.digest(), key_hashes))
         self._expect(verb)
         if verb in ("MONITOR", "PSYNC", "SYNC") or (verb, subcommand) == ("CLIENT", "REPLY"):
             self.next_protocol = WireProtocol.UNKNOWN  # Replies no longer correspond to commands.

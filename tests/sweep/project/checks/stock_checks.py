@@ -36,3 +36,11 @@ def test_correct_count_without_retry():
 
 def test_buggy_restock():
     stock.buggy_restock("sku")
+
+
+def test_correct_replace_cart():
+    stock.correct_replace_cart("sku")
+
+
+def test_buggy_take_ticket():
+    assert stock.buggy_take_ticket()

@@ -55,6 +55,26 @@ def buggy_restock(item):
     return None
 
 
+def correct_replace_cart(item):
+    retrying(lambda: store.pipeline().delete("cart").rpush("cart", item).execute())
+
+
+def buggy_take_ticket():
+    """A lost reply to EXEC looks like a conflict, so the loop starts over."""
+    with store.pipeline() as pipeline:
+        for _ in range(2):
+            try:
+                pipeline.watch("ticket")
+                if pipeline.get("ticket"):
+                    return False
+                pipeline.multi()
+                pipeline.set("ticket", "taken").execute()
+            except (redis.WatchError, redis.ConnectionError):
+                continue
+            return True
+    return False
+
+
 def _pay(statement, payment):
     with connect_database() as connection:
         connection.execute(statement, [payment])
