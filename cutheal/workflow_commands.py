@@ -8,6 +8,9 @@ import os
 import re
 from pathlib import Path
 
+MAX_SUMMARY_BYTES = 500_000
+"""GitHub rejects a whole job summary if it is larger than a megabyte."""
+
 _COMMAND_START = re.compile(r"((?:^|(?<=[\r\n]))[^\S\r\n]*+)::")
 
 

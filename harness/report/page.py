@@ -6,27 +6,22 @@ without any "<", and the scripts only ever assign `textContent`.
 
 import os
 from collections.abc import Iterable, Sequence
-from functools import cache
 from html import escape
 from pathlib import Path
 from typing import NamedTuple
 
-from jinja2 import Environment, FileSystemLoader
 from markupsafe import Markup
 
-from cutheal.harness.excerpt import printable
 from cutheal.harness.faults.cut import kinds_between_nodes
 from cutheal.harness.report.document import Document
 from cutheal.harness.report.svg_layout import SvgLayout
+from cutheal.harness.report.templates import ASSETS, environment
+from cutheal.workflow_commands import MAX_SUMMARY_BYTES
 
 PAGE_FILE = "report.html"
 PICTURE_FILE = "report.svg"
 INDEX_FILE = "index.html"
 
-MAX_SUMMARY_BYTES = 500_000
-"""GitHub rejects a whole job summary if it is larger than a megabyte."""
-
-_ASSETS = Path(__file__).parent / "page"
 _STYLES = ("colors.css", "page.css")
 _SCRIPTS = (
     "data.js",
@@ -118,21 +113,7 @@ def github_summary(failures: Sequence[Failed]) -> str:
     return "".join(sections)
 
 
-@cache
-def environment() -> Environment:
-    """Return the Jinja2 environment. It is shared, so that each template is compiled only once."""
-    templates = Environment(loader=FileSystemLoader(_ASSETS), autoescape=True, trim_blocks=True)
-    templates.filters["visible"] = _escape_control_characters
-    templates.policies["json.dumps_kwargs"] = {"separators": (",", ":")}
-    return templates
-
-
 def _render_html(document: Document, scripts: Iterable[str]) -> str:
-    style = Markup("".join((_ASSETS / name).read_text(encoding="utf-8") for name in _STYLES))
-    script = Markup("\n".join((_ASSETS / name).read_text(encoding="utf-8") for name in scripts))
+    style = Markup("".join((ASSETS / name).read_text(encoding="utf-8") for name in _STYLES))
+    script = Markup("\n".join((ASSETS / name).read_text(encoding="utf-8") for name in scripts))
     return environment().get_template("page.html").render(story=document, style=style, script=script)
-
-
-def _escape_control_characters(text: str) -> str:
-    """Escape the characters that a browser would interpret, such as right-to-left overrides."""
-    return "\n".join(map(printable, text.splitlines()))

@@ -4,11 +4,10 @@ from html import escape
 from pathlib import Path
 
 from cutheal.harness.excerpt import printable
-from cutheal.harness.report.page import MAX_SUMMARY_BYTES
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import CallSite
-from cutheal.workflow_commands import annotation
+from cutheal.workflow_commands import MAX_SUMMARY_BYTES, annotation
 
 OTHERS_MAX = 10
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from jinja2 import ChoiceLoader, FileSystemLoader, StrictUndefined
 
-from cutheal.harness.report.page import environment
+from cutheal.harness.report.templates import environment
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 

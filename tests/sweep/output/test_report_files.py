@@ -3,6 +3,8 @@
 import json
 import os
 import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -121,3 +123,10 @@ def test_links_and_pipes_are_written_through_and_not_replaced(tmp_path: Path) ->
     with os.fdopen(os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK)) as reader:
         write_file(tmp_path / "pipe", "report")
         assert reader.read() == "report"
+
+
+def test_the_outputs_do_not_import_the_cluster_harness() -> None:
+    """It takes several times as long to import as pytest does."""
+    code = "import sys, cutheal.harness.sweep.output.publish; print(*sys.modules)"
+    modules = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
+    assert "cutheal.harness.cluster" not in modules.split()
