@@ -88,7 +88,7 @@ def _parse_fault_kinds(text: str) -> tuple[str, ...]:
         timed = [name for name in names if name != ON_LOG]
         return (*kinds_of(timed), ON_LOG) if timed else (ON_LOG,)
     except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{error}; also valid are {ON_LOG} and `all`") from None
+        raise argparse.ArgumentTypeError(f"{error}; also valid are {ON_LOG}, and `all` by itself") from None
 
 
 def _run(arguments: argparse.Namespace) -> int:
