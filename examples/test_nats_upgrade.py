@@ -65,6 +65,8 @@ def read(api, key):
 
     async def read_all(client):
         stream = client.jetstream(timeout=1)
+        if not await stream.streams_info():
+            return []  # a definite result: the whole stream has been lost
         state = (await stream.stream_info("events")).state
         messages = [await stream.get_msg("events", number) for number in range(1, state.last_seq + 1)]
         return [int(message.data) for message in messages if message.subject == key]
