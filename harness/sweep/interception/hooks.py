@@ -51,17 +51,17 @@ def install_hooks() -> None:
     if journal is None:
         return
     methods: list[tuple[type, str, Wrap]] = [
-        (socket.socket, "send", _wrap_send),
-        (socket.socket, "sendall", _wrap_send),
-        (socket.socket, "sendmsg", _wrap_send_of_unknown_size),
-        (ssl.SSLSocket, "send", _wrap_send_of_unknown_size),
-        (ssl.SSLSocket, "write", _wrap_send_of_unknown_size),
         (asyncio.BaseEventLoop, "create_task", _wrap_create_task),
         (ThreadPoolExecutor, "submit", _wrap_submit),
     ]
+    for owner, name, wrap in _SOCKET_METHODS:
+        if owner.__module__ in ("socket", "ssl"):  # gevent and others put their own classes in these modules.
+            methods.append((owner, name, wrap))
     for module_name, class_name, method_names, wrap in _LIBRARY_METHODS:
-        if owner := getattr(sys.modules.get(module_name), class_name, None):
-            methods += [(owner, name, wrap) for name in method_names.split() if hasattr(owner, name)]
+        library_class = getattr(sys.modules.get(module_name), class_name, None)
+        if isinstance(library_class, type):  # A project may have replaced the library with a mock.
+            names = [name for name in method_names.split() if hasattr(library_class, name)]
+            methods += [(library_class, name, wrap) for name in names]
     for owner, name, wrap in methods:
         if (owner, name) not in _wrapped:
             _wrapped.add((owner, name))
@@ -207,6 +207,13 @@ def _wrap_async_driver_call(journal: JournalWriter, original: Method) -> Method:
     return call
 
 
+_SOCKET_METHODS: list[tuple[type, str, Wrap]] = [
+    (socket.socket, "send", _wrap_send),
+    (socket.socket, "sendall", _wrap_send),
+    (socket.socket, "sendmsg", _wrap_send_of_unknown_size),
+    (ssl.SSLSocket, "send", _wrap_send_of_unknown_size),
+    (ssl.SSLSocket, "write", _wrap_send_of_unknown_size),
+]
 _LIBRARY_METHODS: list[tuple[str, str, str, Wrap]] = [
     ("uvloop", "Loop", "create_task", _wrap_create_task),
     ("uvloop.loop", "TCPTransport", "write writelines", _wrap_uvloop_write),

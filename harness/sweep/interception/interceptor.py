@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Self
 
+from cutheal.harness.processes import linux
 from cutheal.harness.sweep.interception.connection import ProxiedConnection
 from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.records import (
@@ -50,6 +51,7 @@ class Interceptor:
 
     def __enter__(self) -> Self:
         check_interception()
+        linux.raise_open_file_limit()
         self._supervisor = Supervisor(
             self._policy, keeps_previews=self._keeps_previews, late_reply_s=self._late_reply_s
         )

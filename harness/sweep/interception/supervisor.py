@@ -39,7 +39,6 @@ class Supervisor:
     """
 
     def __init__(self, policy: ServerPolicy, *, keeps_previews: bool, late_reply_s: float) -> None:
-        linux.raise_open_file_limit()
         self._loop = EventLoop()
         self.proxy = Proxy(self._loop, policy, keeps_previews=keeps_previews, late_reply_s=late_reply_s)
         self._processes: list[subprocess.Popen[Any]] = []

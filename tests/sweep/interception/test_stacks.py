@@ -246,3 +246,23 @@ def test_endless_chain_of_tasks_defines_a_bounded_number_of_stacks(clients):
     """
     after_short_chain, after_long_chain = clients.run(source)
     assert after_short_chain == after_long_chain
+
+
+def test_socket_class_that_replaces_the_standard_one_is_not_wrapped(clients, echo_address):
+    """gevent and eventlet do this. Their sends get a stack as those of a C library do."""
+    source = """
+        import _socket
+        class GreenSocket:
+            def __init__(self):
+                self.inner = _socket.socket()
+            def sendall(self, data):
+                self.inner.sendall(data)
+        socket.socket = GreenSocket
+        install_hooks()
+        client = socket.socket()
+        client.inner.connect(ADDRESS)
+        client.sendall(b"hello")
+        client.inner.recv(5)
+    """
+    (request,) = clients.requests_of(source, ADDRESS=echo_address)
+    assert functions(request) == ["sendall", "<module>"]
