@@ -74,7 +74,8 @@ def test_interrupted_sleep_reports_its_remaining_time_in_dilated_seconds():
 
 
 def test_missing_program_exits_with_127_and_is_named():
-    result = subprocess.run(dilated(10, ["no-such-server"]), capture_output=True, text=True, check=False)
+    command = dilated(10, ["no-such-server"])
+    result = subprocess.run(command, env={"PATH": os.defpath}, capture_output=True, text=True, check=False)
     assert result.returncode == 127
     assert "no-such-server (errno 2)" in result.stderr
 

@@ -1,5 +1,6 @@
 """Probes of interval timers, POSIX timers and timerfds."""
 
+import ctypes
 import errno
 import os
 import signal
@@ -17,7 +18,7 @@ from tests.clocks.probes.kernel import (
     seconds_in,
     time_values,
 )
-from tests.clocks.probes.waits import CLOCKS, TIMER_ABSTIME, US_PER_S
+from tests.clocks.probes.waits import CLOCKS, LIBC, TIMER_ABSTIME, US_PER_S
 
 SIGEV_SIGNAL = 0
 CPU_TIMEOUT_S = 0.05
@@ -138,10 +139,12 @@ add_probe("timer_create", "cpu_time", partial(counts_cpu_time, "timer_settime"))
 @probe("timer_delete")
 def cpu_timers_can_be_created_without_end(kernel):
     """The shim records up to 16,383 of them at a time."""
-    count = 20_000 if kernel.is_site_patchable else 10
-    for _ in range(count):
-        timer = Timer(kernel, "timer_settime", time.CLOCK_THREAD_CPUTIME_ID)
-        assert kernel.call("timer_delete", timer.id) == 0
+    handle = packed("P", 0)
+    for _ in range(20_000):
+        assert LIBC.timer_create(time.CLOCK_THREAD_CPUTIME_ID, None, handle) == 0
+        assert LIBC.timer_delete(ctypes.c_void_p.from_buffer(handle)) == 0
+    timer = Timer(kernel, "timer_settime", time.CLOCK_THREAD_CPUTIME_ID)
+    assert kernel.call("timer_delete", timer.id) == 0
 
 
 @probe("timer_create")

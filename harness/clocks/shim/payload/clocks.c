@@ -50,6 +50,10 @@ struct time_value from_ns(i64 ns, enum time_unit unit) {
     return (struct time_value){rounded_ns / NS_PER_S, rounded_ns % NS_PER_S / unit};
 }
 
+struct time_value to_timeval(i64 time_ns) {
+    return (struct time_value){time_ns / NS_PER_S, time_ns % NS_PER_S / TIMEVAL_UNIT};
+}
+
 // Clocks
 
 static const struct clock_map *active_map(enum dilated_clock clock) {
@@ -76,15 +80,15 @@ enum dilated_clock dilated_clock_of(int clock_id) {
     }
 }
 
-i64 kernel_time_ns(int clock_id) {
+i64 true_time_ns(int clock_id) {
     struct time_value now;
     KERNEL_CALL(clock_gettime, clock_id, &now);
     return to_ns(now, TIMESPEC_UNIT);
 }
 
-i64 true_monotonic_ns(void) {
+i64 fast_monotonic_ns(void) {
     if (!shim_state.can_use_vdso) {
-        return kernel_time_ns(CLOCK_MONOTONIC);
+        return true_time_ns(CLOCK_MONOTONIC);
     }
     struct time_value now;
     shim_state.vdso_clock_gettime(CLOCK_MONOTONIC, &now);
@@ -94,9 +98,9 @@ i64 true_monotonic_ns(void) {
 // Returns how far one true clock is ahead of another. It errs upward, which can only extend a wait.
 static i64 true_offset_ns(int clock_id, int base_clock_id) {
     for (;;) {
-        i64 base_ns = kernel_time_ns(base_clock_id);
-        i64 offset_ns = kernel_time_ns(clock_id) - base_ns;
-        bool was_preempted = kernel_time_ns(base_clock_id) - base_ns > MAX_READING_GAP_NS;
+        i64 base_ns = true_time_ns(base_clock_id);
+        i64 offset_ns = true_time_ns(clock_id) - base_ns;
+        bool was_preempted = true_time_ns(base_clock_id) - base_ns > MAX_READING_GAP_NS;
         if (!was_preempted) {
             return offset_ns;
         }
@@ -108,9 +112,9 @@ static i64 leap_seconds_ns(int clock_id) {
     return clock_id == CLOCK_TAI ? true_offset_ns(CLOCK_TAI, CLOCK_REALTIME) / NS_PER_S * NS_PER_S : 0;
 }
 
-i64 dilated_time_ns(int clock_id) {
+i64 dilated_time_ns(int clock_id, i64 monotonic_ns) {
     const struct clock_map *map = active_map(dilated_clock_of(clock_id));
-    i64 elapsed_ns = true_monotonic_ns() - map->origin_ns;
+    i64 elapsed_ns = monotonic_ns - map->origin_ns;
     return map->start_ns + multiply_by_rate(elapsed_ns, map->rate) + leap_seconds_ns(clock_id);
 }
 
@@ -175,14 +179,13 @@ int dilated_clock_gettime(int clock_id, struct time_value *result) {
             return error;
         }
     }
-    *result = from_ns(dilated_time_ns(clock_id), TIMESPEC_UNIT);
+    *result = from_ns(dilated_time_ns(clock_id, fast_monotonic_ns()), TIMESPEC_UNIT);
     return 0;
 }
 
 int dilated_gettimeofday(struct time_value *result, i64 *time_zone) {
     if (result) {
-        *result = from_ns(dilated_time_ns(CLOCK_REALTIME), TIMESPEC_UNIT);
-        result->fraction /= TIMEVAL_UNIT;
+        *result = to_timeval(dilated_time_ns(CLOCK_REALTIME, fast_monotonic_ns()));
     }
     if (time_zone) {
         *time_zone = 0;
@@ -191,7 +194,7 @@ int dilated_gettimeofday(struct time_value *result, i64 *time_zone) {
 }
 
 i64 dilated_time(i64 *result) {
-    i64 seconds = dilated_time_ns(CLOCK_REALTIME) / NS_PER_S;
+    i64 seconds = dilated_time_ns(CLOCK_REALTIME, fast_monotonic_ns()) / NS_PER_S;
     if (result) {
         *result = seconds;
     }

@@ -13,11 +13,17 @@ enum time_unit { TIMESPEC_UNIT = 1, TIMEVAL_UNIT = 1000 };
 // Returns the clock that a POSIX clock follows. Clocks that count CPU time follow none.
 enum dilated_clock dilated_clock_of(int clock_id);
 
-// Reads a true clock with a system call, which is slower than the vDSO but needs no stack.
-i64 kernel_time_ns(int clock_id);
+// Reads a true clock with a system call.
+i64 true_time_ns(int clock_id);
 
-i64 true_monotonic_ns(void);
-i64 dilated_time_ns(int clock_id);
+// Reads the true monotonic clock through the vDSO. That is faster, but needs over 100 bytes of stack.
+i64 fast_monotonic_ns(void);
+
+// Returns what a dilated clock shows when the true monotonic clock shows `monotonic_ns`.
+i64 dilated_time_ns(int clock_id, i64 monotonic_ns);
+
+// Converts a time of day to a timeval, rounding down.
+struct time_value to_timeval(i64 time_ns);
 
 // Converts a duration in any unit. The result is rounded up, because a wait must never end early.
 i64 true_duration(i64 dilated);

@@ -5,7 +5,7 @@
 
 enum { SIGNAL_SET_BYTES = 8, INVALID_MASK_OPERATION = -1 };
 
-static inline i64 syscall_instruction(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4, i64 arg5) {
+static i64 syscall_instruction(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4, i64 arg5) {
     register i64 r10 __asm__("r10") = arg3;
     register i64 r8 __asm__("r8") = arg4;
     register i64 r9 __asm__("r9") = arg5;

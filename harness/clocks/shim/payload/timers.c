@@ -98,13 +98,13 @@ static __attribute__((noinline)) int find_timer_clock(const struct system_call *
     i64 get_number = call->number == __NR_timer_settime ? __NR_timer_gettime : __NR_timerfd_gettime;
     call_kernel_with(get_number, call->args[0], (i64)&left, 0, 0, 0);
     i64 shown_ns = to_ns(FAR_FUTURE.expiry, TIMESPEC_UNIT) - to_ns(left.expiry, TIMESPEC_UNIT);
-    if (shown_ns <= kernel_time_ns(CLOCK_MONOTONIC)) {
+    if (shown_ns <= true_time_ns(CLOCK_MONOTONIC)) {
         return CLOCK_MONOTONIC;
     }
-    if (shown_ns <= kernel_time_ns(CLOCK_BOOTTIME)) {
+    if (shown_ns <= true_time_ns(CLOCK_BOOTTIME)) {
         return CLOCK_BOOTTIME;
     }
-    return shown_ns <= kernel_time_ns(CLOCK_REALTIME) ? CLOCK_REALTIME : CLOCK_TAI;
+    return shown_ns <= true_time_ns(CLOCK_REALTIME) ? CLOCK_REALTIME : CLOCK_TAI;
 }
 
 // Sets a timer to a deadline, which is on the clock that the timer was created with. A timerfd may come from

@@ -9,7 +9,7 @@
 #define NS_PER_MS 1000000
 
 static i64 ns_until(i64 deadline_ns) {
-    i64 left_ns = deadline_ns - true_monotonic_ns();
+    i64 left_ns = deadline_ns - true_time_ns(CLOCK_MONOTONIC);
     return left_ns > 0 ? left_ns : 0;
 }
 
@@ -36,7 +36,7 @@ static struct time_value time_left(struct time_value true_left, struct time_valu
 
 i64 wait_milliseconds(struct system_call *call, int time_index) {
     i64 left_ns = true_duration((i64)(int)call->args[time_index] * NS_PER_MS);
-    i64 deadline_ns = true_monotonic_ns() + left_ns;
+    i64 deadline_ns = fast_monotonic_ns() + left_ns;  // event loops make this call all the time
     for (;; left_ns = ns_until(deadline_ns)) {
         call->args[time_index] = (left_ns + NS_PER_MS - 1) / NS_PER_MS;
         i64 result = call_kernel_resumably(call);
@@ -48,7 +48,7 @@ i64 wait_milliseconds(struct system_call *call, int time_index) {
 
 // Waits with `*true_timeout` as the timeout, which the kernel may count down.
 static i64 wait_true_duration(struct system_call *call, struct time_value *true_timeout, enum time_unit unit) {
-    i64 deadline_ns = true_monotonic_ns() + to_ns(*true_timeout, unit);
+    i64 deadline_ns = true_time_ns(CLOCK_MONOTONIC) + to_ns(*true_timeout, unit);
     i64 result;
     while ((result = call_kernel_resumably(call)) == RESUME_WAIT) {
         *true_timeout = from_ns(ns_until(deadline_ns), unit);
@@ -134,10 +134,10 @@ i64 resume_socket_call(struct system_call *call) {
     KERNEL_CALL(getsockopt, call->args[0], SOL_SOCKET, option, &true_timeout, &size);
     bool has_timeout = is_scalable(true_timeout, TIMEVAL_UNIT) && to_ns(true_timeout, TIMEVAL_UNIT) > 0;
 
-    i64 started_ns = true_monotonic_ns();
+    i64 started_ns = true_time_ns(CLOCK_MONOTONIC);
     i64 result;
     while ((result = call_kernel_resumably(call)) == RESUME_WAIT) {
-        if (has_timeout && true_monotonic_ns() - started_ns >= to_ns(true_timeout, TIMEVAL_UNIT)) {
+        if (has_timeout && true_time_ns(CLOCK_MONOTONIC) - started_ns >= to_ns(true_timeout, TIMEVAL_UNIT)) {
             return socket_timeout_error(call);
         }
     }
