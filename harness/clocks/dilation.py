@@ -41,7 +41,12 @@ _SHIM_TIMEOUT_S = 60.0
 _TRACER_PID = re.compile(r"^TracerPid:\s*([1-9]\d*)$", re.MULTILINE)
 
 # These constants mirror `struct shim_state` in shim/payload.h.
-_CLOCKS = (time.CLOCK_REALTIME, time.CLOCK_MONOTONIC, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+_CLOCKS = (
+    time.CLOCK_REALTIME,
+    time.CLOCK_MONOTONIC,
+    getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC),
+    time.CLOCK_MONOTONIC_RAW,
+)
 _RATE_ONE = 2**32
 _STATE_ADDRESS = 0x555000000000
 _GENERATION = struct.Struct("<q")
@@ -54,7 +59,7 @@ class ClusterTime(Struct, frozen=True, kw_only=True):
 
     Args:
         speed: How many times faster than wall-clock time it runs.
-        since_ns: The machine's realtime, monotonic and boot-time clocks at the moment when it started.
+        since_ns: The machine's realtime, monotonic, boot-time and raw clocks when it started.
         has_power_cuts: Whether `fsync` must really sync. If not, the shim skips syncs, because a disk does
             not speed up with the clock, and killing a process loses no written data.
     """

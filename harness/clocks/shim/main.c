@@ -3,7 +3,7 @@
 //     timeshim CONFIG PROGRAM [ARGUMENT...]    run a program and all its descendants
 //     timeshim CONFIG "" PID...                attach to processes that are already running
 //
-// CONFIG is a comma-separated list of integers: the three fields of `struct clock_map` for each of the three
+// CONFIG is a comma-separated list of integers: the three fields of `struct clock_map` for each of the four
 // clocks, and then 1 to skip fsync or 0 to keep it. dilation.py builds it.
 //
 // The shim needs neither root nor a library, so it works in any container. Unlike an LD_PRELOAD library, it

@@ -42,7 +42,7 @@ struct time_value {
     i64 fraction;
 };
 
-enum dilated_clock { REALTIME, MONOTONIC, BOOTTIME, CLOCK_COUNT, NOT_DILATED };
+enum dilated_clock { REALTIME, MONOTONIC, BOOTTIME, MONOTONIC_RAW, CLOCK_COUNT, NOT_DILATED };
 
 // A linear map from the machine's monotonic clock to a clock that the program sees:
 //

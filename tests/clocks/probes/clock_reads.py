@@ -39,9 +39,9 @@ TICKS_PER_S = 100
 
 
 def assert_is_dilated(kernel, clock, time_s):
-    """The coarse clocks lag, and the raw clock drifts, so this allows for a few seconds."""
+    """A coarse clock can lag behind its start value, so the lower bound is not zero."""
     elapsed_s = time_s - kernel.started_ns[clock] / NS_PER_S
-    assert -MAX_RUN_TRUE_S < elapsed_s < MAX_RUN_TRUE_S * kernel.speed
+    assert -2 < elapsed_s < MAX_RUN_TRUE_S * kernel.speed
 
 
 def read_clock(clock, kernel):

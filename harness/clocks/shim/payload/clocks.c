@@ -70,8 +70,9 @@ enum dilated_clock dilated_clock_of(int clock_id) {
         return REALTIME;
     case CLOCK_MONOTONIC:
     case CLOCK_MONOTONIC_COARSE:
-    case CLOCK_MONOTONIC_RAW:
         return MONOTONIC;
+    case CLOCK_MONOTONIC_RAW:
+        return MONOTONIC_RAW;
     case CLOCK_BOOTTIME:
     case CLOCK_BOOTTIME_ALARM:
         return BOOTTIME;
@@ -161,7 +162,7 @@ i64 true_deadline_ns(i64 deadline_ns, int clock_id) {
     const struct clock_map *map = active_map(clock);
     i64 leap_ns = leap_seconds_ns(clock_id);
     i64 true_ns = map->origin_ns + divide_by_rate(deadline_ns - leap_ns - map->start_ns, map->rate) + leap_ns;
-    if (clock != MONOTONIC) {
+    if (clock == REALTIME || clock == BOOTTIME) {
         true_ns += true_offset_ns(clock == REALTIME ? CLOCK_REALTIME : CLOCK_BOOTTIME, CLOCK_MONOTONIC);
     }
     return true_ns < 1 ? 1 : true_ns;
