@@ -65,6 +65,8 @@ class ClusterControls(Waits):
         self._mode = mode
         self._keys = keys
         self._triggered_faults: list[TriggeredFault] = []
+        self._untested: dict[object, str] = {}
+        """Why a trigger or a cut of single requests has tested nothing, if no exception has said so yet."""
         self.links = deployment.links
         """The network between the endpoints. `print(cluster.links.matrix())` shows its connectivity."""
         self.faults: list[ActiveFault] = []
@@ -467,6 +469,7 @@ class ClusterControls(Waits):
         else:
             network = require_switch(self.links, "selecting requests with matching=, times= or after=")
             fault = network.cut_requests(grudge.edges, cut, selector, description, self._explain)
+            fault._on_hidden_error = lambda error: self._untested.update({fault: str(error)})
         fault.facts = structs.replace(facts, cut=summary)
         try:
             self._record_fault(fault)
@@ -488,6 +491,11 @@ class ClusterControls(Waits):
             for cut in self.faults:
                 if requires_events and isinstance(cut, ActiveCut) and cut.selector and cut.ended is None:
                     steps.callback(cut.heal)
+
+    def _take_untested(self) -> list[str]:
+        """Return the messages of `_untested`, and forget them."""
+        untested, self._untested = self._untested, {}
+        return list(untested.values())
 
     def _record_fault(self, fault: ActiveFault) -> None:
         self.faults.append(fault)

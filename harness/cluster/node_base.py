@@ -90,6 +90,7 @@ class NodeBase:
         self._on_progress = on_progress
         """Receives progress messages during a slow start."""
         self._triggers: set[object] = set()  # the armed faults that may hit any node at any moment
+        self._triggering = Lock()  # held while a trigger checks the state of the node and changes it
         self._waking = Lock()  # held during a start or resume, when the process runs before its state says so
         self._causes: dict[float, str] = {}
         """For each change of state that an event has triggered, a clause that names it, by its time."""

@@ -1,6 +1,7 @@
 """What a trigger can do when its event happens: kill a node, pause it, or cut the network."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from cutheal.harness.cluster.node import Node
@@ -35,15 +36,18 @@ class _ProcessAction(_BaseAction):
         self._cluster = cluster
         self._node = node
 
-    def _choose_target(self, event: Event, verb: str, *allowed: ProcessState) -> Node:
+    @contextmanager
+    def _target(self, event: Event, verb: str, *allowed: ProcessState) -> Iterator[Node]:
+        """Yield the node, and keep other triggers off it. One event can set off several of them at once."""
         self._node = self._node or {node.name: node for node in self._cluster.nodes}.get(event.node)
         if self._node is None:
             raise FaultNotApplied.because(f"cannot {verb} {event.node} {event.cause}: it is not a node")
-        if settled_condition(self._node) not in allowed:
-            raise FaultNotApplied.because(
-                f"cannot {verb} {self._node.name} {event.cause}: it was already {self._node.condition}"
-            )
-        return self._node
+        with self._node._triggering:  # noqa: SLF001 - not for users
+            if settled_condition(self._node) not in allowed:
+                raise FaultNotApplied.because(
+                    f"cannot {verb} {self._node.name} {event.cause}: it was already {self._node.condition}"
+                )
+            yield self._node
 
 
 class KillAction(_ProcessAction):
@@ -53,7 +57,8 @@ class KillAction(_ProcessAction):
 
     def start(self, event: Event) -> None:
         """Kill the node."""
-        self._choose_target(event, "kill", ProcessState.RUNNING, ProcessState.PAUSED).kill()
+        with self._target(event, "kill", ProcessState.RUNNING, ProcessState.PAUSED) as node:
+            node.kill()
 
     def end(self) -> None:
         """Restart the node, without waiting for it."""
@@ -62,8 +67,11 @@ class KillAction(_ProcessAction):
             self._was_restarted = True
 
     def await_recovery(self) -> None:
-        """Wait for the node as `restart` does."""
-        if self._node is not None and self._was_restarted and self._node.is_running:
+        """Wait for the node as `restart` does. Under another trigger, leave that to a later call."""
+        if self._node is None or not self._was_restarted or self._node._triggers:  # noqa: SLF001
+            return
+        self._was_restarted = False
+        if self._node.is_running:
             self._node._await_restart()  # noqa: SLF001 - not for users
 
 
@@ -72,7 +80,8 @@ class PauseAction(_ProcessAction):
 
     def start(self, event: Event) -> None:
         """Pause the node."""
-        self._choose_target(event, "pause", ProcessState.RUNNING).pause()
+        with self._target(event, "pause", ProcessState.RUNNING) as node:
+            node.pause()
 
     def end(self) -> None:
         """Resume the node."""

@@ -23,6 +23,8 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 POLL_MS = 2
 """How often a watch without a descriptor is polled."""
 
+_POLL_TIMEOUT_MAX_MS = 2**31 - 1
+
 
 class Action(Protocol):
     """What a trigger does when its event happens."""
@@ -82,6 +84,8 @@ class TriggeredFault(ThreadedAsyncContext):
         self._nodes = cluster.nodes
         for node in self._nodes:
             node._triggers.add(self)  # noqa: SLF001 - not for users
+        self._has_finished = threading.Event()
+        """The thread sets it last. After an interrupted `join`, `Thread.is_alive` can be wrong."""
         self._thread = threading.Thread(target=self._run, name="cutheal-trigger", daemon=True)
         self._thread.start()
 
@@ -102,8 +106,9 @@ class TriggeredFault(ThreadedAsyncContext):
         state = "had started" if self.has_started else "had not started"
         raised.add_note(f"raised when the fault {self.description!r} {state}")
         try:
-            self._finish(requires_event=False)
+            self._finish(requires_event=True)
         except Exception as error:  # noqa: BLE001 - must not hide the block's exception
+            self._cluster._untested[self] = str(error)  # noqa: SLF001 - not for users
             raised.add_note(f"and while healing {self.description}: {error}")
 
     @property
@@ -129,7 +134,7 @@ class TriggeredFault(ThreadedAsyncContext):
         """
 
         def is_settled() -> bool:
-            return self.has_started or not self._thread.is_alive()
+            return self.has_started or self._has_finished.is_set()
 
         with suppress(ConditionNotMet):
             self._cluster.wait(self.description, is_settled, bool, within_s)
@@ -156,29 +161,40 @@ class TriggeredFault(ThreadedAsyncContext):
             return
         try:
             self._disarm(ends_fault=True)
+        except BaseException:
+            self._disarm(ends_fault=True)  # Ctrl-C or the test's timeout may have struck before the end.
+            raise
         finally:
             self._is_healed = True
         if (requires_event and not self._is_cancelled) or self._problem is not None:
             self._require_started()
         self._is_reported = True
-        if self.has_started:
-            self._action.await_recovery()
+        user_faults = self._cluster._triggered_faults  # noqa: SLF001 - not for users
+        # The fault of an inner block could not wait for its node while this one was still there.
+        for fault in user_faults if self in user_faults else [self]:
+            if fault._is_healed and fault.has_started:  # noqa: SLF001 - of the same class
+                fault._action.await_recovery()  # noqa: SLF001 - of the same class
 
     def _disarm(self, *, ends_fault: bool = False) -> None:
         """Stop the thread. An event that has already happened still starts the fault first."""
         try:
-            if self._thread.is_alive():
+            if not self._has_finished.is_set():
                 os.write(self._stop_write_fd, b"x")
-                self._thread.join()
+                self._has_finished.wait()
+            self._thread.join()
             if ends_fault:
                 self._end()
         finally:
-            for node in self._nodes:
-                node._triggers.discard(self)  # noqa: SLF001 - not for users
+            self._release_nodes()
         if self._stop_read_fd >= 0:
             os.close(self._stop_read_fd)
             os.close(self._stop_write_fd)
             self._stop_read_fd = self._stop_write_fd = -1
+
+    def _release_nodes(self) -> None:
+        """Let `restart` wait for its node again, because this fault is no longer in its way."""
+        for node in self._nodes:
+            node._triggers.discard(self)  # noqa: SLF001 - not for users
 
     def _require_started(self) -> None:
         """Raise what kept the fault from starting, but only once."""
@@ -197,10 +213,14 @@ class TriggeredFault(ThreadedAsyncContext):
             finally:
                 self._watch.close()  # Only now is a message delivered that has triggered the fault.
             if self._is_active and self._for_real_s is not None:
-                self._sleep(self._for_real_s * 1000)
+                self._sleep(min(self._for_real_s * 1000, _POLL_TIMEOUT_MAX_MS))
                 self._end()
         except Exception as problem:  # noqa: BLE001 - `wait` or `heal` raises it in the test's thread
             self._problem = problem
+        finally:
+            if not self._is_active:
+                self._release_nodes()
+            self._has_finished.set()
 
     def _start_at_event(self) -> None:
         is_stopped = False

@@ -5,19 +5,23 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import partial
 from itertools import product
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
+
+from msgspec import structs
 
 from cutheal.harness.cluster.cut_scope import CutScope, require_switch
 from cutheal.harness.cluster.log_watch import LogWatch
 from cutheal.harness.cluster.node import Node
 from cutheal.harness.cluster.roster import Endpoint
-from cutheal.harness.cluster.trigger_actions import CutAction, KillAction, PauseAction
+from cutheal.harness.cluster.trigger_actions import CutAction, KillAction, PauseAction, settled_condition
 from cutheal.harness.cluster.triggered_fault import Action, TriggeredFault
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.events import EventWatch, compile_log_pattern, describe_log_event
 from cutheal.harness.faults.fault import require_integer
 from cutheal.harness.faults.selector import make_selector
 from cutheal.harness.netns.message_watch import MessageWatch
+from cutheal.harness.netns.selective_cuts import make_watch
+from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Capability
 from cutheal.harness.topology import groups, one_way
 
@@ -26,6 +30,8 @@ if TYPE_CHECKING:
     from cutheal.harness.cluster.deployment import Deployment
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+_NO_FAULT_ADVICE = "call kill(), pause(), isolate(), partition() or cut() on it"
 
 
 class Trigger:
@@ -54,9 +60,17 @@ class Trigger:
         self._event_node = event_node
         """The node at which the event happens, or None if it can be any."""
         self._open_watch = open_watch
+        cluster._untested[self] = f"the trigger {event} has no fault; {_NO_FAULT_ADVICE}"  # noqa: SLF001
 
     def __repr__(self) -> str:
         return f"<trigger {self._event}>"
+
+    def __enter__(self) -> NoReturn:
+        self._mark_used()
+        raise TypeError(f"a trigger needs a fault before `with` can enter it; {_NO_FAULT_ADVICE}")
+
+    def __exit__(self, *_: object) -> None:
+        """Do nothing. Without this method, `with` would fail before `__enter__` can give its advice."""
 
     def kill(self, node: Node | str | None = None, *, for_s: float | None = None) -> TriggeredFault:
         """Kill a node at the event, and restart it when the fault ends.
@@ -65,6 +79,7 @@ class Trigger:
             with cluster.on_log("sending snapshot", node=s1).kill(s3) as fault:
                 fault.wait(within_s=60)
         """
+        self._mark_used()
         self._deployment.require(f"kill {self._event}", Capability.KILL)
         target = None if node is None else self._deployment.node(node)
         description = self._describe("kill", target.name if target else None)
@@ -77,6 +92,7 @@ class Trigger:
             with cluster.on_log("became leader").pause(for_s=10):
                 cluster.run_for(60)
         """
+        self._mark_used()
         self._deployment.require(f"pause {self._event}", Capability.PAUSE)
         target = None if node is None else self._deployment.node(node)
         description = self._describe("pause", target.name if target else None)
@@ -91,6 +107,7 @@ class Trigger:
             with cluster.on_log("became leader").isolate():
                 cluster.run_for(60)
         """
+        self._mark_used()
         name = None if node is None else self._endpoint_name(node)
         kind = self._parse_cut(cut)
         action = CutAction(lambda event_node: self._cluster.isolate(name or event_node, kind))
@@ -105,6 +122,7 @@ class Trigger:
             with cluster.on_log("preparing commit").partition([s1], [s2, s3]):
                 cluster.run_for(60)
         """
+        self._mark_used()
         groups(*sides)  # This rejects a side that is not a list, before a string is split into letters.
         names = [[self._endpoint_name(endpoint) for endpoint in side] for side in sides]
         label = " | ".join("{" + ", ".join(side) + "}" for side in names)
@@ -126,11 +144,15 @@ class Trigger:
             with cluster.on_log("preparing commit").cut(s2, s1):
                 cluster.run_for(60)
         """
+        self._mark_used()
         source_name, target_name = self._endpoint_name(source), self._endpoint_name(target)
         one_way([source_name], [target_name])  # This rejects a cut from an endpoint to itself.
         kind = self._parse_cut(cut)
         action = CutAction(lambda _: self._cluster.cut(source_name, target_name, kind))
         return self._arm(f"cut {source_name} -> {target_name} ({kind}) {self._event}", action, for_s)
+
+    def _mark_used(self) -> None:
+        self._cluster._untested.pop(self, None)  # noqa: SLF001 - not for users
 
     def _endpoint_name(self, endpoint: Endpoint) -> str:
         return _endpoint_name(self._cluster, self._deployment, endpoint)
@@ -183,6 +205,8 @@ def message_trigger(
     switch = require_switch(cluster.links, "cluster.on_message()").hosts.switch
     selector = make_selector(scope.matching, scope.times, scope.after)
     assert selector is not None
+    if selector.pattern is not None and selector.pattern.search(b""):
+        raise ValueError(f"matching: {scope.matching!r} matches the empty string; omit it for any message")
     replace(Cut.BLACKHOLE, port=scope.port)  # This rejects an invalid port.
     sources = cluster.names if source is None else [_endpoint_name(cluster, deployment, source)]
     nodes = [node.name for node in cluster.nodes]
@@ -201,8 +225,19 @@ def message_trigger(
         event += f" from {sources[0]}"
     if selector.after:
         event += f", after the first {selector.after:,}"
-    open_watch = partial(MessageWatch, switch, edges, selector, scope.port, message)
+    watch = make_watch(edges, selector, scope.port)
+    if source is None:
+        watch = structs.replace(watch, targets_of_any_host=tuple(targets))
+    open_watch = partial(MessageWatch, switch, watch, message, partial(_is_down, cluster))
     return Trigger(cluster, deployment, event, None if target is None else targets[0], open_watch)
+
+
+def _is_down(cluster: "ClusterControls", name: str) -> bool:
+    """Return whether an endpoint is a node whose processes have exited, and no other node shares its host."""
+    if name in require_switch(cluster.links, "cluster.on_message()").hosts.guests.values():
+        return False
+    conditions = [settled_condition(node) for node in cluster.nodes if node.name == name]
+    return any(condition not in (ProcessState.RUNNING, ProcessState.PAUSED) for condition in conditions)
 
 
 def _endpoint_name(cluster: "ClusterControls", deployment: "Deployment", endpoint: Endpoint) -> str:

@@ -37,6 +37,13 @@ class EventWatch(Protocol):
 
 def compile_log_pattern(pattern: object) -> re.Pattern[str]:
     """Return the regular expression for a log line, or raise ValueError."""
+    expression = _compile(pattern)
+    if expression.search(""):  # As with "elected|", this is usually a typo that makes every line match.
+        raise ValueError(f"pattern: {expression.pattern!r} matches the empty string; use '.' for any line")
+    return expression
+
+
+def _compile(pattern: object) -> re.Pattern[str]:
     if isinstance(pattern, re.Pattern) and isinstance(pattern.pattern, str):
         return pattern
     if not isinstance(pattern, str) or not pattern:

@@ -73,6 +73,13 @@ class Inspector:
     def add(self, watch: Watch) -> None:
         """Start to apply a watch."""
         self.watches[watch.id] = ActiveWatch(watch)
+        self.include_new_hosts()
+
+    def include_new_hosts(self) -> None:
+        """Extend the watches to all hosts that are attached now."""
+        for active in self.watches.values():
+            targets = active.watch.targets_of_any_host
+            active.edges |= {edge for edge in self._table.routes if edge[1] in targets}
         self._update_routes()
 
     def remove(self, watch_id: int) -> None:

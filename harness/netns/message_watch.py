@@ -1,19 +1,17 @@
 """Watches the switch for a message that triggers a fault."""
 
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable
 from contextlib import suppress
 
 from msgspec.structs import replace
 
 from cutheal.harness.faults.events import Event
-from cutheal.harness.faults.selector import Selector
-from cutheal.harness.netns.selective_cuts import describe_traffic, make_watch
+from cutheal.harness.netns.selective_cuts import describe_traffic, new_watch_id
 from cutheal.harness.netns.switch_control import SwitchControl
 from cutheal.harness.netns.switch_faults import switch_must_respond
-from cutheal.harness.netns.watches import WatchCounts
+from cutheal.harness.netns.watches import Watch, WatchCounts
 from cutheal.harness.processes.ports import HOST
-from cutheal.harness.topology import Edge
 
 
 class MessageWatch:
@@ -21,24 +19,25 @@ class MessageWatch:
 
     Args:
         switch: The cluster's switch.
-        edges: The (source, target) pairs on which the message may travel.
-        selector: What it contains, and how many such messages pass first.
-        port: The only server port to watch, or None for all.
+        watch: What the switch is to look for.
         message: What descriptions call it, such as "a message matching 'Vote'".
+        is_down: Returns whether an endpoint has exited, so that a message to it is no event.
     """
 
     def __init__(
-        self, switch: SwitchControl, edges: Sequence[Edge], selector: Selector, port: int | None, message: str
+        self, switch: SwitchControl, watch: Watch, message: str, is_down: Callable[[str], bool]
     ) -> None:
         self._switch = switch
         self._message = message
+        self._is_down = is_down
+        self._undeliverable_count = 0
         self._counts = WatchCounts()
         self._notifications = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         try:
             self._notifications.bind((HOST, 0))
             self._notifications.setblocking(False)
             _, notify_port = self._notifications.getsockname()
-            self._watch = replace(make_watch(edges, selector, port), notify_port=notify_port)
+            self._watch = replace(watch, id=new_watch_id(), notify_port=notify_port)
             with switch_must_respond():
                 switch.add_watch(self._watch)
         except BaseException:
@@ -57,14 +56,31 @@ class MessageWatch:
         if self._counts.last_hit is None:
             return None
         source, target = self._counts.last_hit
+        if self._is_down(target):
+            self._wait_for_next_match()
+            return None
         return Event(target, f"before {target} received {self._message} from {source}")
 
     def seen(self) -> str:
         """List the first messages that have passed."""
-        return describe_traffic(self._counts, "message")
+        traffic = describe_traffic(self._counts, "message")
+        if self._undeliverable_count:
+            return (
+                f"{self._undeliverable_count:,} of the matches went to a node that was down; then {traffic}"
+            )
+        return traffic
 
     def close(self) -> None:
         """Remove the watch, which lets the message continue under the faults that are active now."""
         self._notifications.close()
         with switch_must_respond():
             self._switch.remove_watch(self._watch.id)
+
+    def _wait_for_next_match(self) -> None:
+        """Let the held message go. The new watch comes first, so that no later message passes unseen."""
+        self._undeliverable_count += 1
+        previous, self._watch = self._watch, replace(self._watch, id=new_watch_id(), after=0)
+        self._counts = WatchCounts()
+        with switch_must_respond():
+            self._switch.add_watch(self._watch)
+            self._switch.remove_watch(previous.id)

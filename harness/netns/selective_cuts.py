@@ -14,13 +14,18 @@ from cutheal.harness.topology import Edge
 _watch_ids = count(1)
 
 
+def new_watch_id() -> int:
+    """Return an ID that no other watch has."""
+    return next(_watch_ids)
+
+
 def make_watch(
     edges: Sequence[Edge], selector: Selector, port: int | None, *, cut: Cut | None = None
 ) -> Watch:
     """Return a watch with a new ID: for a cut or, without one, for a trigger."""
     pattern = selector.pattern
     return Watch(
-        id=next(_watch_ids),
+        id=new_watch_id(),
         edges=tuple(edges),
         port=port,
         pattern=None if pattern is None else pattern.pattern,

@@ -75,6 +75,8 @@ class Switch:
         self._loop.watch(device, READ, lambda _: self._read_packets(device))
         self.detach(device.host)
         self.table.add(device)
+        if self.inspector.watches:
+            self.inspector.include_new_hosts()
 
     def detach(self, host: str) -> None:
         """Close the device of a host, if it has one. Its namespace then ends with its last process."""

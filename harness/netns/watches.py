@@ -22,6 +22,7 @@ class Watch(Struct, frozen=True, kw_only=True):
     Args:
         id: A number that no other watch of the switch has.
         edges: The (source, target) pairs whose traffic is examined.
+        targets_of_any_host: What any host sends to one of these is examined too, even if it is new.
         port: If set, only connections to this server port are examined.
         pattern: The source of a regular expression, or None to match everything.
         flags: The flags of that expression.
@@ -34,6 +35,7 @@ class Watch(Struct, frozen=True, kw_only=True):
 
     id: int
     edges: tuple[Edge, ...]
+    targets_of_any_host: tuple[str, ...] = ()
     port: int | None = None
     pattern: bytes | None = None
     flags: int = 0

@@ -39,3 +39,36 @@ def test_the_report_and_the_bundle_show_a_triggered_kill(inner):
     [applied] = ReplayCase.read(schedule_file).applied
     assert [str(fault) for fault in applied.faults] == ["kill s1", "kill s2"]
     assert "killed when s1 logged" in schedule_file.with_name("report.html").read_text()
+
+
+def test_a_fault_that_never_started_cannot_pass_unnoticed(inner):
+    result = inner(
+        test="""
+        @pytest.fixture(scope="module")
+        def shared(cluster_factory_module):
+            return cluster_factory_module(nodes=1)
+
+        def test_hidden_by_an_expected_error(shared):
+            with pytest.raises(ConnectionError), shared.on_log("never logged").kill():
+                raise ConnectionError("for another reason")
+
+        def test_no_fault_was_chosen(shared):
+            shared.on_log("never armed")
+
+        def test_failed_anyway(shared):
+            with shared.on_log("not reached").kill():
+                raise ConnectionError
+
+        def test_is_not_blamed(shared):
+            pass
+        """
+    )
+    result.assert_outcomes(passed=3, failed=1, errors=2)
+    result.stdout.fnmatch_lines(
+        [
+            "*ERROR at teardown of test_hidden_by_an_expected_error*",
+            "*'never logged'*",
+            "*ERROR at teardown of test_no_fault_was_chosen*",
+            "*'never armed'*",
+        ]
+    )

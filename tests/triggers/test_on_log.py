@@ -1,9 +1,14 @@
 """Faults that wait for a log line, and how they are recorded."""
 
+import select
+import signal
+import socket
+import threading
+
 import pytest
 
 from cutheal import FaultNotApplied
-from tests.triggers.traffic import RECORDER, tell
+from tests.triggers.traffic import RECORDER, TIMEOUT_S, tell
 
 
 def test_the_node_that_logs_the_line_is_killed_and_is_ready_after_the_block(shared):
@@ -64,8 +69,8 @@ def test_a_line_that_never_came_is_an_error(shared):
         tell(shared["s1"], "something else")
 
 
-@pytest.mark.parametrize("line", ["stop", "something else"])
-def test_an_error_in_the_block_is_not_hidden_and_the_fault_ends(shared, line):
+@pytest.mark.parametrize(("line", "untested_count"), [("stop", 0), ("something else", 1)])
+def test_an_error_in_the_block_is_not_hidden_and_the_fault_ends(shared, line, untested_count):
     def fail_in_the_block():
         with shared.on_log("got stop").pause("s2"):
             tell(shared["s1"], line)
@@ -73,10 +78,47 @@ def test_an_error_in_the_block_is_not_hidden_and_the_fault_ends(shared, line):
 
     with pytest.raises(KeyError):
         fail_in_the_block()
+    assert shared["s2"].condition == "running"
+    assert len(shared._take_untested()) == untested_count
+
+
+def test_ctrl_c_while_the_block_waits_for_the_fault_to_start_still_ends_it(shared, mark):
+    s1 = shared["s1"]
+    fault = shared.on_log("got stop").pause()
+
+    def interrupt_the_heal(node):
+        if node.condition == "paused":
+            is_asked_to_stop, _, _ = select.select([fault._stop_read_fd], [], [], TIMEOUT_S)
+            assert is_asked_to_stop
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+    s1.watchers.append(interrupt_the_heal)
+    with socket.create_connection((s1.host, s1.port)) as client:
+        client.sendall(b"stop\n")
+        s1.log.wait_for("got stop", mark)
+        with pytest.raises(KeyboardInterrupt):
+            fault.heal()
+    s1.watchers.remove(interrupt_the_heal)
+    assert fault.has_started
+    assert s1.condition == "running"
+
+
+def test_a_duration_of_months_lasts_until_the_end_of_the_block(shared):
+    with shared.on_log("got stop").isolate(for_s=1e7) as fault:
+        tell(shared["s1"], "stop")
+        fault.wait()
+        assert not shared.links.no_faults_active()
     assert shared.links.no_faults_active()
 
 
-@pytest.mark.parametrize("arguments", [{"pattern": "("}, {"pattern": ""}, {"pattern": "x", "node": "s9"}])
+def test_a_trigger_without_a_fault_cannot_be_entered(shared):
+    with pytest.raises(TypeError, match="kill"), shared.on_log("snapshot"):
+        pass
+
+
+@pytest.mark.parametrize(
+    "arguments", [{"pattern": "("}, {"pattern": ""}, {"pattern": "elected|"}, {"pattern": "x", "node": "s9"}]
+)
 def test_invalid_arguments_are_refused_at_once(shared, arguments):
     with pytest.raises(ValueError, match=r"pattern|s9"):
         shared.on_log(**arguments)

@@ -1,5 +1,7 @@
 """A fault that waits for a message is active before the message is delivered."""
 
+import asyncio
+import re
 import socket
 
 import pytest
@@ -112,3 +114,77 @@ def test_a_fault_that_cannot_start_releases_the_message_and_raises(shared):
 def test_invalid_arguments_are_refused_at_once(shared, arguments):
     with pytest.raises(ValueError, match="expected"):
         shared.on_message("x", **arguments)
+
+
+def test_a_pattern_that_matches_the_empty_string_is_refused(shared):
+    with pytest.raises(ValueError, match="matching"):
+        shared.on_message(re.compile("COMMIT|"))
+
+
+def test_a_client_host_that_is_created_later_is_watched_too(shared, mark):
+    with shared.on_message("COMMIT").isolate() as fault, shared.host("late").enter():
+        client = socket.create_connection(("s1", shared["s1"].port))
+        client.sendall(b"COMMIT\n")
+        fault.wait()
+        assert received(shared["s1"], mark) == []
+    with client:
+        assert client.recv(100) == b"ok\n"
+
+
+def test_a_message_to_a_dead_node_is_no_event(shared, mark):
+    s1, s2 = shared.nodes
+    s2.kill()
+    with (
+        connect(shared, "s2", socket.SOCK_DGRAM) as to_dead,
+        connect(shared, "s1", socket.SOCK_DGRAM) as to_alive,
+        shared.on_message("vote").pause() as fault,
+    ):
+        to_dead.send(b"vote")
+        to_alive.send(b"vote")
+        fault.wait()
+        assert (fault.node, received(s1, mark)) == ("s1", [])
+    s2.restart()
+    s1.log.wait_for("got vote", mark)
+
+
+def test_a_message_is_held_until_the_faults_of_all_its_triggers_are_active(shared, mark):
+    s1, s2 = shared.nodes
+    with (
+        connect(shared) as client,
+        shared.on_message("COMMIT").pause(s2) as other_node,
+        shared.on_message("COMMIT").kill() as receiver,
+    ):
+        client.sendall(b"COMMIT\n")
+        other_node.wait()
+        receiver.wait()
+        assert (s1.condition, s2.condition) == ("killed", "paused")
+    assert s1.view().ready
+    assert received(s1, mark) == []
+
+
+def test_only_one_of_two_triggers_can_pause_the_same_node(shared):
+    with connect(shared) as client:
+        faults = [shared.on_message("COMMIT").pause() for _ in range(2)]
+        client.sendall(b"COMMIT\n")
+        errors = []
+        for fault in faults:
+            try:
+                fault.wait()
+            except FaultNotApplied as error:
+                errors.append(error)
+        for fault in faults:
+            fault.heal()
+        assert client.recv(100) == b"ok\n"
+    assert len(errors) == 1
+
+
+def test_a_fault_can_be_entered_and_awaited_in_a_coroutine(shared):
+    async def send_under_the_fault(client):
+        async with shared.on_message("COMMIT").pause() as fault:
+            client.sendall(b"COMMIT\n")
+            await asyncio.to_thread(fault.wait)
+            return shared["s1"].condition
+
+    with connect(shared) as client:
+        assert asyncio.run(send_under_the_fault(client)) == "paused"
+        assert client.recv(100) == b"ok\n"
