@@ -134,7 +134,10 @@ class FaultPhase:
             self.unconfirmed.pop(caused.finding.key, None)
 
     def _try_client(self, worker: Worker, client: tuple[str, str]) -> None:
-        """Timeouts and pools are properties of a client, so one call site answers for all."""
+        """Timeouts and pools are properties of a client, so one call site answers for all.
+
+        These few runs ignore the time budget, because missing advice would read as a clean result.
+        """
         tried = [planned for planned in self._sites_with(SiteStatus.TRIED) if planned.client == client]
         tried.sort(key=lambda planned: planned.candidates[0])
         questions = {AdviceKind.NO_TIMEOUT: SiteExperiments.try_timeout}
@@ -142,12 +145,12 @@ class FaultPhase:
             questions[AdviceKind.DEAD_CONNECTIONS] = SiteExperiments.try_dead_connections
         for kind, try_question in questions.items():
             for planned in tried[:ADVICE_SITES_MAX]:
-                is_answered = not self._has_time()
+                is_answered = False
                 with (
                     suppress(NotRepeatable),
                     self._experiments(worker, planned, self.sites[planned].test) as trial,
                 ):
-                    is_answered = is_answered or try_question(trial)
+                    is_answered = try_question(trial)
                     if run := trial.outcome.advice.get(kind):
                         self.advice.append(self._writer.advice(kind, run, planned.site.key, client[1]))
                 if is_answered:

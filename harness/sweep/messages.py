@@ -15,6 +15,8 @@ WORKER_VARIABLE = "CUTHEAL_SWEEP_WORKER"
 
 _LENGTH = struct.Struct("!I")
 
+Outcome = Literal["passed", "failed", "skipped", "not collected", "uses cutheal"]
+
 Incoming = TypeVar("Incoming")
 
 
@@ -97,12 +99,14 @@ class RunFinished(msgspec.Struct, frozen=True, tag=True):
         outcome: The outcome of setup and call. Teardown often fails only because a connection was reset.
         failures: The failures of all three phases.
         reports: pytest's reports as JSON, if they were requested.
+        has_failed_reset: Whether the reset hook raised after a fault, which may have broken its client.
 
     """
 
-    outcome: Literal["passed", "failed", "skipped", "not collected", "uses cutheal"]
+    outcome: Outcome
     failures: tuple[Failure, ...] = ()
     reports: tuple[str, ...] = ()
+    has_failed_reset: bool = False
 
 
 class ResetFailed(msgspec.Struct, frozen=True, tag=True):
@@ -117,9 +121,9 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
     Attributes:
         test: Its node ID.
         next_test: The test whose fixtures are kept. Without one, only session fixtures are kept.
-        resets_servers: Whether to call the project's reset hook first.
+        resets_servers: Whether to call the project's reset hook first, because the last process could not.
         is_reported: Whether the user sees this run. It then returns reports, and may enter the debugger.
-        has_fault: Whether a fault is armed. Only then are invocations numbered, to find the retrying frame.
+        has_fault: Whether a fault is armed. Invocations are then numbered, and the reset hook runs last.
 
     """
 

@@ -4,11 +4,11 @@ import threading
 
 from cutheal.clock import monotonic, monotonic_ns
 from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Project, call_site, is_sent_by_test, site_after_commit
+from cutheal.harness.sweep.call_sites import Location, Project, call_site, is_sent_by_test, site_after_commit
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
 from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
-from cutheal.harness.sweep.results import FaultKind, Server
+from cutheal.harness.sweep.results import CallSite, FaultKind, Server
 from cutheal.harness.sweep.runs import EndpointCall, Run, SentRequest
 from cutheal.harness.sweep.targets import Target
 from cutheal.harness.sweep.transactions import CommitTracker
@@ -40,6 +40,7 @@ class Recorder:
         self._started_ns = monotonic_ns()
         self._body_started_at: float | None = None
         self._endpoint: tuple[EndpointCall, CommitTracker] | None = None
+        self._origins: dict[object, tuple[tuple[Location, ...], CallSite | None]] = {}
         self._matches = 0
         self._endless_samples = 0
         self._is_released = False
@@ -118,23 +119,32 @@ class Recorder:
         if self._body_started_at is None:
             self.run.requests_outside_body += 1
             return None
-        stack = tuple(self._project.locate(*frame) for frame in record.stack)
-        request = SentRequest(record, stack, site=None)
+        request = SentRequest(record, *self._origin_of(record))
         self.run.requests.append(request)
-        if record.effect <= CommandEffect.HANDSHAKE:
-            return request
-        server = server_of(record.protocol, record.connection.server)
-        if self._endpoint is None:
-            request.site = None if is_sent_by_test(stack) else call_site(server, record.label, stack, None)
+        if request.site is None or self._endpoint is None:
             return request
         call, tracker = self._endpoint
         self._pooled_connections.add(record.connection.id)
-        request.endpoint, request.site = call, call_site(server, record.label, stack, call.name)
+        request.endpoint = call
         if tracker.add(record):
             writes = dict.fromkeys(write for commit in call.commits for write in commit)
             request.after_commit = site_after_commit(request.site, call.name, list(writes))
         request.commits_before = len(call.commits)
         return request
+
+    def _origin_of(self, record: Request) -> tuple[tuple[Location, ...], CallSite | None]:
+        """Return a request's stack and site. Loops send thousands of requests from the same place."""
+        endpoint = self._endpoint[0].name if self._endpoint else None
+        key = (record.stack, record.label, record.effect, record.connection.server, endpoint)
+        if key not in self._origins:
+            stack = tuple(self._project.locate(*frame) for frame in record.stack)
+            site = None
+            if record.effect > CommandEffect.HANDSHAKE and (endpoint or not is_sent_by_test(stack)):
+                site = call_site(
+                    server_of(record.protocol, record.connection.server), record.label, stack, endpoint
+                )
+            self._origins[key] = stack, site
+        return self._origins[key]
 
     def _close_pooled_connections(self) -> None:
         """Close the idle connections that have outlived a test or an endpoint call, as a server would."""

@@ -2,10 +2,11 @@
 
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import Literal
 
 from cutheal.harness.sweep.call_sites import Location
 from cutheal.harness.sweep.interception.records import Request
-from cutheal.harness.sweep.messages import Failure
+from cutheal.harness.sweep.messages import Failure, Outcome
 from cutheal.harness.sweep.results import CallSite, FaultKind
 
 Commit = tuple[str, ...]
@@ -70,7 +71,7 @@ class Run:
 
     test: str
     fault: FaultKind | None = None
-    outcome: str = "crashed"
+    outcome: Outcome | Literal["hung", "crashed"] = "crashed"
     failures: tuple[Failure, ...] = ()
     reports: tuple[str, ...] = ()
     requests: list[SentRequest] = field(default_factory=list)

@@ -182,8 +182,8 @@ class Worker:
         finally:
             run = recorder.finish()
         self._is_new = False
-        self._needs_reset = target is not None or self._is_busy
-        if self._is_busy:
+        self._needs_reset |= self._is_busy
+        if self._needs_reset:
             self.stop()
         return run
 
@@ -200,7 +200,7 @@ class Worker:
             if isinstance(message, messages.RunFinished):
                 run = recorder.run
                 run.outcome, run.failures, run.reports = message.outcome, message.failures, message.reports
-                self._is_busy = False
+                self._is_busy, self._needs_reset = False, message.has_failed_reset
                 return
             if isinstance(message, messages.ResetFailed):
                 self._is_busy = False

@@ -25,3 +25,9 @@ def shop_postgresql_port() -> Iterator[int]:
 def shop(tmp_path: Path, shop_redis_port: int) -> SampleProject:
     """A copy of the sample project that has Redis, but no PostgreSQL."""
     return SampleProject(tmp_path, shop_redis_port)
+
+
+@pytest.fixture
+def sql_shop(tmp_path: Path, shop_redis_port: int, shop_postgresql_port: int) -> SampleProject:
+    """A copy of the sample project that has both servers."""
+    return SampleProject(tmp_path, shop_redis_port, shop_postgresql_port)

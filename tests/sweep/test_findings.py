@@ -7,11 +7,6 @@ from tests.sweep.sample_project import PytestRun, SampleProject
 pytestmark = pytest.mark.takes_long
 
 
-@pytest.fixture
-def sql_shop(tmp_path, shop_redis_port: int, shop_postgresql_port: int) -> SampleProject:
-    return SampleProject(tmp_path, shop_redis_port, shop_postgresql_port)
-
-
 @pytest.fixture(scope="module")
 def stock_sweep(tmp_path_factory: pytest.TempPathFactory, shop_redis_port: int) -> PytestRun:
     return SampleProject(tmp_path_factory.mktemp("stock"), shop_redis_port).sweep("checks/stock_checks.py")

@@ -1,5 +1,8 @@
 """`--cutheal-fault` and the `sweep_fault` mark, which run a test with one fault."""
 
+import re
+from pathlib import Path
+
 import pytest
 
 from tests.sweep.sample_project import PytestRun, SampleProject
@@ -91,22 +94,23 @@ EXPECTED_OUTCOMES = {
 def outcomes(run: PytestRun) -> dict[str, str]:
     """Parse the lines of `-v`, with or without xdist."""
     found = {}
-    for words in (line.split() for line in run.output.partition("= ERRORS =")[0].splitlines()):
+    for words in (line.split() for line in re.split("= (?:ERRORS|FAILURES) =", run.output)[0].splitlines()):
         tests = [word.partition("::")[2] for word in words if word.startswith(f"{PINNED}::")]
         found |= {test: word for test in tests for word in words if word in EXPECTED_OUTCOMES.values()}
     return found
 
 
-@pytest.mark.parametrize("arguments", [[], ["-n1"]])
+@pytest.mark.parametrize("arguments", [[], pytest.param(["-n1"], marks=pytest.mark.slow)])
 def test_a_marked_test_passes_only_if_its_fault_fires_and_does_no_harm(
     shop: SampleProject, arguments: list[str]
 ) -> None:
-    with open("/proc/self/status") as status:  # noqa: PTH123
-        shop.environment["FILTERS_OF_PARENT"] = status.read().partition("Seccomp_filters:")[2].split()[0]
+    status = Path("/proc/self/status").read_text()
+    shop.environment["FILTERS_OF_PARENT"] = status.partition("Seccomp_filters:")[2].split()[0]
     shop.write(PINNED, MARKED_TESTS)
     assert outcomes(shop.pytest(PINNED, "-v", *arguments)) == EXPECTED_OUTCOMES
 
 
+@pytest.mark.slow
 def test_a_finding_can_be_repeated_debugged_and_pinned_until_it_is_fixed(shop: SampleProject) -> None:
     test = "checks/stock_checks.py::test_buggy_lock"
     finding = shop.sweep(test, "-o", "xfail_strict=true").finding_in("test_buggy_lock")
@@ -128,3 +132,45 @@ def test_a_fault_id_that_the_test_does_not_reach_fails_it(shop: SampleProject) -
     run = shop.pytest("checks/stock_checks.py::test_correct_lock", "--cutheal-fault=0123456782")
     assert run.exit_code == 1
     assert "never fired" in run.output
+
+
+WEB_TESTS = """
+import pytest
+import shop.django_app
+from django.db import connection
+from django.test import Client
+from shop import flask_app, starlette_app
+from starlette.testclient import TestClient
+
+@pytest.fixture(params=["django", "flask", "starlette"])
+def client(request):
+    yield {
+        "django": Client(raise_request_exception=False),
+        "flask": flask_app.app.test_client(),
+        "starlette": TestClient(starlette_app.app, raise_server_exceptions=False),
+    }[request.param]
+    connection.close()
+
+@pytest.mark.parametrize("twin", ["buggy", "correct"])
+@pytest.mark.sweep_fault("lose_request", request="INSERT order_lines", ignore_writes=["INSERT visits"])
+def test_order(client, twin):
+    client.post(f"/{twin}/orders/ann")
+
+@pytest.mark.parametrize("twin", ["buggy", "correct"])
+@pytest.mark.sweep_fault("lose_request")
+def test_login(client, twin):
+    client.post(f"/{twin}/login/ann")
+"""
+
+
+def test_a_marked_test_without_assertions_fails_on_a_partial_write_or_a_4xx_status(
+    sql_shop: SampleProject,
+) -> None:
+    for framework in ("django", "flask", "starlette"):
+        pytest.importorskip(framework)
+    sql_shop.write(PINNED, WEB_TESTS)
+    run = sql_shop.pytest(PINNED, "-v")
+    found = outcomes(run)
+    assert len(found) == 12
+    assert found == {test: "FAILED" if "buggy" in test else "PASSED" for test in found}
+    assert "never fired" not in run.output

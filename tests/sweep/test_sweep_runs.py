@@ -79,6 +79,7 @@ def test_a_sweep_without_call_sites_is_an_error_that_says_why(
     run = shop.sweep(OWN)
     assert run.exit_code == 3
     assert reason in run.output
+    assert run.report["sites"] == []  # An earlier sweep's report does not stay behind.
 
 
 def test_session_fixtures_are_set_up_once_and_torn_down(shop: SampleProject) -> None:
@@ -169,7 +170,8 @@ def test_the_reset_hook_removes_what_a_fault_has_left(shop: SampleProject) -> No
     assert shop.sweep(OWN).finding_in("test_a")["kind"] == "unsafe_retry"
     shop.write("checks/conftest.py", "")
     without_hook = shop.sweep(OWN)
-    assert (without_hook.findings, without_hook.exit_code) == ([], 3)
+    assert (without_hook.statuses, without_hook.exit_code) == (["not_repeatable"], 3)
+    assert len(without_hook.report["unconfirmed"]) == 1
 
 
 def test_a_reset_hook_that_fails_ends_the_sweep(shop: SampleProject) -> None:
@@ -180,6 +182,11 @@ def test_a_reset_hook_that_fails_ends_the_sweep(shop: SampleProject) -> None:
     run = shop.sweep(OWN)
     assert run.exit_code == 3
     assert "no such table" in run.output
+
+
+def test_help_starts_no_sweep(shop: SampleProject) -> None:
+    run = shop.sweep("--help")
+    assert (run.exit_code, run.report) == (0, None)
 
 
 def test_sites_beyond_the_time_budget_are_listed_as_untried(shop: SampleProject) -> None:
