@@ -144,17 +144,20 @@ class FaultPhase:
         if client[1] != "django":  # Django checks its connections between requests, but not under test.
             questions[AdviceKind.DEAD_CONNECTIONS] = SiteExperiments.try_dead_connections
         for kind, try_question in questions.items():
-            for planned in tried[:ADVICE_SITES_MAX]:
-                is_answered = False
+            untried = tried
+            for _ in range(ADVICE_SITES_MAX):
+                if not untried:
+                    break
+                planned, *untried = untried
                 with (
                     suppress(NotRepeatable),
                     self._experiments(worker, planned, self.sites[planned].test) as trial,
                 ):
-                    is_answered = try_question(trial)
+                    if try_question(trial):  # The client of another server may have other settings.
+                        untried = [other for other in untried if other.site.server != planned.site.server]
                     if run := trial.outcome.advice.get(kind):
                         self.advice.append(self._writer.advice(kind, run, planned.site.key, client[1]))
-                if is_answered:
-                    break
+                        break
 
     @contextmanager
     def _experiments(

@@ -46,7 +46,7 @@ class PlannedSite:
     """A call site of the reference run.
 
     Attributes:
-        client: The server's address and the library that talks to it.
+        client: The protocol and the library that speaks it. Tests may start a server on a new port each time.
         urgency: Sites with a lower value are tried first, in case the time budget runs out.
 
     """
@@ -105,7 +105,7 @@ class Plan:
     def _add_request(self, run: Run, request: SentRequest, site: CallSite, *, is_first: bool) -> None:
         is_after_commit = site is request.after_commit
         if site.key not in self._sites:
-            client = (site.server.address, client_library(request.stack))
+            client = (site.server.protocol, client_library(request.stack))
             urgency = 0 if is_after_commit else _urgency(request)
             self._sites[site.key] = PlannedSite(site, client, urgency, is_after_commit)
         planned = self._sites[site.key]

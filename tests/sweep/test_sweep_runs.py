@@ -210,12 +210,13 @@ def test_parallel_workers_pose_as_xdist_workers(shop: SampleProject) -> None:
         """
         import os, pathlib, pytest
         @pytest.fixture(autouse=True)
-        def note_worker(worker_id):
+        def note_worker(worker_id, tmp_path):
             assert worker_id == os.environ["PYTEST_XDIST_WORKER"]
+            assert worker_id in str(tmp_path)
             pathlib.Path(worker_id).touch()
         """,
     )
-    run = shop.sweep("checks/stock_checks.py", "-n2")
+    run = shop.sweep("checks/stock_checks.py", "-n2", "--basetemp=scratch")
     assert (len(run.findings), set(run.statuses)) == (6, {"tried"})
     assert sorted(path.name for path in shop.path.glob("gw*")) == ["gw0", "gw1"]
 
