@@ -9,7 +9,6 @@ import os
 import re
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 from typing import NamedTuple
 
 from cutheal.harness.forwarding.event_loop import EventLoop
@@ -72,10 +71,15 @@ class StackDumps:
         while self._current is None and self._waiting:
             sender = self._waiting.popleft()
             os.ftruncate(self._descriptor, 0)
-            with suppress(OSError):
-                if sender.call.is_waiting():
-                    syscall("tgkill", sender.pid, sender.call.thread_id, STACK_DUMP_SIGNAL)
-                    self._restart(sender)
+            if not sender.call.is_waiting():
+                continue
+            try:
+                syscall("tgkill", sender.pid, sender.call.thread_id, STACK_DUMP_SIGNAL)
+            except OSError:
+                sender.on_stack([])
+                sender.call.proceed()
+            else:
+                self._restart(sender)
 
     def _restart(self, sender: _Sender) -> None:
         def give_up() -> None:
