@@ -149,6 +149,24 @@ def test_file_descriptors_pass_through_a_proxied_unix_socket(clients):
     assert counts(clients.interceptor) == [(1, 0)]
 
 
+def test_descriptors_are_not_merged_while_the_server_does_not_read(clients):
+    lines = clients.run("""
+        server = socket.create_server("s", family=socket.AF_UNIX)
+        client = socket.socket(socket.AF_UNIX)
+        client.connect("s")
+        receiver, _ = server.accept()
+        filler_bytes = client.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) * 3 // 2
+        client.sendall(bytes(filler_bytes))
+        for _ in range(3):
+            socket.send_fds(client, [b"x"], [0] * 200)
+        client.close()
+        while (message := socket.recv_fds(receiver, 1_000_000, 253))[0]:
+            if message[1]:
+                print(len(message[1]))
+    """)
+    assert lines == ["200"] * 3
+
+
 def test_datagrams_and_multiprocessing_are_left_alone(clients):
     lines = clients.run("""
         import multiprocessing
