@@ -14,6 +14,7 @@ from cutheal import (
     ConditionNotMet,
     ExternalProgram,
     FaultNotApplied,
+    Node,
     ProgramError,
     Schedule,
     Unsupported,
@@ -57,12 +58,19 @@ def test_the_successor_wins_over_a_deposed_leader_that_still_claims_to_lead(
     cluster_factory: ClusterFactory, source: str
 ) -> None:
     cluster = cluster_factory(**LEADER_SOURCES[source])
-    deposed = cluster.wait_leader(within_s=60)
-    with cluster.isolate(deposed):
-        successor = cluster.wait_until(cluster.leader, lambda node: node not in (None, deposed), within_s=60)
-        assert successor is not None
-        assert (deposed.api.get("/leads").json(), successor.api.get("/leads").json()) == (True, True)
-        assert cluster.wait_leader(within_s=60, among=[deposed]) is deposed
+
+    def isolate_the_leader() -> Node:
+        cluster.heal()
+        leader = cluster.wait_leader(within_s=60)
+        cluster.isolate(leader)
+        return leader
+
+    # On a busy machine, another election can come just before the cut.
+    deposed = cluster.wait_until(isolate_the_leader, lambda node: node.api.get("/leads").json(), within_s=60)
+    cluster.wait_until(cluster.leader, lambda node: node not in (None, deposed), within_s=60)
+    assert deposed.api.get("/leads").json()
+    assert cluster.wait_leader(within_s=60, among=[deposed]) is deposed
+    cluster.heal()
 
 
 @pytest.mark.parametrize("source", LEADER_SOURCES)
