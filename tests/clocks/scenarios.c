@@ -123,9 +123,9 @@ static void stop_during_epoll_wait(void) {
     if (blocked_tid == 0) {
         struct epoll_event event;
         prctl(PR_SET_PDEATHSIG, SIGKILL);
-        _exit(epoll_wait(epoll_create1(0), &event, 1, 1000000000) == -1 && errno == EINTR ? 0 : 1);
+        _exit(epoll_pwait(epoll_create1(0), &event, 1, 1000000000, NULL) == -1 && errno == EINTR ? 0 : 1);
     }
-    wait_until_blocked(&blocked_tid, SYS_epoll_wait);
+    wait_until_blocked(&blocked_tid, SYS_epoll_pwait);
     kill(blocked_tid, SIGSTOP);
     assert(waitpid(blocked_tid, &status, WUNTRACED) == blocked_tid && WIFSTOPPED(status));
     kill(blocked_tid, SIGCONT);
