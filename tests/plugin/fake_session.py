@@ -70,7 +70,7 @@ class Node(str):  # noqa: SLOT000 - there are only a few instances
     plan = SimpleNamespace(stage_path="/nonexistent")
 
     @property
-    def _condition_labels(self):
+    def _causes(self):
         return {}
 
     @property
