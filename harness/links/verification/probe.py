@@ -128,7 +128,11 @@ class Probe:
     @property
     def _hit_idle_timeout(self) -> bool:
         """Whether the target probably closed the connection as idle just when the probe used it."""
-        may_idle = self.existing or self.exchange.protocol.closes_when_idle
+        closes_when_idle = self.exchange.protocol.closes_when_idle
+        if self.expected.reply is StepOutcome.SILENT:
+            # On a stalled machine, the silence window can outlast the target's idle timeout.
+            return closes_when_idle and self._is_closed
+        may_idle = self.existing or closes_when_idle
         expects_reply = self.expected.reply in (StepOutcome.OK, StepOutcome.LATE)
         return may_idle and expects_reply and self._is_closed and not self._closed_during_delay
 
