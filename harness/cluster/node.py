@@ -439,6 +439,6 @@ class Node(NodeBase):
             timeouts.real_s(boot_timeout_s(self._program, timeouts.time_scale)),
             describe=lambda view: describe(view) + boot_timeout_hint(program),
             interrupt=self.process.raise_if_dead,
-            stretch=timeouts.stretch,
+            stalled_s_since=timeouts.stalled_s_since,
         )
         self._adopt_container_port()

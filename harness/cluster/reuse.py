@@ -75,8 +75,8 @@ class ClusterPool:
         They are accelerated only after one cluster has started quickly. A CPU-bound start would take as long
         as ever, while the nodes' timeouts would expire sooner.
         """
-        if AGING.target is not None:  # A replay uses the speed of the run that failed.
-            return AGING.target.speed if AGING.target.speed > 1 else None
+        if AGING.age_to_reproduce is not None:  # A replay uses the speed of the run that failed.
+            return AGING.age_to_reproduce.speed if AGING.age_to_reproduce.speed > 1 else None
         may_accelerate = (
             self._accepts_unreset_cluster and time_scale == 1 and self._fast_start_marker.exists()
         )
@@ -100,7 +100,7 @@ class ClusterPool:
             obstacle: str | None
             if pooled is None:
                 obstacle = "it never became ready"
-            elif self._slots.has_waiters and AGING.target is None:
+            elif self._slots.has_waiters and AGING.age_to_reproduce is None:
                 obstacle = "other workers are waiting for slots"
             else:
                 obstacle = pooled.reset.prepare_for_reuse(self.mode)

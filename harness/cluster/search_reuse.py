@@ -90,10 +90,10 @@ class SearchReuse:
         """Waiting longer than this would be slower than starting a new cluster."""
         self._snapshot_dir = deployment.directory / "first-data"
         self._earlier = _EARLIER_RUNS[deployment] = []
-        if AGING.target is None:
+        if AGING.age_to_reproduce is None:
             needs_snapshot = boot_real_s > SLOW_START_REAL_S
         else:
-            needs_snapshot = any(run.restored for run in AGING.target.earlier)
+            needs_snapshot = any(run.restored for run in AGING.age_to_reproduce.earlier)
         self._why_no_snapshot = self._take_snapshot() if needs_snapshot else "a new cluster starts as quickly"
 
     def prepare_for_reuse(self, mode: ReuseMode) -> str | None:
@@ -103,7 +103,7 @@ class SearchReuse:
             NodeDied: A node has exited unexpectedly, which is a failure of the previous test.
         """
         Waits(self._deployment).check_alive_now()
-        planned = None if AGING.target is None else AGING.target.earlier
+        planned = None if AGING.age_to_reproduce is None else AGING.age_to_reproduce.earlier
         uses = len(self._earlier) + 1
         max_uses = MAX_USES if planned is None else len(planned) + 1
         try:

@@ -1,5 +1,11 @@
 """The resources that all clusters of one pytest worker or command share: launcher, proxies, ports and slots.
 
+`Session.cluster` takes an idle cluster from the pool if one fits. Otherwise it waits for CPU slots, creates
+the network, starts the nodes, and waits until they are ready and their links are verified.
+
+A cluster runs in one of two kinds of time. In namespace mode with a `speed`, the nodes' clocks are dilated by
+that factor. Otherwise the clocks are real, and `time_scale` shortens the durations that a test names.
+
 A launcher or proxy backend that has died is replaced before the next cluster starts. Nothing outlives the
 process that created the session, because the launcher cleans up when that process exits.
 """
@@ -110,27 +116,27 @@ class Session:
         self.reuse = ClusterPool(self._slots, options.run_directory / FAST_START_MARKER)
         self._canary = Canary()
         self._canary_lock = Lock()
-        self._launcher, self._links = self._start_helpers()
-        run_directories.sweep(options.run_directory.parent)
+        self._launcher, self._proxy_backend = self._start_helpers()
+        run_directories.remove_stale(options.run_directory.parent)
 
     @property
     def link_server(self) -> ToxiproxyApi:
         """The client of the proxy backend, which has its `backend`, `version` and `api_address`."""
-        return self._links.api
+        return self._proxy_backend.api
 
     @property
     def link_backend(self) -> Backend:
         """The proxy backend that was chosen, and the reason for that choice."""
-        return self._links.backend
+        return self._proxy_backend.backend
 
     @property
     def slots_capacity(self) -> int:
         """The number of slots, or node processes, that this machine can run at the session's time scale."""
         return capacity_for(usable_cores(), self.options.time_scale)
 
-    def stalled_s_since(self, monotonic: float) -> float:
+    def stalled_s_since(self, monotonic_s: float) -> float:
         """Return the wall-clock seconds for which this machine has stalled since a CLOCK_MONOTONIC time."""
-        return self._canary.stretch(monotonic)
+        return self._canary.stalled_s_since(monotonic_s)
 
     def time_scale(self, spec: ClusterSpec) -> float:
         """Return the wall-clock seconds per scaled second that a cluster would have if it started now."""
@@ -144,8 +150,8 @@ class Session:
         *,
         owner: str,
         on_wait: Callable[[str], None] = lambda _: None,
-        on_made: Callable[[Cluster], None] | None = None,
-        on_took: Callable[[str, float], None] = lambda _phase, _real_s: None,
+        on_created: Callable[[Cluster], None] | None = None,
+        on_phase_timed: Callable[[str, float], None] = lambda _phase, _real_s: None,
         on_progress: Callable[[str], None] = print,
     ) -> Cluster:
         """Start a cluster, or reuse an idle one. Return it when it is ready and its links are verified.
@@ -154,9 +160,9 @@ class Session:
             spec: The cluster to start.
             owner: The user of the cluster, such as a test's ID.
             on_wait: Receives a message after a second of waiting for slots, and whenever that time doubles.
-            on_made: Receives the cluster before it is ready, and must close it. This lets the caller inspect
-                a cluster that fails to start. Without it, such a cluster is closed here.
-            on_took: Receives the wall-clock duration of each phase: `slots` and `boot`, or `reuse`.
+            on_created: Receives the cluster before it is ready, and must close it. This lets the caller
+                inspect a cluster that fails to start. Without it, such a cluster is closed here.
+            on_phase_timed: Receives the wall-clock duration of each phase: `slots` and `boot`, or `reuse`.
             on_progress: Receives messages about downloads, such as of an image, and about a slow start.
 
         Raises:
@@ -172,9 +178,9 @@ class Session:
             pooled.deployment.seed = self._next_seed(owner)
             cluster = Cluster(pooled.deployment, pooled.release.close, pooled.mode, pooled.keys)
             self.reuse.register(cluster, pooled)
-            on_took("reuse", monotonic() - start)
-            if on_made is not None:
-                on_made(cluster)
+            on_phase_timed("reuse", monotonic() - start)
+            if on_created is not None:
+                on_created(cluster)
             return cluster
         if speed > 1 and (problem := dilation_problem()):
             raise Unsupported(f"speed={speed:g}: {problem}")
@@ -184,15 +190,15 @@ class Session:
         start = monotonic()
         with ExitStack() as undo:
             slots = self._slots_for(spec, time_scale)
-            undo.enter_context(self._slots.take(slots, who=owner, on_wait=on_wait))
-            on_took("slots", monotonic() - start)
+            undo.enter_context(self._slots.take(slots, owner=owner, on_wait=on_wait))
+            on_phase_timed("slots", monotonic() - start)
             start = monotonic()
             deployment = self._deploy(spec, owner, on_progress, undo)
             release = undo.pop_all()
             mode, keys = self._run_mode(deployment), CheckedKeys()
             cluster = Cluster(deployment, release.close, mode, keys)
-        if on_made is not None:
-            on_made(cluster)
+        if on_created is not None:
+            on_created(cluster)
         try:
             views = cluster.wait_ready(within_s=boot_timeout_s(spec.program, time_scale))
             if self.options.strict:
@@ -200,13 +206,13 @@ class Session:
             cluster.links.verify(answered=self_verified_links(deployment))
             cluster.ready_since = monotonic()
         except BaseException:
-            if on_made is None:
+            if on_created is None:
                 cluster.close()
             raise
         reset = self.reuse.choose_reset(deployment, views, monotonic() - start, keys)
         pooled = PooledCluster(deployment=deployment, reset=reset, mode=mode, keys=keys, release=release)
         self.reuse.register(cluster, pooled)
-        on_took("boot", monotonic() - start)
+        on_phase_timed("boot", monotonic() - start)
         return cluster
 
     def revive(self) -> str | None:
@@ -224,7 +230,7 @@ class Session:
         """Return one line for each process, connection, proxy or port that a closed cluster left behind."""
         if not self._launcher.is_alive:
             return []
-        expected_pids = {self._links.process.pid}
+        expected_pids = {self._proxy_backend.process.pid}
         for deployment in self._deployments.values():
             expected_pids.update(deployment.pids)
         processes = [process for process in self._launcher.processes if process.pid not in expected_pids]
@@ -233,7 +239,9 @@ class Session:
         lines += [f"connection to {address}, which is gone" for address in stale_addresses]
         if not self._deployments:
             lines += [
-                f"proxy {name}" for name in self._links.api.proxies() if _CLUSTER_PROXY_NAME.match(name)
+                f"proxy {name}"
+                for name in self._proxy_backend.api.proxies()
+                if _CLUSTER_PROXY_NAME.match(name)
             ]
             api_address = self.link_server.api_address
             lines += [
@@ -248,7 +256,7 @@ class Session:
         """
         self._close_clusters()
         self._canary.stop()
-        self._links.api.close()
+        self._proxy_backend.api.close()
         if self.options.keep:
             run_directories.keep(self.options.run_directory)
         else:
@@ -283,19 +291,19 @@ class Session:
         except LauncherDied as died:
             cause = str(died)
         self._close_clusters()
-        self._links.api.close()
+        self._proxy_backend.api.close()
         self._launcher.close()
         self._ports.close()
         self._ports = Reservations()
-        self._launcher, self._links = self._start_helpers()
+        self._launcher, self._proxy_backend = self._start_helpers()
         return f"{cause}; a new one was started"
 
     def _revive_proxy_backend(self) -> str | None:
         try:
-            self._links.api.proxies()
+            self._proxy_backend.api.proxies()
         except LinkServerDied as died:
-            cause = self._links.exit_status() or died
-            self._links.replace()
+            cause = self._proxy_backend.exit_status() or died
+            self._proxy_backend.replace()
             message = f"the proxy backend died: {cause}; it was replaced"
             if self._deployments:
                 message += f" and the links of {len(self._deployments)} cluster(s) restored"
@@ -315,7 +323,7 @@ class Session:
         __tracebackhide__ = True
         name = f"k{next(self._cluster_numbers)}"
         directory = self.options.directory / name
-        slots = ExtraSlots(self._slots, nodes=spec.nodes_max, per_node=spec.slots_per_node, who=owner)
+        slots = ExtraSlots(self._slots, nodes=spec.nodes_max, per_node=spec.slots_per_node, owner=owner)
         undo.callback(slots.close)
         seed = self._next_seed(owner)
         deployment = Deployment(
@@ -349,12 +357,12 @@ class Session:
                 Hosts(self._launcher, self._ports, directory, seed, time, names), spec.program
             )
         return LinkNetwork(
-            self._links,
+            self._proxy_backend,
             spec.program,
             directory=directory,
             secret=cluster_secret(seed),
             cp=spec.cp,
-            is_heard=self.options.node_log_level == "debug",
+            records_messages=self.options.node_log_level == "debug",
         )
 
     def _close_clusters(self) -> None:
@@ -380,6 +388,7 @@ class Session:
                 self._canary.stop()
 
     def _run_mode(self, deployment: Deployment) -> RunMode:
+        # The speedup is only what a search adds. If the user asked for a speed, that is the normal speed.
         is_speed_requested = deployment.spec.speed is not None or self.options.speed is not None
         return RunMode(strict=self.options.strict, speedup=1.0 if is_speed_requested else deployment.speed)
 

@@ -1,4 +1,7 @@
-"""The deadline for a node's start, and the messages about a start that is slow or has timed out."""
+"""The deadline for a node's start, and the messages about a start that is slow or has timed out.
+
+A readiness check yields a `View` of the node's state, or a string that says why the node did not respond.
+"""
 
 from collections.abc import Callable
 

@@ -370,7 +370,7 @@ class Waits:
                 poll_real_s,
                 describe,
                 interrupt=self.check_alive,
-                stretch=timeouts.stretch,
+                stalled_s_since=timeouts.stalled_s_since,
             )
         except WaitTimeout as timeout:
             for node in self._roster.nodes:

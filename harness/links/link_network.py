@@ -74,7 +74,7 @@ class LinkNetwork(Links):
         directory: Path,
         secret: str,
         cp: bool,
-        is_heard: bool,
+        records_messages: bool,
     ) -> None:
         targets = Targets(
             lambda name: protocol.probing_of(program_of(program, name)), secret, program.boot_real_s or 0.0
@@ -89,7 +89,7 @@ class LinkNetwork(Links):
         self._monitors_bypasses = not isinstance(program, Nodecore) and can_identify_clients()
         """nodecore always uses its links, so it needs no monitoring."""
         self._has_advertised_addresses = self._monitors_bypasses and protocol.advertises_proxy(program)
-        self._records_messages = self._monitors_bypasses and is_heard
+        self._records_messages = self._monitors_bypasses and records_messages
         self._ports: dict[str, Ports] = {}
         self._recording_addresses: dict[Edge, str] = {}
         """If messages are recorded, the address of the recording proxy in front of each peer link."""

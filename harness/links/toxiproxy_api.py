@@ -248,7 +248,10 @@ class ToxiproxyApi:
             raise LinkServerDied(f"{self._description} timed out on {call} after 25 s")
         if not 200 <= status < 300:
             raise LinkServerRefused(str(call), status, _error_message(body))
-        return msgspec.json.decode(body) if body else None
+        try:
+            return msgspec.json.decode(body) if body else None
+        except msgspec.DecodeError:
+            raise LinkServerDied(f"{self._description} did not respond to {call} with JSON") from None
 
 
 def _require_object(response: object) -> dict[str, Any]:

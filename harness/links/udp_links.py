@@ -68,7 +68,7 @@ class UdpLinks:
         with self._lock:
             self._links[name] = replace(self._links[name], upstream=address)
             self._can_respond[name] = can_respond
-            self._control.request(do="lead", link=name, to=address)
+            self._control.request(do="set_upstream", link=name, to=address)
             self._send_drop_rules()
 
     def remove(self, endpoint: str) -> None:
@@ -86,7 +86,7 @@ class UdpLinks:
             self._control = control
             for link in self._links.values():
                 control.request(do="open", link=link.name, listen=link.listen)
-                control.request(do="lead", link=link.name, to=link.upstream)
+                control.request(do="set_upstream", link=link.name, to=link.upstream)
             self._send_drop_rules()
 
     def on_loss(self, edges_lost: frozenset[Edge]) -> None:
@@ -126,7 +126,7 @@ class UdpLinks:
     def _send_drop_rules(self) -> None:
         requests = [name for name, link in self._links.items() if self._drops_requests(link)]
         replies = [name for name, link in self._links.items() if self._drops_replies(link)]
-        self._control.request(do="lose", requests=requests, replies=replies)
+        self._control.request(do="set_drops", requests=requests, replies=replies)
 
     def _drops_requests(self, link: Link) -> bool:
         return (link.source, link.target) in self._lost_edges

@@ -43,9 +43,9 @@ class UdpRelay:
                 link = _RelayedLink(self._loop, command["listen"])
                 self._links[command["link"]] = link
                 return {"listen": link.listen}
-            case "lead":  # set the upstream
+            case "set_upstream":
                 self._links[command["link"]].set_upstream(socket_address(command["to"]))
-            case "lose":  # set which links drop datagrams
+            case "set_drops":
                 for name, link in self._links.items():
                     link.drops_requests = name in command["requests"]
                     link.drops_replies = name in command["replies"]
@@ -55,7 +55,7 @@ class UdpRelay:
             case "status":  # report the configuration
                 return {name: [link.drops_requests, link.drops_replies] for name, link in self._links.items()}
             case unknown:
-                raise ValueError(f"expected the command open, lead, lose, close or status, got {unknown!r}")
+                raise ValueError(f"expected open, set_upstream, set_drops, close or status, got {unknown!r}")
         return {}
 
 

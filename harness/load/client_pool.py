@@ -6,7 +6,7 @@ stops the load, and is raised again in the thread that started it.
 
 import math
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import chain, takewhile
 
 from cutheal.clock import monotonic
@@ -93,12 +93,15 @@ class ClientPool:
         )
         for scheduled_at in schedule:
             if self._stopping.wait(max(0.0, scheduled_at - monotonic())):
-                # After a bug in the operation there is no stop time yet, and nothing counts as overdue.
-                remaining = chain([scheduled_at], schedule)
-                overdue = takewhile(lambda moment: moment < self._stopped_at < math.inf, remaining)
-                self._unsent_by_client.append(sum(1 for _ in overdue))
+                self._unsent_by_client.append(self._count_overdue(chain([scheduled_at], schedule)))
                 return
             self._call(client, scheduled_at)
+
+    def _count_overdue(self, scheduled_times: Iterable[float]) -> int:
+        """Return how many of these requests were due before the load stopped."""
+        if self._stopped_at == math.inf:  # A bug in the operation ended the load, so it has no stop time.
+            return 0
+        return sum(1 for _ in takewhile(lambda moment: moment < self._stopped_at, scheduled_times))
 
     def _run_closed_loop(self, client: LoadClient) -> None:
         self._stopping.wait(max(0.0, self._writer.begin - monotonic()))

@@ -102,7 +102,7 @@ class SampleWriter:
             "from_real_s": round(since - self.begin, 6),
             "to_real_s": round(now - self.begin, 6),
             "stall_worst_ms": round(self._canary.worst_since(since) * self._speed * 1000, 3),
-            "stall_ms": round(self._canary.stretch(since) * self._speed * 1000, 3),
+            "stall_ms": round(self._canary.stalled_s_since(since) * self._speed * 1000, 3),
         }
         self._append(interval | self._summarize(calls))
 

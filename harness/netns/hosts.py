@@ -175,7 +175,7 @@ class Hosts:
             self.add(names)
         for address, real_address in servers.items():
             name, _, port = address.rpartition(":")
-            self._forwarder.request(do="lead", host=name, port=int(port), to=real_address)
+            self._forwarder.request(do="set_upstream", host=name, port=int(port), to=real_address)
 
     def container(self, name: str) -> str:
         """Return the name of a node's container."""

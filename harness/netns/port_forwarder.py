@@ -113,7 +113,7 @@ class PortForwarder:
             case "port":
                 self._scan_all()
                 return {"port": self._localhost_port(self._hosts[command["host"]], int(command["port"]))}
-            case "lead":
+            case "set_upstream":
                 self._forward_to_outside(command["host"], int(command["port"]), tuple(command["to"]))
                 return {}
             case "status":

@@ -182,9 +182,11 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
             raise LaunchRefused("; ".join(refused))
         return [response for response in responses if isinstance(response, Process)]
 
-    def deliver(self, process: int, signal_number: int) -> bool:
-        """Signal the process of request number `process`. Return whether it still existed."""
-        request = launcher_protocol.Signal(number=next(self._numbers), process=process, signal=signal_number)
+    def signal_process(self, spawn_number: int, signal_number: int) -> bool:
+        """Signal the process that the request with this number spawned. Return whether it still existed."""
+        request = launcher_protocol.Signal(
+            number=next(self._numbers), process=spawn_number, signal=signal_number
+        )
         (response,) = self._request([request], RESPONSE_TIMEOUT_REAL_S)
         return isinstance(response, launcher_protocol.Signaled) and response.delivered
 
@@ -225,6 +227,8 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         self, requests: Sequence[LauncherRequest], within_real_s: float
     ) -> list[LauncherResponse | Process]:
         """Send the requests together, and return their responses in the same order."""
+        if not requests:  # No response would end the wait.
+            return []
         with self._send_lock:
             self.raise_if_lost()
             pending = PendingRequests(requests)

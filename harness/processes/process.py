@@ -52,7 +52,7 @@ class ProcessOwner(Protocol):
     def is_alive(self) -> bool:
         """Whether the launcher still accepts requests."""
 
-    def deliver(self, process: int, signal_number: int) -> bool:
+    def signal_process(self, spawn_number: int, signal_number: int) -> bool:
         """Send a signal to a process, and return whether the process still existed."""
 
     def raise_if_lost(self) -> None:
@@ -105,12 +105,12 @@ class Process:
 
     def signal(self, number: int) -> None:
         """Send a signal. Raises ProcessDied if the process has exited."""
-        if not self._owner.deliver(self._number, number):
+        if not self._owner.signal_process(self._number, number):
             self.raise_if_dead()
 
     def kill(self) -> None:
         """Send SIGKILL to the whole tree. This does nothing if it has already exited."""
-        self._owner.deliver(self._number, signal.SIGKILL)
+        self._owner.signal_process(self._number, signal.SIGKILL)
 
     def end(self) -> None:
         """Kill the whole tree and wait until it is gone, so that its ports are free."""
@@ -119,7 +119,7 @@ class Process:
 
     def terminate(self) -> None:
         """Send SIGTERM to the whole tree, unless it has exited. A paused process receives it on resume."""
-        self._owner.deliver(self._number, signal.SIGTERM)
+        self._owner.signal_process(self._number, signal.SIGTERM)
 
     def pause(self) -> None:
         """Send SIGSTOP to the whole tree, and wait until every thread has stopped. Raises ProcessDied."""
@@ -127,7 +127,7 @@ class Process:
 
     def wake(self) -> None:
         """Send SIGCONT to the whole tree without waiting. This does nothing if it has already exited."""
-        self._owner.deliver(self._number, signal.SIGCONT)
+        self._owner.signal_process(self._number, signal.SIGCONT)
 
     def resume(self) -> None:
         """Send SIGCONT to the whole tree, and wait until all of it runs again. Raises ProcessDied."""

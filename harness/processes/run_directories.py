@@ -75,7 +75,7 @@ def find_run_directories(parent: Path) -> list[Path]:
     return sorted(path for path in parent.glob(PATTERN) if _is_own_directory(path))
 
 
-def sweep(parent: Path) -> list[Path]:
+def remove_stale(parent: Path) -> list[Path]:
     """Try to remove the run directories whose owners are dead, and return those that were removed."""
     dead = [directory for directory in find_run_directories(parent) if owner_of(directory) is Owner.DEAD]
     for directory in dead:

@@ -71,7 +71,7 @@ class Slots:
     """A pool of `capacity` slots that is shared by all processes which use the same directory.
 
     Example:
-        with slots.take(3, who="test_failover"):
+        with slots.take(3, owner="test_failover"):
             start_three_nodes()
     """
 
@@ -88,7 +88,7 @@ class Slots:
         self,
         weight: int,
         *,
-        who: str,
+        owner: str,
         on_wait: Callable[[str], object] | None = None,
         within_real_s: float = WAIT_TIMEOUT_REAL_S,
     ) -> Iterator[int]:
@@ -99,14 +99,14 @@ class Slots:
 
         Args:
             weight: The number of slots.
-            who: The name of the caller, which other waiters see.
+            owner: The name of the caller, which other waiters see.
             on_wait: Receives a progress message after 1 s of waiting, and whenever the wait has doubled.
             within_real_s: The timeout in wall-clock seconds.
 
         Raises:
             WaitTimeout: The slots did not become free in time.
         """
-        claim = _Claim(self.directory, min(weight, self.capacity), who)
+        claim = _Claim(self.directory, min(weight, self.capacity), owner)
         try:
             claim.open(self.capacity)  # This is inside `try`, because it is slow enough to be interrupted.
             with self._lock:
@@ -144,10 +144,10 @@ class Slots:
             waited = monotonic() - started_at
             if on_wait is not None and waited >= next_notice_real_s:
                 next_notice_real_s = 2 * waited
-                on_wait(f"{claim.who} has waited {waited:.0f} s for slots, and has {claim.describe()}")
+                on_wait(f"{claim.owner} has waited {waited:.0f} s for slots, and has {claim.describe()}")
 
         wait_for(
-            f"{claim.wanted} of {self.capacity} slots for {claim.who}",
+            f"{claim.wanted} of {self.capacity} slots for {claim.owner}",
             claim.try_to_complete,
             bool,
             within_real_s,
@@ -160,11 +160,11 @@ class Slots:
 class ExtraSlots:
     """The slots that a cluster holds beyond its initial ones, as it grows and shrinks."""
 
-    def __init__(self, slots: Slots, *, nodes: int, per_node: int, who: str) -> None:
+    def __init__(self, slots: Slots, *, nodes: int, per_node: int, owner: str) -> None:
         self._slots = slots
         self._nodes = nodes
         self._per_node = per_node
-        self._who = who
+        self._owner = owner
         self._extra: list[ExitStack] = []
 
     def fit(self, nodes: int) -> None:
@@ -184,7 +184,7 @@ class ExtraSlots:
 
     def _take_for_one_node(self, nodes: int) -> ExitStack:
         with ExitStack() as stack:
-            got = stack.enter_context(self._slots.take(self._per_node, who=self._who))
+            got = stack.enter_context(self._slots.take(self._per_node, owner=self._owner))
             if got < self._per_node and not self._slots.all_ours:
                 raise NoFreeSlots(
                     f"no free slots for node number {nodes} of this cluster: this machine runs "
@@ -197,10 +197,10 @@ class ExtraSlots:
 class _Claim:
     """The slots of one call to `take`. Each slot is a locked file that contains the name of its holder."""
 
-    def __init__(self, directory: Path, wanted: int, who: str) -> None:
+    def __init__(self, directory: Path, wanted: int, owner: str) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.wanted = wanted
-        self.who = who
+        self.owner = owner
         self._turnstile = _open(directory / TURNSTILE)
         self._directory = directory
         self._unheld: list[int] = []
@@ -232,7 +232,7 @@ class _Claim:
                 self._unheld.remove(descriptor)
                 self._held.append(descriptor)
                 os.ftruncate(descriptor, 0)
-                os.pwrite(descriptor, f"{self.who} (pid {os.getpid()})".encode(), 0)
+                os.pwrite(descriptor, f"{self.owner} (pid {os.getpid()})".encode(), 0)
 
     def describe(self) -> str:
         """Describe how many slots this claim has, and which callers hold the others."""

@@ -94,14 +94,17 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def inode(self, here: SocketAddress, there: SocketAddress, protocol: int = socket.IPPROTO_TCP) -> int:
+    def inode(self, local: SocketAddress, remote: SocketAddress, protocol: int = socket.IPPROTO_TCP) -> int:
         """Return the inode of the socket with this local and remote address, or 0 if it no longer exists."""
         if protocol not in self._diag_protocols:
-            return _inode_from_proc(here, there, protocol)
+            return _inode_from_proc(local, remote, protocol)
         if protocol == socket.IPPROTO_UDP:
-            here, there = there, here  # For UDP, the kernel looks up the receiver of such a datagram.
+            local, remote = remote, local  # For UDP, the kernel looks up the receiver of such a datagram.
         socket_id = (
-            _PORTS.pack(here[1], there[1]) + _packed_ip(here) + _packed_ip(there) + _NO_INTERFACE_OR_COOKIE
+            _PORTS.pack(local[1], remote[1])
+            + _packed_ip(local)
+            + _packed_ip(remote)
+            + _NO_INTERFACE_OR_COOKIE
         )
         self._send(
             _SOCK_DIAG_BY_FAMILY,
@@ -153,10 +156,10 @@ class SocketTable(AbstractContextManager["SocketTable"]):
                     return
                 family, port, remote_port, ip, remote_ip = _ENTRY.unpack_from(response, _NLMSG_HEADER.size)
                 size = 4 if family == socket.AF_INET else 16
-                here, there = _ipv4(ip[:size]), _ipv4(remote_ip[:size])
-                if here and there:
+                local, remote = _ipv4(ip[:size]), _ipv4(remote_ip[:size])
+                if local and remote:
                     user, inode = _USER_AND_INODE.unpack_from(response, _USER_OFFSET)
-                    yield Socket((here, port), (there, remote_port), inode, user)
+                    yield Socket((local, port), (remote, remote_port), inode, user)
                 response = response[(length + 3) & ~3 :]  # Netlink messages are aligned to 4 bytes.
 
     def _send(self, kind: int, flags: int, request: bytes) -> None:
@@ -186,11 +189,11 @@ def listening_sockets(at: SocketAddress | None = None) -> list[Socket]:
         return []
 
 
-def _inode_from_proc(here: SocketAddress, there: SocketAddress, protocol: int) -> int:
+def _inode_from_proc(local: SocketAddress, remote: SocketAddress, protocol: int) -> int:
     """Look up an inode in /proc/net. A UDP sender may be unconnected, and may be bound to any address."""
-    candidates = [(here, there)]
+    candidates = [(local, remote)]
     if protocol == socket.IPPROTO_UDP:
-        candidates += [(here, (ANY, 0)), ((ANY, here[1]), (ANY, 0))]
+        candidates += [(local, (ANY, 0)), ((ANY, local[1]), (ANY, 0))]
     return next(
         (sock.inode for sock in _sockets_from_proc(protocol) if (sock.local, sock.remote) in candidates), 0
     )
@@ -202,12 +205,12 @@ def _sockets_from_proc(protocol: int, states: int = ~0) -> Iterator[Socket]:
         with suppress(FileNotFoundError), Path("/proc/net", name).open(encoding="ascii") as table:
             next(table)
             for line in table:
-                _, local, remote, state, _, _, _, user, _, inode = line.split()[:10]
+                _, local_text, remote_text, state, _, _, _, user, _, inode = line.split()[:10]
                 if not states & 1 << int(state, 16):  # A busy machine has tens of thousands in TIME_WAIT.
                     continue
-                here, there = _parse_proc_address(local), _parse_proc_address(remote)
-                if here and there:
-                    yield Socket(here, there, int(inode), int(user))
+                local, remote = _parse_proc_address(local_text), _parse_proc_address(remote_text)
+                if local and remote:
+                    yield Socket(local, remote, int(inode), int(user))
 
 
 def _parse_proc_address(text: str) -> SocketAddress | None:

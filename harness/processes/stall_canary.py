@@ -79,7 +79,7 @@ class Canary:
         """Return the longest stall after this CLOCK_MONOTONIC time, in wall-clock seconds."""
         return max((_part_after(stall, monotonic) for stall in self._stalls_so_far()), default=0.0)
 
-    def stretch(self, since: float) -> float:
+    def stalled_s_since(self, since: float) -> float:
         """Return the wall-clock seconds lost since this time, by which a deadline should be extended."""
         return min(sum(_part_after(stall, since) for stall in self._stalls_so_far()), STRETCH_MAX_REAL_S)
 

@@ -18,12 +18,12 @@ class TimeoutPolicy:
     """The time scale of a cluster, and the extra time that a wait gets on a machine that stalled.
 
     Example:
-        wait_for(name, observe, accept, timeouts.real_s(20), stretch=timeouts.stretch)
+        wait_for(name, observe, accept, timeouts.real_s(20), stalled_s_since=timeouts.stalled_s_since)
     """
 
     def __init__(self, time_scale: float, canary: Canary) -> None:
         self.time_scale = time_scale
-        self.stretch = canary.stretch
+        self.stalled_s_since = canary.stalled_s_since
         """Returns the seconds lost to stalls since a CLOCK_MONOTONIC time."""
         self.worst_since = canary.worst_since
         """Returns the longest single stall since a CLOCK_MONOTONIC time."""

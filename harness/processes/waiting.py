@@ -63,7 +63,7 @@ def wait_for(  # noqa: PLR0913 - the rarely used arguments are keyword-only
     *,
     interrupt: Callable[[], object] | None = None,
     tolerate: tuple[type[Exception], ...] = (),
-    stretch: Callable[[float], float] | None = None,
+    stalled_s_since: Callable[[float], float] | None = None,
 ) -> T:
     """Call `observe` until `accept` returns True for its result, and return that result.
 
@@ -79,7 +79,7 @@ def wait_for(  # noqa: PLR0913 - the rarely used arguments are keyword-only
         interrupt: Called after each failed poll. It raises when waiting has become pointless, for example
             because the process died. Its exception propagates unless one final poll succeeds.
         tolerate: Exceptions of `observe` that mean "not yet".
-        stretch: Returns the seconds lost to stalls since a CLOCK_MONOTONIC time, as `Canary.stretch` does.
+        stalled_s_since: Returns the seconds lost to stalls since a CLOCK_MONOTONIC time.
             The deadline is extended by that much.
 
     Raises:
@@ -101,7 +101,7 @@ def wait_for(  # noqa: PLR0913 - the rarely used arguments are keyword-only
     def is_overdue(waited: float) -> bool:
         if waited < deadline_real_s:
             return False
-        lost_real_s = stretch(started_at) if stretch else 0.0
+        lost_real_s = stalled_s_since(started_at) if stalled_s_since else 0.0
         return waited >= deadline_real_s + lost_real_s
 
     try:

@@ -1,7 +1,7 @@
 """Imports the program that `--program MODULE:NAME` names.
 
-The module is searched where pytest would search it: on `sys.path`, in the working directory, and in the
-directories of pytest's `pythonpath` setting.
+The module is searched on `sys.path`, then in the working directory, and then in the directories of the
+`pythonpath` setting in the working directory's pytest configuration.
 """
 
 import configparser

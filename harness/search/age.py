@@ -46,9 +46,12 @@ def age_or_none(earlier: tuple[EarlierRun, ...], speed: float) -> ClusterAge | N
 
 @dataclass(slots=True)
 class Aging:
-    """The age that this process is reproducing, if any. A process runs one test at a time."""
+    """The age that this process is reproducing, if any. A process runs one test at a time.
 
-    target: ClusterAge | None = None
+    A worker of `fixtures.replays` sets it for a run, and the cluster pool then ages the cluster to match.
+    """
+
+    age_to_reproduce: ClusterAge | None = None
 
 
 AGING = Aging()

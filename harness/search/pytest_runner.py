@@ -226,7 +226,7 @@ def throttled_runner(
         if not workers:
             workers = max_per_core * usable_cores()
             canary = stack.enter_context(Canary())
-            throttle = RunThrottle(workers, canary.stretch)
+            throttle = RunThrottle(workers, canary.stalled_s_since)
         runner = PytestRunner(
             arguments, directory, workers=workers, bundles_dir=bundles_dir, throttle=throttle
         )

@@ -59,7 +59,7 @@ def test_reused_cluster_shows_no_trace_of_the_previous_test(session: Session) ->
     assert [line for line in lines if "unsent" in line] == []
 
     phases: list[str] = []
-    second = session.cluster(SPEC, owner="second", on_took=lambda phase, _: phases.append(phase))
+    second = session.cluster(SPEC, owner="second", on_phase_timed=lambda phase, _: phases.append(phase))
     assert second.agents == []
     assert [node.view().data for node in second.nodes] == [{}, {}]
     assert (pids(second) == used) == (phases == ["reuse"])

@@ -95,18 +95,18 @@ def test_timeout_names_the_nodes_that_did_not_read_their_members_file(
 def test_slots_are_taken_and_released_as_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
     """Growth never waits for slots. It gets them at once, or raises."""
     slots, others = Slots(tmp_path, 8), Slots(tmp_path, 8)
-    with slots.take(2, who="grows"):
-        room = ExtraSlots(slots, nodes=1, per_node=2, who="grows")
+    with slots.take(2, owner="grows"):
+        room = ExtraSlots(slots, nodes=1, per_node=2, owner="grows")
         room.fit(3)
-        with others.take(2, who="another"):
+        with others.take(2, owner="another"):
             with pytest.raises(NoFreeSlots, match=in_order("slots", 4, "grow_to=4")):
                 room.fit(4)
             room.fit(1)
             room.fit(3)
             room.close()
-        with others.take(6, who="another", within_real_s=5.0) as got:
+        with others.take(6, owner="another", within_real_s=5.0) as got:
             assert got == 6
-    with slots.take(8, who="alone"):  # a cluster that runs alone may exceed the capacity
-        room = ExtraSlots(slots, nodes=4, per_node=2, who="alone")
+    with slots.take(8, owner="alone"):  # a cluster that runs alone may exceed the capacity
+        room = ExtraSlots(slots, nodes=4, per_node=2, owner="alone")
         room.fit(9)
         room.close()

@@ -111,12 +111,12 @@ def test_a_push_and_its_acknowledgment_pass_unchanged(world: World) -> None:
 
 
 def test_a_misconfigured_relay_is_detected(world: World) -> None:
-    world.control.request(do="lose", requests=["push-s1-C2"], replies=[])
+    world.control.request(do="set_drops", requests=["push-s1-C2"], replies=[])
     result = world.datagrams.inspect()
     assert len(result.mismatches) == 1
     assert result.mismatches[0].startswith("push-s1-C2: expected connect ok, request ok, reply ok, seen")
     world.datagrams.on_loss(lost(("s1", "C1")))
-    world.control.request(do="lose", requests=[], replies=[])
+    world.control.request(do="set_drops", requests=[], replies=[])
     assert [line.partition(":")[0] for line in world.datagrams.inspect().mismatches] == ["push-s1-C1"]
 
 
@@ -148,7 +148,7 @@ def test_a_late_control_response_is_not_taken_for_the_next_one(
     with monkeypatch.context() as patch:
         patch.setattr(world.control, "_timeout_s", 0.05)
         with pytest.raises(LinkServerDied, match="timed out"):
-            world.control.request(do="lose", requests=[], replies=[])
+            world.control.request(do="set_drops", requests=[], replies=[])
     world.process.send_signal(signal.SIGCONT)
     assert world.codes() == ["ooo", "ooo"]
 
@@ -168,9 +168,9 @@ INVALID_COMMANDS = [
     b'{"do":"fly"}\n',
     b'{"do":"open"}\n',
     b'{"do":"open","link":"x","listen":"nowhere"}\n',
-    b'{"do":"lead","link":"none","to":"127.0.0.1:9"}\n',
+    b'{"do":"set_upstream","link":"none","to":"127.0.0.1:9"}\n',
     b'{"do":"close","links":["none"]}\n',
-    b'{"do":"lose"}\n',
+    b'{"do":"set_drops"}\n',
     b"\xff\xfe\n",
 ]
 

@@ -39,14 +39,14 @@ class Session:
         note("session " + " ".join(f"{name}={getattr(options, name)}" for name in names))
         note(f"directory {options.directory}")
 
-    def cluster(self, spec, *, owner, on_wait, on_made, on_took, on_progress):
+    def cluster(self, spec, *, owner, on_wait, on_created, on_phase_timed, on_progress):
         on_progress("no image has to be pulled")
-        on_took("boot", 0.25)
+        on_phase_timed("boot", 0.25)
         if FAKE.waits:
             on_wait(FAKE.waits)
         note(f"cluster of {owner}: nodes={spec.nodes} profile={spec.profile} config={dict(spec.config)}")
         cluster = Cluster(self.options.directory, spec, owner, spec.time_scale or self.options.time_scale)
-        on_made(cluster)
+        on_created(cluster)
         return cluster
 
     def revive(self):

@@ -102,7 +102,7 @@ def test_keep_cluster_under_xdist_keeps_only_the_directory(fake_run: InnerRun) -
     assert sum("closed cluster" in note for note in fake_run.notes) == 2
     [directory] = fake_run.left_behind
     assert (fake_run.temporary / directory / "gw0" / "s1.log").exists()
-    assert run_directories.sweep(fake_run.temporary) == []
+    assert run_directories.remove_stale(fake_run.temporary) == []
     assert run_directories.owner_of(fake_run.temporary / directory) is Owner.UNKNOWN
 
 

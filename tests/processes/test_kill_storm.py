@@ -45,7 +45,7 @@ def wait_for_cleanup(directory: Path) -> list[str]:
                 lambda: leftovers_of(directory),
                 lambda left: not left,
                 GONE_REAL_S,
-                stretch=canary.stretch,
+                stalled_s_since=canary.stalled_s_since,
             )
         except WaitTimeout:
             return leftovers_of(directory)

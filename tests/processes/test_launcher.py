@@ -261,3 +261,7 @@ def test_a_cluster_starts_is_cut_and_heals(session: Session) -> None:
             assert cluster.links.describe_cut_links()
         s1.restart()
         cluster.wait_converged(within_s=60)
+
+
+def test_spawning_no_processes_returns_at_once(launcher: Launcher) -> None:
+    assert launcher.spawn_all([]) == []

@@ -48,7 +48,7 @@ def test_only_directories_of_dead_owners_are_swept(tmp_path: Path, dead_pid: int
         Owner.UNKNOWN,
         Owner.UNKNOWN,
     ]
-    assert run_directories.sweep(tmp_path) == [dead]
+    assert run_directories.remove_stale(tmp_path) == [dead]
     assert run_directories.find_run_directories(tmp_path) == [foreign, kept, living]
 
 
@@ -76,7 +76,7 @@ def test_a_zombie_is_dead(tmp_path: Path) -> None:
 def test_the_sweep_does_not_follow_symlinks(tmp_path: Path, dead_pid: int) -> None:
     elsewhere = make_run_directory(tmp_path / "elsewhere", "victim", dead_pid)
     (tmp_path / "cutheal-link").symlink_to(elsewhere)
-    assert run_directories.sweep(tmp_path) == []
+    assert run_directories.remove_stale(tmp_path) == []
     assert (elsewhere / "gw0").exists()
 
 

@@ -16,7 +16,7 @@ HOLD_SLOTS_PROGRAM = """
 import sys
 from pathlib import Path
 from cutheal.harness.processes.slots import Slots
-with Slots(Path(sys.argv[1]), 3).take(3, who="gw1"):
+with Slots(Path(sys.argv[1]), 3).take(3, owner="gw1"):
     print("holds", flush=True)
     sys.stdin.readline()
 """
@@ -28,15 +28,15 @@ with Slots(Path(sys.argv[1]), 3).take(3, who="gw1"):
 
 def test_a_pool_is_shared_between_workers(tmp_path):
     here, other = Slots(tmp_path, 6), Slots(tmp_path, 6)
-    with other.take(4, who="gw1"):
-        with here.take(2, who="gw0") as got:
+    with other.take(4, owner="gw1"):
+        with here.take(2, owner="gw0") as got:
             assert got == 2
         with (
             pytest.raises(WaitTimeout, check=lambda error: "gw1 (pid " in error.last_seen),
-            here.take(3, who="gw0", within_real_s=0.05),
+            here.take(3, owner="gw0", within_real_s=0.05),
         ):
             pytest.fail("got slots that are taken")
-    with here.take(6, who="gw0", within_real_s=0) as got:
+    with here.take(6, owner="gw0", within_real_s=0) as got:
         assert got == 6
 
 
@@ -45,11 +45,11 @@ def test_slots_of_a_killed_process_are_free_at_once(tmp_path):
         [sys.executable, "-c", HOLD_SLOTS_PROGRAM, tmp_path], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as other:
         assert other.stdout.readline() == b"holds\n"
-        with pytest.raises(WaitTimeout), Slots(tmp_path, 3).take(1, who="gw0", within_real_s=0.05):
+        with pytest.raises(WaitTimeout), Slots(tmp_path, 3).take(1, owner="gw0", within_real_s=0.05):
             pytest.fail("got slots of another process")
         other.kill()
         other.wait()
-        with Slots(tmp_path, 3).take(3, who="gw0", within_real_s=5) as got:
+        with Slots(tmp_path, 3).take(3, owner="gw0", within_real_s=5) as got:
             assert got == 3
 
 
@@ -57,11 +57,11 @@ def test_a_surviving_forked_child_keeps_no_slots(tmp_path):
     """A fork has copies of all descriptors, and closing releases a lock only with its last copy."""
     slots = Slots(tmp_path, 2)
     with ExitStack() as child:
-        with slots.take(2, who="gw0"):
+        with slots.take(2, owner="gw0"):
             (claim,) = slots._claims
             for descriptor in claim._held:
                 child.callback(os.close, os.dup(descriptor))
-        with slots.take(2, who="gw1", within_real_s=0) as got:
+        with slots.take(2, owner="gw1", within_real_s=0) as got:
             assert got == 2
 
 
@@ -71,9 +71,9 @@ def test_a_cluster_larger_than_the_machine_takes_all_of_it(tmp_path):
     A cluster that fails to start keeps no slots, and an empty pool is refused.
     """
     slots = Slots(tmp_path, 4)
-    with pytest.raises(ZeroDivisionError), slots.take(2, who="gw0"):
+    with pytest.raises(ZeroDivisionError), slots.take(2, owner="gw0"):
         raise ZeroDivisionError
-    with slots.take(20, who="gw0", within_real_s=0) as got:
+    with slots.take(20, owner="gw0", within_real_s=0) as got:
         assert got == 4
     with pytest.raises(ValueError, check=lambda error: "0" in str(error)):
         Slots(tmp_path, 0)
@@ -83,9 +83,9 @@ def test_a_worker_that_holds_slots_never_waits_for_more(tmp_path):
     """Two workers that each held one cluster and waited for a second would block each other."""
     here = Slots(tmp_path, 4)
     with (
-        Slots(tmp_path, 4).take(2, who="gw1"),
-        here.take(1, who="gw0"),
-        here.take(3, who="gw0, second cluster", within_real_s=0) as got,
+        Slots(tmp_path, 4).take(2, owner="gw1"),
+        here.take(1, owner="gw0"),
+        here.take(3, owner="gw0, second cluster", within_real_s=0) as got,
     ):
         assert got == 1, "what is free, at once"
 
@@ -94,11 +94,11 @@ def test_a_wait_is_reported_after_one_second_and_at_each_doubling(tmp_path):
     notices: list[str] = []
 
     def wait():
-        with Slots(tmp_path, 2).take(2, who="gw0", on_wait=notices.append, within_real_s=60):
+        with Slots(tmp_path, 2).take(2, owner="gw0", on_wait=notices.append, within_real_s=60):
             pass
 
     with ThreadPoolExecutor() as pool:
-        with Slots(tmp_path, 2).take(2, who="gw1"):
+        with Slots(tmp_path, 2).take(2, owner="gw1"):
             waiting = pool.submit(wait)
             wait_for("the second notice", lambda: len(notices), lambda count: count >= 2, 30)
         waiting.result()
@@ -109,14 +109,14 @@ def test_a_wait_is_reported_after_one_second_and_at_each_doubling(tmp_path):
 
 def test_a_large_claim_is_not_starved_by_small_ones(tmp_path):
     def take(weight, who, within_real_s):
-        with Slots(tmp_path, 3).take(weight, who=who, within_real_s=within_real_s) as got:
+        with Slots(tmp_path, 3).take(weight, owner=who, within_real_s=within_real_s) as got:
             return got
 
     def holders():
         return [file.read_text().partition(" ")[0] for file in tmp_path.glob("slot-*")]
 
     with ThreadPoolExecutor() as pool:
-        with Slots(tmp_path, 3).take(1, who="gw1"):
+        with Slots(tmp_path, 3).take(1, owner="gw1"):
             large = pool.submit(take, 3, "large", 60)
             wait_for("the large claim to collect", holders, lambda seen: "large" in seen, 10)
             with pytest.raises(WaitTimeout):
@@ -129,7 +129,7 @@ def test_many_workers_never_hold_more_than_the_pool(tmp_path):
     may_leave = threading.Semaphore(0)
 
     def work(number):
-        with Slots(tmp_path, 5).take(2, who=f"gw{number}", within_real_s=60):
+        with Slots(tmp_path, 5).take(2, owner=f"gw{number}", within_real_s=60):
             running.append(number)
             may_leave.acquire()
             running.remove(number)

@@ -24,7 +24,7 @@ with Canary() as canary:
     begin = time.monotonic()
     print("watching", flush=True)
     sys.stdin.readline()
-    print(canary.worst_since(begin), canary.stretch(begin), canary.worst_since(time.monotonic()))
+    print(canary.worst_since(begin), canary.stalled_s_since(begin), canary.worst_since(time.monotonic()))
 """
 
 
@@ -43,9 +43,9 @@ def test_a_stopped_process_learns_how_long_it_was_stopped():
         )
         os.kill(watched.pid, signal.SIGCONT)
         output, _ = watched.communicate("now\n")
-    worst, stretch, later = map(float, output.split())
+    worst, stalled_s, later = map(float, output.split())
     assert worst > STOPPED_REAL_S - 0.1
-    assert stretch >= worst
+    assert stalled_s >= worst
     assert later < worst
 
 
@@ -53,13 +53,13 @@ def test_time_lost_adds_up_to_a_limit():
     canary = Canary()
     canary._due_at = time.monotonic() + 60
     canary._stalls.extend([Stall(100.0, 2.0), Stall(110.0, 5.0)])
-    assert canary.stretch(90.0) == 7.0
+    assert canary.stalled_s_since(90.0) == 7.0
     assert canary.worst_since(90.0) == 5.0
-    assert canary.stretch(109.0) == 1.0
+    assert canary.stalled_s_since(109.0) == 1.0
     stall = Stall(ended=100.0, late_real_s=3.0)
     assert [_part_after(stall, asked_at) for asked_at in (98.0, 90.0, 101.0)] == [2.0, 3.0, 0.0]
     canary._stalls.append(Stall(1000.0, 500.0))
-    assert canary.stretch(90.0) == STRETCH_MAX_REAL_S
+    assert canary.stalled_s_since(90.0) == STRETCH_MAX_REAL_S
 
 
 def test_a_stall_in_progress_is_counted_exactly_once():
@@ -71,5 +71,5 @@ def test_a_stall_in_progress_is_counted_exactly_once():
     canary._due_at = time.monotonic() - 2.0
     assert canary.worst_since(0.0) >= 2.0
     canary._record_wakeup()
-    assert 2.0 <= canary.stretch(0.0) < 4.0
+    assert 2.0 <= canary.stalled_s_since(0.0) < 4.0
     assert len(canary._stalls) == 1

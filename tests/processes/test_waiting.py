@@ -113,7 +113,7 @@ def test_the_deadline_moves_by_the_time_that_the_machine_lost():
         return 60.0
 
     before = time.monotonic()
-    assert wait_for("three more polls", lambda: next(polls), lambda n: n > 3, 0.0, stretch=lost) == 4
+    assert wait_for("three more polls", lambda: next(polls), lambda n: n > 3, 0.0, stalled_s_since=lost) == 4
     assert before <= start_times[0] <= time.monotonic()
     assert len(set(start_times)) == 1, "always asked for the same beginning"
 

@@ -91,7 +91,7 @@ def _wait_until_nothing_remains(worker: Worker, canary: Canary) -> None:
         worker.leftovers,
         lambda left: not left,
         GONE_WITHIN_REAL_S,
-        stretch=canary.stretch,
+        stalled_s_since=canary.stalled_s_since,
     )
 
 

@@ -46,9 +46,9 @@ def api(run: BenchRun) -> None:
             if kind == "register":
                 send_all(node, requests, CONNECTIONS)  # Create the services before measuring.
             throughput = BenchCase(f"{kind}, {CONNECTIONS} connections", "1/s", Goal.ratio_at_least(0.6))
-            run.compare_alike(throughput, partial(_requests_per_s, requests), node, bare)
+            run.compare_inputs(throughput, partial(_requests_per_s, requests), node, bare)
             latency = BenchCase(f"{kind}, round trip", "ms")
-            run.compare_alike(latency, partial(round_trip_ms, requests=requests), node, bare)
+            run.compare_inputs(latency, partial(round_trip_ms, requests=requests), node, bare)
 
 
 def _requests_per_s(requests: Sequence[bytes], address: str) -> float:

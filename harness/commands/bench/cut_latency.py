@@ -6,7 +6,7 @@ from functools import partial
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.commands.bench.idle_proxies import add_and_remove_toxics_ms, idle_proxies
-from cutheal.harness.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair, took_ms
+from cutheal.harness.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair, duration_ms
 from cutheal.harness.http_client import HttpClient
 from cutheal.harness.interactive.control_api import serve_control_api
 from cutheal.harness.interactive.recorded_session import ClusterSetup
@@ -38,7 +38,7 @@ def _sample_cut_and_heal(
     started_at = time.monotonic()
     fault = cluster.partition(cluster.nodes[:minority], cluster.nodes[minority:])
     cut_ms = (time.monotonic() - started_at) * 1000
-    heal_ms = took_ms(fault.heal)
+    heal_ms = duration_ms(fault.heal)
     add_ms, remove_ms = add_and_remove_toxics_ms(api, proxies)
     return [(cut_ms, add_ms), (heal_ms, remove_ms)]
 
@@ -63,4 +63,4 @@ def orders(run: BenchRun) -> None:
             cluster.heal()
 
         case = BenchCase("3 nodes, 1|2, cut and healed", "ms", Goal.ratio_at_most(1.1))
-        run.compare_alike(case, took_ms, through_control_api, through_method_calls)
+        run.compare_inputs(case, duration_ms, through_control_api, through_method_calls)

@@ -63,7 +63,7 @@ def _compare_locations(run: BenchRun, worker: HttpClient) -> None:
         has_goal = baseline == "memory" and name != "appends"
         goal = Goal.ratio_at_least(0.5) if has_goal else None
         case = BenchCase(f"{workload.description}, on a node's disk / {baseline}", "1/s", goal)
-        run.compare_alike(
+        run.compare_inputs(
             case, lambda path: float(worker.get(path).text), f"/{name}/node", f"/{name}/{baseline}"
         )
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import product
 
-from cutheal.harness.commands.bench.measuring import took_ms
+from cutheal.harness.commands.bench.measuring import duration_ms
 from cutheal.harness.links.toxiproxy_api import (
     Proxy,
     Toxic,
@@ -35,6 +35,6 @@ def add_and_remove_toxics_ms(api: ToxiproxyApi, proxies: Sequence[str]) -> tuple
     ]
     add_calls = [add_toxic(proxy, toxic) for proxy, toxic in toxics]
     remove_calls = [remove_toxic(proxy, toxic.name) for proxy, toxic in toxics]
-    add_ms = took_ms(lambda: api.batch(add_calls))
-    remove_ms = took_ms(lambda: api.batch(remove_calls))
+    add_ms = duration_ms(lambda: api.batch(add_calls))
+    remove_ms = duration_ms(lambda: api.batch(remove_calls))
     return add_ms, remove_ms

@@ -27,11 +27,11 @@ def large(run: BenchRun) -> None:
         for instances in run.sizes.instances or LARGE_INSTANCES:
             with filled_cluster(run, instances, **spec_options) as many:
                 label = f"3 nodes, {instances} instances"
-                run.compare_alike(BenchCase(f"{label}: a list", "ms"), _list_ms, many, few)
+                run.compare_inputs(BenchCase(f"{label}: a list", "ms"), _list_ms, many, few)
                 written = BenchCase(f"{label}: a heal until a write is everywhere", "s")
-                run.compare_alike(written, _heal_to_visible_write_s, many, few)
+                run.compare_inputs(written, _heal_to_visible_write_s, many, few)
                 restarted = BenchCase(f"{label}: a restarted node has everything", "s")
-                run.compare_alike(restarted, _restart_to_full_data_s, many, few)
+                run.compare_inputs(restarted, _restart_to_full_data_s, many, few)
 
 
 def _list_ms(cluster: Cluster) -> float:

@@ -57,7 +57,7 @@ def _compare_toxiproxy_clients(run: BenchRun, cluster: Cluster) -> None:
     pipelined = cluster.links.server
     with closing(_SequentialApi(pipelined.api_address)) as sequential:
         case = BenchCase("CPU per verified 2|3 cut and heal, pipelined / http.client", "ms")
-        run.compare_alike(case, cut_and_heal_cpu_ms, pipelined, sequential)
+        run.compare_inputs(case, cut_and_heal_cpu_ms, pipelined, sequential)
         cluster.links.restore(pipelined)
 
 

@@ -74,11 +74,11 @@ def _compare_throughput(run: BenchRun, embedded: ToxiproxyApi, toxiproxy: Toxipr
     proxies = (_create_proxy(embedded, sink), _create_proxy(toxiproxy, sink))
     goal = Goal.ratio_at_least(0.25)
     case = BenchCase("throughput, embedded / Toxiproxy", "MB/s", goal)
-    run.compare_alike(case, new_connection_mb_per_s, *proxies)
+    run.compare_inputs(case, new_connection_mb_per_s, *proxies)
     for api in (embedded, toxiproxy):
         api.call(add_toxic(_proxy_name(sink), Toxic(name="noop", type="noop", stream="upstream")))
     case = BenchCase("throughput with a toxic, embedded / Toxiproxy", "MB/s", goal)
-    run.compare_alike(case, new_connection_mb_per_s, *proxies)
+    run.compare_inputs(case, new_connection_mb_per_s, *proxies)
 
 
 def _compare_round_trips(run: BenchRun, embedded: ToxiproxyApi, toxiproxy: ToxiproxyApi, echo: str) -> None:
@@ -86,7 +86,7 @@ def _compare_round_trips(run: BenchRun, embedded: ToxiproxyApi, toxiproxy: Toxip
         for name, api in (("embedded", embedded), ("Toxiproxy", toxiproxy)):
             case = BenchCase(f"round trip, {name} / direct", "us")
             with connect(_create_proxy(api, echo)) as proxied:
-                run.compare_alike(case, round_trip_us, proxied, direct)
+                run.compare_inputs(case, round_trip_us, proxied, direct)
 
 
 def _compare_server_link(run: BenchRun, toxiproxy: ToxiproxyApi, echo: str, sink: str) -> None:
@@ -94,9 +94,9 @@ def _compare_server_link(run: BenchRun, toxiproxy: ToxiproxyApi, echo: str, sink
     with closing(ServerLinks()) as links, links.open(echo) as to_echo, links.open(sink) as to_sink:
         case = BenchCase("round trip, link / Toxiproxy", "us", Goal.ratio_at_most(1))
         with connect(to_echo.address) as linked, connect(_create_proxy(toxiproxy, echo)) as proxied:
-            run.compare_alike(case, round_trip_us, linked, proxied)
+            run.compare_inputs(case, round_trip_us, linked, proxied)
         case = BenchCase("throughput, link / Toxiproxy", "MB/s", Goal.ratio_at_least(1))
-        run.compare_alike(case, new_connection_mb_per_s, to_sink.address, _create_proxy(toxiproxy, sink))
+        run.compare_inputs(case, new_connection_mb_per_s, to_sink.address, _create_proxy(toxiproxy, sink))
 
         def resident_mb() -> float:
             return psutil.Process(links.pid).memory_info().rss / 1e6
@@ -144,9 +144,9 @@ def _compare_address_proxy(
             for number, (listen, proxy) in enumerate(routes)
         )
         case = BenchCase("connection, front door + Toxiproxy / Toxiproxy", "ms", SMALL_ADDED_LATENCY)
-        run.compare_alike(case, connection_ms, advertised_echo, echo_proxy)
+        run.compare_inputs(case, connection_ms, advertised_echo, echo_proxy)
         case = BenchCase("throughput, front door + Toxiproxy / Toxiproxy", "MB/s", Goal.ratio_at_least(0.5))
-        run.compare_alike(case, new_connection_mb_per_s, advertised_sink, sink_proxy)
+        run.compare_inputs(case, new_connection_mb_per_s, advertised_sink, sink_proxy)
 
 
 def _create_proxy(api: ToxiproxyApi, upstream: str) -> str:

@@ -1,7 +1,7 @@
 """Paired sampling: a benchmark alternates between its subject and a baseline, and reports the median ratio.
 
-A benchmark is a function that takes a `BenchRun` and calls its `compare` methods. The baseline, called
-`floor` as in the JSON output, is the cost that no implementation could avoid.
+A benchmark is a function that takes a `BenchRun` and calls its `compare` methods. The baseline is the cost
+that no implementation could avoid. The JSON output calls it `floor`.
 """
 
 import statistics
@@ -43,14 +43,14 @@ class Goal(NamedTuple):
         return cls(f"ratio at most {limit:g}", lambda medians: medians["ratio"] <= limit)
 
     @classmethod
-    def at_most(cls, limit: float, words: str) -> "Goal":
+    def at_most(cls, limit: float, description: str) -> "Goal":
         """Set an absolute limit, regardless of the baseline."""
-        return cls(words, lambda medians: medians["measured"] <= limit)
+        return cls(description, lambda medians: medians["measured"] <= limit)
 
     @classmethod
-    def at_most_more(cls, limit: float, words: str) -> "Goal":
+    def overhead_at_most(cls, limit: float, description: str) -> "Goal":
         """Limit the difference from the baseline."""
-        return cls(words, lambda medians: medians["measured"] - medians["floor"] <= limit)
+        return cls(description, lambda medians: medians["measured"] - medians["floor"] <= limit)
 
 
 @dataclass(slots=True)
@@ -68,7 +68,9 @@ class BenchCase:
 
     def as_json(self, bench: str) -> dict[str, Any]:
         """Return medians and quartiles. Noise that affects both samples of a pair cancels in the ratio."""
-        ratios = [measured / floor for measured, floor in zip(self.measured, self.baseline, strict=True)]
+        ratios = [
+            measured / baseline for measured, baseline in zip(self.measured, self.baseline, strict=True)
+        ]
         medians = {
             "bench": bench,
             "case": self.name,
@@ -123,45 +125,50 @@ class BenchRun:
         """Return a context manager for a new cluster. The keywords are those of `ClusterSpec`."""
         return closing(self.session.cluster(ClusterSpec(**shape), owner=f"cutheal bench {self.bench}"))
 
-    def compare(self, case: BenchCase, measured: Callable[[], float], floor: Callable[[], float]) -> None:
+    def compare(self, case: BenchCase, measured: Callable[[], float], baseline: Callable[[], float]) -> None:
         """Measure a subject and its baseline with two different functions."""
-        self.compare_all([case], lambda: [(measured(), floor())])
+        self.compare_all([case], lambda: [(measured(), baseline())])
 
-    def compare_alike(self, case: BenchCase, measure: Callable[[T], float], measured: T, floor: T) -> None:
+    def compare_inputs(
+        self, case: BenchCase, measure: Callable[[T], float], measured: T, baseline: T
+    ) -> None:
         """Measure a subject and its baseline with the same function."""
-        self.compare(case, lambda: measure(measured), lambda: measure(floor))
+        self.compare(case, lambda: measure(measured), lambda: measure(baseline))
 
     def compare_all(
-        self, cases: Sequence[BenchCase], take: Callable[[], Iterable[SamplePair]], what: str = ""
+        self,
+        cases: Sequence[BenchCase],
+        take_samples: Callable[[], Iterable[SamplePair]],
+        description: str = "",
     ) -> None:
         """Take the samples in pairs, so that a busy moment affects the subject and its baseline alike.
 
         Args:
             cases: The cases that are sampled together.
-            take: Returns one pair for each case.
-            what: The progress message. The default is the name of the first case.
+            take_samples: Returns one pair for each case.
+            description: The progress message. The default is the name of the first case.
         """
         started_at = time.monotonic()
         with Progress() as progress:  # It is updated only between samples.
-            progress.log(f"{self.bench}: {what or cases[0].name}, {self.pairs} pairs")
+            progress.log(f"{self.bench}: {description or cases[0].name}, {self.pairs} pairs")
             for number in range(self.pairs):
                 progress.update(f"{number} pairs done")
-                for case, (measured, floor) in zip(cases, take(), strict=True):
+                for case, (measured, baseline) in zip(cases, take_samples(), strict=True):
                     case.measured.append(measured)
-                    case.baseline.append(floor)
+                    case.baseline.append(baseline)
         for case in cases:
             case.stall_real_s = self.canary.worst_since(started_at)
             self.results.append(case.as_json(self.bench))
 
 
-def took_ms(action: Callable[[], object]) -> float:
+def duration_ms(action: Callable[[], object]) -> float:
     """Return the duration of a call in wall-clock milliseconds."""
     started_at = time.monotonic()
     action()
     return (time.monotonic() - started_at) * 1000
 
 
-def wait_real_s(real_s: float, what: str) -> None:
-    """Wait for a fixed duration. `what` names the purpose of the wait."""
+def wait_real_s(real_s: float, description: str) -> None:
+    """Wait for a fixed duration. `description` names the purpose of the wait."""
     moment = time.monotonic() + real_s
-    wait_for(what, time.monotonic, lambda now: now >= moment, real_s + 1)
+    wait_for(description, time.monotonic, lambda now: now >= moment, real_s + 1)

@@ -6,7 +6,7 @@ from functools import partial
 from itertools import product
 
 from cutheal.harness.commands.bench.bridge import ADDRESSES, NoBridge, bridged
-from cutheal.harness.commands.bench.measuring import BenchCase, BenchRun, Goal, took_ms
+from cutheal.harness.commands.bench.measuring import BenchCase, BenchRun, Goal, duration_ms
 from cutheal.harness.commands.bench.registry_load import connect
 from cutheal.harness.commands.bench.tcp_traffic import (
     SMALL_ADDED_LATENCY,
@@ -48,7 +48,7 @@ def _compare_latency(run: BenchRun, namespaces: Hosts) -> None:
     ):
         with connect(remote_echo, socket_in("s1")) as remote, connect(local_echo) as local:
             case = BenchCase("question and answer, between hosts / loopback", "ms", SMALL_ADDED_LATENCY)
-            run.compare_alike(case, lambda connection: round_trip_us(connection) / 1000, remote, local)
+            run.compare_inputs(case, lambda connection: round_trip_us(connection) / 1000, remote, local)
         case = BenchCase("connection with a question, between hosts / loopback", "ms")
         remote_ms = partial(connection_ms, remote_echo, partial(socket_in, "s1"))
         local_ms = partial(connection_ms, local_echo)
@@ -68,7 +68,7 @@ def _compare_throughput(run: BenchRun, namespaces: Hosts) -> None:
             connect(bridge_sink, client_socket) as through_bridge,
         ):
             case = BenchCase(label, "MB/s", Goal.ratio_at_least(0.8))
-            run.compare_alike(case, transfer_mb_per_s, through_switch, through_bridge)
+            run.compare_inputs(case, transfer_mb_per_s, through_switch, through_bridge)
     except NoBridge as error:
         print_diagnostic(f"skipping the throughput case: cannot create a bridge as its baseline: {error}")
 
@@ -86,9 +86,9 @@ def _compare_partition(run: BenchRun, namespaces: Hosts) -> None:
     rules = [Rule(source, target, CutKind.BLACKHOLE) for source, target in edges]
 
     def cut_ms() -> float:
-        duration_ms = took_ms(lambda: namespaces.switch.set_rules(rules))
+        elapsed_ms = duration_ms(lambda: namespaces.switch.set_rules(rules))
         namespaces.switch.set_rules([])
-        return duration_ms
+        return elapsed_ms
 
     case = BenchCase("a cut 2|3 of 5 hosts / an order that changes nothing", "ms", Goal.at_most(1, "1 ms"))
-    run.compare(case, cut_ms, partial(took_ms, namespaces.switch.counts))
+    run.compare(case, cut_ms, partial(duration_ms, namespaces.switch.counts))

@@ -55,7 +55,7 @@ def speed(run: BenchRun) -> None:
         one_server = partial(run.cluster, nodes=1, program=server)
         with one_server(speed=10) as fast, one_server() as normal:
             label = "redis, 50 clients: processor time of a request, at speed 10 / 1"
-            run.compare_alike(
+            run.compare_inputs(
                 BenchCase(label, "us", Goal.ratio_at_most(1.1)), _cpu_us_per_request, fast, normal
             )
 

@@ -94,7 +94,7 @@ def sweep(run: BenchRun) -> None:
             BenchCase("peak memory, values of 100 kB / of 100 bytes", "MiB", Goal.ratio_at_most(1.1)),
         ]
         run.compare_all(cases, partial(_take_reference_pairs, small, large))
-        goal = Goal.at_most_more(100, "at most 100 ms more")
+        goal = Goal.overhead_at_most(100, "at most 100 ms more")
         case = BenchCase("CPU time of a fault run or control run / of the plain test", "ms", goal)
         run.compare_all([case], partial(_take_run_pair, short))
 

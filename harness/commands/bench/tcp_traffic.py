@@ -19,7 +19,7 @@ LOAD_BYTES = 64 * 1024 * 1024
 BLOCK_BYTES = 256 * 1024
 ROUND_TRIPS = 200
 CONNECTIONS = 50
-SMALL_ADDED_LATENCY = Goal.at_most_more(0.3, "at most 0.3 ms more")
+SMALL_ADDED_LATENCY = Goal.overhead_at_most(0.3, "at most 0.3 ms more")
 
 
 def connection_ms(address: str, new_socket: Callable[[], socket.socket] = socket.socket) -> float:

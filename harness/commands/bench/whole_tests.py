@@ -33,8 +33,10 @@ def whole(run: BenchRun) -> None:
     """Compare a short test with an empty one, and the demo scenario with the protocol's timers."""
     label = f"cut, write on both sides, heal, all lists equal; scale {FAST_SCALE}"
     short = BenchCase(label, "s", Goal.at_most(1.0, "under 1 s"))
-    run.compare_alike(short, partial(_test_duration_s, run, FAST_SCALE), _write_on_both_sides, lambda _: None)
-    scenario = BenchCase(f"R22-R24; scale {SCENARIO_SCALE}", "s", Goal.at_most_more(0.6, "floor + 0.6 s"))
+    run.compare_inputs(
+        short, partial(_test_duration_s, run, FAST_SCALE), _write_on_both_sides, lambda _: None
+    )
+    scenario = BenchCase(f"R22-R24; scale {SCENARIO_SCALE}", "s", Goal.overhead_at_most(0.6, "floor + 0.6 s"))
     run.compare(
         scenario,
         partial(_test_duration_s, run, SCENARIO_SCALE, _run_demo_scenario),

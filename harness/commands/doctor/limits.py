@@ -174,7 +174,7 @@ def check_noise() -> MachineFinding:
         wait_for(
             "the end of the sample", time.monotonic, lambda now: now >= began + WATCH_REAL_S, 2 * WATCH_REAL_S
         )
-        return rate_noise(canary.worst_since(began), canary.stretch(began))
+        return rate_noise(canary.worst_since(began), canary.stalled_s_since(began))
 
 
 def rate_noise(worst_real_s: float, lost_real_s: float) -> MachineFinding:

@@ -6,6 +6,7 @@ proxy backend reports. Each reading records which kind of evidence it rests on.
 
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
+from itertools import zip_longest
 from typing import Any, Self
 
 from msgspec import Struct, field, to_builtins
@@ -250,4 +251,5 @@ class FaultNotApplied(CuthealError):
 
 def _two_columns(left: Sequence[str], right: Sequence[str]) -> list[str]:
     width = max(map(len, left))
-    return [f"  {first.ljust(width)}    {second}".rstrip() for first, second in zip(left, right, strict=True)]
+    rows = zip_longest(left, right, fillvalue="")
+    return [f"  {first.ljust(width)}    {second}".rstrip() for first, second in rows]

@@ -23,7 +23,7 @@ class MemberState:
     role: RaftRole = RaftRole.FOLLOWER
     leader: str | None = None
     commit_index: int = 0
-    """Entries are applied as soon as they are committed, so this is also the dissertation's lastApplied."""
+    """Entries are applied as soon as they are committed, so this is also Raft's lastApplied."""
     desired_members: tuple[str, ...] | None = None
     """The configuration that the operator asked for, if any."""
     is_disk_full: bool = False
