@@ -1,4 +1,4 @@
-// Passes an intercepted system call to its handler. trampoline.S calls the functions in this file.
+// Passes an intercepted system call from trampoline.S to its handler.
 #include "clocks.h"
 #include "handlers.h"
 #include "kernel.h"
