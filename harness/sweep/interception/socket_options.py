@@ -8,6 +8,7 @@ from cutheal.harness.processes.seccomp import Notification
 from cutheal.harness.sweep.interception.threads import read_memory
 
 _TIMEVAL = struct.Struct("qq")
+_INT_BYTES = 4
 
 
 @dataclass(slots=True)
@@ -28,11 +29,12 @@ class SocketOptions:
 
     def update(self, call: Notification) -> None:
         """Apply a setsockopt() at the level SOL_SOCKET."""
-        option, address = call.int_argument(2), call.arguments[3]
-        if option == socket.SO_RCVTIMEO and call.int_argument(4) >= _TIMEVAL.size:
-            self.receive_timeout_s = _seconds(read_memory(call.thread_id, address, _TIMEVAL.size))
-        elif option == socket.SO_KEEPALIVE:
-            self.has_keepalive = any(read_memory(call.thread_id, address, 4))
+        # The arguments are those of setsockopt(fd, level, option, value_address, value_bytes).
+        option, value_address, value_bytes = call.int_argument(2), call.arguments[3], call.int_argument(4)
+        if option == socket.SO_RCVTIMEO and value_bytes >= _TIMEVAL.size:
+            self.receive_timeout_s = _seconds(read_memory(call.thread_id, value_address, _TIMEVAL.size))
+        elif option == socket.SO_KEEPALIVE and value_bytes >= _INT_BYTES:
+            self.has_keepalive = any(read_memory(call.thread_id, value_address, _INT_BYTES))
 
 
 def _seconds(timeval: bytes) -> float | None:

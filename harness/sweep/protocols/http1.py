@@ -22,9 +22,10 @@ _PLAIN_SEGMENT = re.compile(r"[a-z]?|v\d{1,2}(?:\.\d+)?|(?:[._-]{0,2}[A-Za-z][a-
 _HEX_IDENTIFIER = re.compile(r"[a-f]{8,}")
 _IDEMPOTENCY_HEADER = re.compile(rb"idempoten|\Aif-match\Z|\Aif-none-match\Z|\Arepeatability-request-id\Z")
 _POST_THAT_MAY_BE_HARMLESS = re.compile(
-    r"/_?(?:m?search|query|count|mget|refresh|graphql|(?:json)?rpc|token|login|delete)/?(?:\?|\Z)|[?&]delete\b"
+    r"/_?(?:m?search|query|count|mget|refresh|graphql|(?:json)?rpc|token|login|delete)/?(?:\?|\Z)"
+    r"|[?&](?:delete|uploadId)\b"
 )
-"""Searches, logins and deletions use POST too, and so do protocols that name the operation elsewhere."""
+"""POST also serves for searches, logins, deletions, completing an S3 upload, and remote procedure calls."""
 _EFFECTS = {
     **dict.fromkeys(("GET", "HEAD", "OPTIONS", "TRACE", "QUERY", "PROPFIND"), CommandEffect.READ),
     **dict.fromkeys(("PUT", "DELETE"), CommandEffect.IDEMPOTENT_WRITE),
