@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.client import HTTPException
 from pathlib import Path
+from time import monotonic
 from typing import Any
 
 from cutheal.errors import CuthealError
@@ -25,6 +26,9 @@ from cutheal.harness.loopback import exempt_loopback_from_proxy
 
 READ_TIMEOUT_S = 30.0
 """The timeout of each read. A download as a whole has no deadline."""
+
+READ_BYTES = 1 << 20
+PROGRESS_INTERVAL_S = 15.0
 
 
 class InstallFailed(CuthealError):
@@ -131,11 +135,27 @@ def fetch_verified(source: str, sha256: str) -> bytes:
     exempt_loopback_from_proxy()
     url = source if ":/" in source else Path(source).absolute().as_uri()
     try:
-        with urllib.request.urlopen(url, timeout=READ_TIMEOUT_S) as stream:
-            content = bytes(stream.read())
+        content = _read_with_progress(url)
     except (OSError, ValueError, HTTPException) as error:
         raise InstallFailed(f"cannot read {source}: {error}") from error
     actual = hashlib.sha256(content).hexdigest()
     if actual != expected:
         raise InstallFailed(f"{source} was not installed: its SHA-256 is {actual}, not {expected}")
     return content
+
+
+def _read_with_progress(url: str) -> bytes:
+    """Read a URL, and report at regular intervals how much has arrived."""
+    content = bytearray()
+    reported_s = monotonic()
+    with urllib.request.urlopen(url, timeout=READ_TIMEOUT_S) as stream:
+        announced_bytes = int(stream.headers.get("Content-Length", 0))
+        while chunk := stream.read1(READ_BYTES):
+            content += chunk
+            if monotonic() - reported_s >= PROGRESS_INTERVAL_S:
+                reported_s = monotonic()
+                total = f" of {announced_bytes / 1e6:.0f}" if announced_bytes else ""
+                print_diagnostic(f"downloaded {len(content) / 1e6:.0f}{total} MB")
+    if len(content) < announced_bytes:
+        raise ConnectionError(f"the download ended after {len(content)} of {announced_bytes} bytes")
+    return bytes(content)

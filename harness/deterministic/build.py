@@ -16,17 +16,13 @@ from pathlib import Path
 from time import monotonic
 
 from cutheal.harness.deterministic.build_step import BuildStalled, StepRunner
-from cutheal.harness.deterministic.kernel import CONFIG, INSTALL_COMMAND, PATCH
+from cutheal.harness.deterministic.kernel import CONFIG, INSTALL_COMMAND, patch_series
+from cutheal.harness.deterministic.linux_source import DEBIAN_PACKAGE, KERNEL_ORG_URL, install_command_for
 from cutheal.harness.links.toxiproxy_build import BuildFailed, OnProgress
-
-DEBIAN_PACKAGE = "linux-source-6.1"
-"""The Debian package with the version of Linux that the patch applies to."""
 
 INSTALLED_ARCHIVE = Path("/usr/src") / f"{DEBIAN_PACKAGE}.tar.xz"
 REQUIRED_TOOLS = ("gcc", "make", "flex", "bison", "bc", "patch", "tar", "xz")
-KERNEL_ORG_HINT = (
-    f"build from a kernel.org archive: `{INSTALL_COMMAND} --from linux-6.1.N.tar.xz --sha256 HEX`"
-)
+KERNEL_ORG_HINT = f"build from kernel.org's archive with `{install_command_for(KERNEL_ORG_URL)}`"
 
 REPRODUCIBLE_BUILD = {
     "KBUILD_BUILD_TIMESTAMP": "0",
@@ -139,7 +135,12 @@ class KernelBuild:
         shutil.rmtree(partial_tree, ignore_errors=True)
         partial_tree.mkdir()
         self._steps.run(["tar", "-xf", str(archive), "--strip-components=1"], partial_tree)
-        self._steps.run(["patch", "-p1", "--input", str(PATCH)], partial_tree)
+        for patch in patch_series():
+            try:
+                # Without these options, patch asks questions on the terminal if a file is missing.
+                self._steps.run(["patch", "-p1", "--batch", "--forward", "--input", str(patch)], partial_tree)
+            except BuildFailed as error:
+                raise BuildFailed(f"{error}\n{patch.name} needs Linux 6.1; {KERNEL_ORG_HINT}") from error
         shutil.copyfile(CONFIG, partial_tree / ".config")
         partial_tree.rename(self._tree)
 
@@ -206,5 +207,6 @@ def _require_tools() -> None:
     if missing:
         packages = " ".join("xz-utils" if tool == "xz" else tool for tool in missing)
         raise BuildFailed(
-            f"building the kernel needs {', '.join(missing)}; run `sudo apt-get install {packages} libc6-dev`"
+            f"building the kernel needs {', '.join(missing)}; on Debian or Ubuntu, run "
+            f"`sudo apt-get install {packages} libc6-dev`"
         )

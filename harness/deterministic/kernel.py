@@ -1,8 +1,8 @@
 """Locates the kernel for deterministic runs, and runs a command in it.
 
-The kernel is User Mode Linux (UML) with `kernel/deterministic.patch`. Its virtual clock skips idle periods,
-and all its randomness comes from a seed. The guest sees the host's files, but its writes stay in memory,
-except in the directories that it shares with the host.
+The kernel is User Mode Linux (UML) with the series in `kernel/patches/`. Its virtual clock skips idle
+periods, and all its randomness comes from a seed. The guest sees the host's files, but its writes stay in
+memory, except in the directories that it shares with the host.
 """
 
 import errno
@@ -29,7 +29,7 @@ VARIABLE = "CUTHEAL_EXACT_KERNEL"
 PACKAGE = Path(__file__).resolve().parents[2]
 """The directory of this package, which may be a source checkout."""
 
-PATCH = Path(__file__).with_name("kernel") / "deterministic.patch"
+PATCH_DIRECTORY = Path(__file__).with_name("kernel") / "patches"
 CONFIG = Path(__file__).with_name("kernel") / "config"
 
 PADDED_PATH_CHARS = 256
@@ -101,11 +101,17 @@ def stable_environment() -> dict[str, str]:
     return {name: os.environ[name] for name in names}
 
 
+def patch_series() -> list[Path]:
+    """Return the patches for Linux, in the order in which they are applied."""
+    return sorted(PATCH_DIRECTORY.glob("*.patch"))
+
+
 def cached_kernel() -> Path:
-    """Return the path in the cache of the kernel for the current patch and configuration."""
+    """Return the path in the cache of the kernel for the current patches and configuration."""
     from cutheal.harness.links.backends import cache_directory  # noqa: PLC0415 - imports are slow in the guest
 
-    version = sha256(PATCH.read_bytes() + CONFIG.read_bytes()).hexdigest()[:12]
+    build_inputs = b"".join(path.read_bytes() for path in [*patch_series(), CONFIG])
+    version = sha256(build_inputs).hexdigest()[:12]
     return cache_directory("exact") / version / "linux"
 
 

@@ -1,83 +1,18 @@
-"""`cutheal deterministic install` reports progress, survives interruptions, and times out only on a stall.
+"""`cutheal deterministic install` reports progress, survives interruptions, and times out only on a stall."""
 
-The real kernel takes minutes to build, so these tests build a two-file project with the same make targets.
-"""
-
-import hashlib
 import os
-import shutil
 import signal
-import subprocess
 import sys
-import tarfile
 from pathlib import Path
 
 import psutil
 import pytest
 
-from cutheal.harness.deterministic import build_step
+from cutheal.harness.deterministic import build_step, kernel
 from cutheal.harness.deterministic.build_step import BuildStalled, StepRunner
-from cutheal.harness.deterministic.kernel import VARIABLE, platform_problem
+from tests.deterministic.toy_kernel import BUILD_REQUIREMENTS, Project, installed_content
 
-pytestmark = [
-    pytest.mark.skipif(platform_problem() is not None, reason=platform_problem() or ""),
-    pytest.mark.skipif(not (shutil.which("make") and shutil.which("patch")), reason="needs make and patch"),
-]
-
-MAKEFILE = """
-olddefconfig:
-first.o:
-\t@echo "  CC      $@"; echo $@ >> "$$COMPILED"; cp version $@
-second.o: first.o
-\t@echo "  CC      $@"; echo $@ >> "$$COMPILED"; printf half > $@; eval "$$MIDWAY"; cp version $@
-vmlinux: second.o
-\t@test -s first.o && cat first.o second.o > $@
-"""
-PATCH = "--- a/version\n+++ b/version\n@@ -1 +1 @@\n-original\n+patched\n"
-INSTALLER = """
-import os, sys
-from cutheal.harness.cli import main
-from cutheal.harness.deterministic import build
-build.PATCH, build.REQUIRED_TOOLS, build.PROGRESS_INTERVAL_S = sys.argv[1], (), 0
-os.environ["INSTALLER"] = str(os.getpid())
-sys.exit(main(["deterministic", "install", *sys.argv[2:]]))
-"""
-
-
-class Project:
-    """A source archive, a cache directory, and a record of the files that make has compiled."""
-
-    def __init__(self, directory: Path, cache_name: str = "cache") -> None:
-        self.directory = directory
-        self.cache = directory / cache_name
-        self.archive = directory / "linux.tar"
-        source = directory / "linux"
-        source.mkdir()
-        (source / "Makefile").write_text(MAKEFILE)
-        (source / "version").write_text("original\n")
-        (directory / "patch").write_text(PATCH)
-        with tarfile.open(self.archive, "w") as archive:
-            archive.add(source, "linux")
-        self.sha256 = hashlib.sha256(self.archive.read_bytes()).hexdigest()
-
-    def install(self, midway: str = "true") -> subprocess.CompletedProcess[str]:
-        """Run the installer. `midway` is a shell command that runs while `second.o` is half written."""
-        environment = {name: value for name, value in os.environ.items() if name != VARIABLE}
-        environment["XDG_CACHE_HOME"] = str(self.cache)
-        environment["TMPDIR"] = str(self.directory)
-        environment["COMPILED"] = str(self.directory / "compiled")
-        environment["MIDWAY"] = midway
-        command = [sys.executable, "-c", INSTALLER, self.directory / "patch"]
-        command += ["--from", self.archive, "--sha256", self.sha256]
-        return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-
-    def compiled(self) -> list[str]:
-        return (self.directory / "compiled").read_text().split()
-
-
-def installed_content(result: subprocess.CompletedProcess[str]) -> str:
-    assert result.returncode == 0, result.stderr
-    return Path(result.stdout.strip()).read_text()
+pytestmark = BUILD_REQUIREMENTS
 
 
 def test_interrupted_build_resumes_without_its_half_written_file(tmp_path):
@@ -114,6 +49,34 @@ def test_build_avoids_a_cache_path_that_linux_cannot_build_in(tmp_path):
     project = Project(tmp_path, cache_name="my cache")
     result = project.install(midway='case "$(pwd)" in *" "*) exit 1;; esac')
     assert installed_content(result) == "patched\npatched\n"
+
+
+def test_patch_that_does_not_apply_is_named_and_nothing_is_built(tmp_path):
+    project = Project(tmp_path)
+    (project.patches / "01-begin.patch").unlink()
+    result = project.install()
+    assert result.returncode == 3
+    assert "02-finish.patch" in result.stderr
+    assert not (tmp_path / "compiled").exists()
+
+
+def test_changing_any_patch_requires_a_new_kernel(tmp_path, monkeypatch):
+    monkeypatch.setattr(kernel, "PATCH_DIRECTORY", Project(tmp_path).patches)
+    paths = {kernel.cached_kernel()}
+    for patch in kernel.patch_series():
+        patch.write_text(patch.read_text().replace("halfway", "midway"))
+        paths.add(kernel.cached_kernel())
+    assert len(paths) == 3
+
+
+def test_every_patch_has_a_description_and_is_listed_in_the_readme():
+    readme = (kernel.PATCH_DIRECTORY.parent / "README.md").read_text()
+    assert kernel.patch_series()
+    for patch in kernel.patch_series():
+        license_line, _subject, *description = patch.read_text().partition("\n\n--- ")[0].split("\n\n")
+        assert license_line == "SPDX-License-Identifier: GPL-2.0-only"
+        assert description, patch.name
+        assert patch.name in readme
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """A seed determines a run in the guest kernel, and a process that stops virtual time is reported.
 
-These tests are skipped until `cutheal deterministic install` has kernel_path the kernel.
+These tests are skipped until `cutheal deterministic install` has built the kernel.
 """
 
 import os
@@ -12,10 +12,11 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from cutheal.harness.deterministic import kernel
-from cutheal.harness.deterministic.kernel import Job, NoKernel, find_kernel, required_directories
+from cutheal.harness.deterministic.kernel import Job, required_directories
 from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
 pytest_plugins = ["pytester"]
+pytestmark = pytest.mark.usefixtures("kernel_path")
 
 INTERLEAVING = """
 import os, random, socket, time
@@ -36,15 +37,6 @@ for _ in range(15):
     print(time.monotonic_ns(), address, guest.recv(99), os.urandom(4).hex(), flush=True)
 """
 """Three processes connect to one server. On an ordinary kernel their order differs in every run."""
-
-
-@pytest.fixture(scope="module", autouse=True)
-def kernel_path():
-    """The path of the kernel, found before any test changes the home directory."""
-    try:
-        return find_kernel()
-    except NoKernel as error:
-        pytest.skip(str(error))
 
 
 @pytest.fixture
