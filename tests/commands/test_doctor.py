@@ -17,8 +17,8 @@ from cutheal.harness.links.backends import ServerSearch, ToxiproxyLocation
 from cutheal.harness.processes import run_directories
 
 JSON_NAMES = (
-    "Toxiproxy, Go, Python, pytest-xdist, death with the parent, own hosts, disks, speed, exact runs, "
-    "containers, open files, processes, cores, memory, ports, temporary files, noise, "
+    "Toxiproxy, Go, Python, pytest-xdist, death with the parent, own hosts, disks, speed, clock skew, "
+    "exact runs, containers, open files, processes, cores, memory, ports, temporary files, noise, "
     "folders of runs, processes of runs"
 )
 

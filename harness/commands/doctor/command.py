@@ -16,7 +16,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         "doctor",
         help="check whether this machine can run clusters",
         description="Check the installed tools, kernel features, resource limits, scheduling noise and "
-        "leftovers of earlier runs, and suggest a fix for each problem. This takes about 4 s.",
+        "leftovers of earlier runs, and suggest a fix for each problem. This takes a few seconds.",
         epilog="The exit code is 1 if a problem was found, and 0 otherwise, even with warnings.",
     )
     add_json(parser)

@@ -9,8 +9,9 @@ from importlib import metadata
 
 import psutil
 
-from cutheal.harness.clocks.dilation import dilation_problem
+from cutheal.harness.commands.doctor import clock_probes
 from cutheal.harness.commands.doctor.finding import FindingState, MachineFinding, warning
+from cutheal.harness.deterministic.boot_check import boot_problem
 from cutheal.harness.deterministic.kernel import NoKernel, find_kernel
 from cutheal.harness.disks.mount import diagnose_fuse
 from cutheal.harness.links import backends
@@ -107,19 +108,28 @@ def check_parent_death_signal() -> MachineFinding:
 
 
 def check_namespace_features() -> list[MachineFinding]:
-    """Try network namespaces, simulated disks and time dilation, each in a child process."""
+    """Try network namespaces, simulated disks, time dilation and clock skew, each in a child process."""
     if not linux.LINUX:
-        seen = "available only on Linux"
-        return [MachineFinding(name, seen) for name in ("network namespaces", "disks", "time dilation")]
+        names = ("network namespaces", "disks", "time dilation", "clock skew")
+        return [MachineFinding(name, "available only on Linux") for name in names]
+    namespace_diagnosis = try_in_child(_create_namespaces)
+    skew_problem = clock_probes.proxy_mode_skew_problem()
+    if skew_problem is None and namespace_diagnosis is None:
+        skew_problem = clock_probes.namespace_mode_skew_problem()
     findings = []
     for name, seen, diagnosis in (
         (
             "network namespaces",
             "each node can run in its own network namespace (netns=True)",
-            try_in_child(_create_namespaces),
+            namespace_diagnosis,
         ),
         ("disks", "power loss and disk faults can be injected (disk=True)", diagnose_fuse()),
-        ("time dilation", "programs can run in accelerated time (speed=10)", _diagnose_dilation()),
+        (
+            "time dilation",
+            "programs can run in accelerated time (speed=10)",
+            _as_diagnosis(clock_probes.time_dilation_problem()),
+        ),
+        ("clock skew", "a node's clock can be changed (node.clock)", _as_diagnosis(skew_problem)),
     ):
         if diagnosis is None:
             findings.append(MachineFinding(name, seen))
@@ -128,20 +138,23 @@ def check_namespace_features() -> list[MachineFinding]:
     return findings
 
 
-def _diagnose_dilation() -> Diagnosis | None:
-    message = dilation_problem()
+def _as_diagnosis(message: str | None) -> Diagnosis | None:
     if message is None:
         return None
     problem, _, advice = message.partition("; ")
-    return Diagnosis(problem, advice)
+    return Diagnosis(problem, advice or "this affects only the tests that use this feature")
 
 
 def check_deterministic_kernel() -> MachineFinding:
-    """Report whether the optional kernel for deterministic runs is installed."""
+    """Boot the optional kernel for deterministic runs, if it is installed."""
+    name = "deterministic runs"
     try:
-        return MachineFinding("deterministic runs", f"kernel at {find_kernel()}")
+        path = find_kernel()
     except NoKernel as error:
-        return MachineFinding("deterministic runs", f"optional, and not installed: {error}")
+        return MachineFinding(name, f"optional, and not installed: {error}")
+    if diagnosis := boot_problem():
+        return warning(name, f"the kernel at {path} does not boot: {diagnosis.problem}", diagnosis.advice)
+    return MachineFinding(name, f"the kernel at {path} boots")
 
 
 def _create_namespaces() -> None:
