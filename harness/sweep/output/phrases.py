@@ -7,6 +7,7 @@ from typing import NamedTuple
 from cutheal.harness.excerpt import pluralize
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import (
+    CallSite,
     Finding,
     FindingGroup,
     FindingKind,
@@ -74,13 +75,13 @@ def describe_group(group: FindingGroup, findings: Sequence[Finding], others_max:
     """Explain the first of a group's findings, and list up to `others_max` of the others."""
     example, *others = findings
     lines = list(example.explanation)
+    lines += [f"called from: {frame}" for frame in example.site.frames[1:]]
     if example.failure:
         lines.append(f"failure: {example.failure}")
     lines += [f"reproduce: {example.reproduce}", f"regression test: {example.mark}"]
     if others:
         lines.append(f"{others_heading(group, len(others))}:")
-        items = [f"{title(finding)}, --cutheal-fault={finding.fault.id}" for finding in others]
-        lines += [f"  {item}" for item in shortened(items, others_max)]
+        lines += [f"  {item}" for item in shortened(list(map(_finding_item, others)), others_max)]
     return lines
 
 
@@ -104,7 +105,7 @@ def gaps(result: SweepResult) -> list[Listing]:
     """List everything about which the sweep says nothing."""
     listings = []
     for status, reason in WHY_NOT_TRIED.items():
-        if sites := [str(outcome.site) for outcome in result.sites_with(status)]:
+        if sites := [_site_item(outcome.site) for outcome in result.sites_with(status)]:
             listings.append(Listing(f"{pluralize(len(sites), 'call site')} not tried: {reason}", sites))
     tests_by_reason = defaultdict(list)
     for excluded in result.excluded_tests:
@@ -113,8 +114,7 @@ def gaps(result: SweepResult) -> list[Listing]:
         listings.append(Listing(f"{pluralize(len(tests), 'test')} left out: the test {reason}", tests))
     if result.unconfirmed:
         heading = f"{pluralize(len(result.unconfirmed), 'suspected finding')} not confirmed by a second run"
-        items = [f"{title(finding)}, --cutheal-fault={finding.fault.id}" for finding in result.unconfirmed]
-        listings.append(Listing(heading, items))
+        listings.append(Listing(heading, list(map(_finding_item, result.unconfirmed))))
     return listings
 
 
@@ -137,6 +137,15 @@ def unchecked_listing(review: Review) -> Listing:
 def request_note(request: RequestRecord) -> str:
     """Say what is special about a request. For most requests, that is nothing."""
     return _OUTCOMES.get(request.outcome, "sent again" if request.is_repeat else "")
+
+
+def _finding_item(finding: Finding) -> str:
+    return f"{finding.kind.heading}: {_site_item(finding.site)}, --cutheal-fault={finding.fault.id}"
+
+
+def _site_item(site: CallSite) -> str:
+    """Add the outermost caller, because the sites of a shared helper would otherwise look alike."""
+    return f"{site} from {site.frames[-1].path}:{site.frames[-1].line}" if site.frames[1:] else str(site)
 
 
 def _describe_traffic(traffic: ServerTraffic) -> str:

@@ -33,6 +33,7 @@ def test_a_finding_has_its_location_its_explanation_and_an_unwrapped_command() -
     assert lines[0].startswith("1,022 requests to Redis at 127.0.0.1:6379")
     assert "UNSAFE RETRY  shop/stock.py:60 in reserve (EXEC)" in lines
     assert f"  {example.explanation[0]}" in lines
+    assert any(line.endswith("shop/views.py:12 in checkout") for line in lines)
     assert f"  reproduce: {example.reproduce}" in lines
     assert lines[-1].startswith("1 finding; 1 of 1")
 
@@ -66,7 +67,7 @@ def test_verbose_output_points_out_the_faulted_request_and_its_repeat() -> None:
 @pytest.mark.parametrize("status", [status for status in SiteStatus if status is not SiteStatus.TRIED])
 def test_untried_call_sites_are_counted_and_listed(status: SiteStatus) -> None:
     output = published(sweep([finding("reserve")], other_sites=(untried("refund", status),))).output
-    assert "  shop/stock.py:60 in refund (EXEC)\n" in output
+    assert "  shop/stock.py:60 in refund (EXEC) from shop/views.py:12\n" in output
     assert "1 of 2" in output.splitlines()[-1]
 
 
