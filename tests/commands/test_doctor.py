@@ -18,7 +18,7 @@ from cutheal.harness.processes import run_directories
 
 JSON_NAMES = (
     "Toxiproxy, Go, Python, pytest-xdist, death with the parent, own hosts, disks, speed, clock skew, "
-    "exact runs, containers, open files, processes, cores, memory, ports, temporary files, noise, "
+    "exact runs, containers, sweeps, open files, processes, cores, memory, ports, temporary files, noise, "
     "folders of runs, processes of runs"
 )
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from cutheal._compat.interfaces import DOCTOR_JSON_NAMES
 from cutheal.harness.commands.doctor import leftovers, limits, tools
 from cutheal.harness.commands.doctor.finding import FindingState, MachineFinding
+from cutheal.harness.commands.doctor.interception import check_sweeps
 from cutheal.harness.commands.output import ExitCode, add_json, print_result
 
 
@@ -34,7 +35,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def run_checks() -> list[MachineFinding]:
     """Return all findings, in the order in which they are printed."""
-    return [*tools.run_checks(), *limits.run_checks(), *leftovers.run_checks()]
+    return [*tools.run_checks(), check_sweeps(), *limits.run_checks(), *leftovers.run_checks()]
 
 
 def _as_json(finding: MachineFinding) -> dict[str, str]:

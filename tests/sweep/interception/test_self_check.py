@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+from cutheal.harness.commands.doctor.finding import FindingState
+from cutheal.harness.commands.doctor.interception import check_sweeps
 from cutheal.harness.processes import linux
 from cutheal.harness.sweep.interception import redirector, self_check
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
@@ -18,14 +20,13 @@ def test_other_system_is_refused(monkeypatch):
         uncached_check()
 
 
-def test_interception_cannot_be_nested(clients):
-    (message,) = clients.run("""
-        from cutheal.harness.sweep.interception.self_check import InterceptionUnavailable, check_interception
-        try:
-            check_interception()
-        except InterceptionUnavailable as error:
-            print(error)
+def test_doctor_warns_below_another_seccomp_listener(clients):
+    state, message = clients.run("""
+        from cutheal.harness.commands.doctor.interception import check_sweeps
+        finding = check_sweeps()
+        print(finding.state, finding.seen, sep="\\n")
     """)
+    assert (state, check_sweeps().state) == (FindingState.WARNING, FindingState.OK)
     assert "seccomp listener" in message
 
 
