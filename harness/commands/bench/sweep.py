@@ -91,6 +91,7 @@ def sweep(run: BenchRun) -> None:
         cases = [
             BenchCase(f"reference run, {requests} / plain pytest", "s", Goal.ratio_at_most(1.5)),
             BenchCase("the whole command, with faults at one call site / plain pytest", "s"),
+            BenchCase("CPU time of that command / of plain pytest", "s"),
             BenchCase("peak memory, values of 100 kB / of 100 bytes", "MiB", Goal.ratio_at_most(1.1)),
         ]
         run.compare_all(cases, partial(_take_reference_pairs, small, large))
@@ -105,6 +106,7 @@ def _take_reference_pairs(small: Path, large: Path) -> list[SamplePair]:
     return [
         (with_small.reference_real_s, plain.real_s),
         (with_small.usage.real_s, plain.real_s),
+        (with_small.usage.cpu_s, plain.cpu_s),
         (with_large.usage.peak_kib / 1024, with_small.usage.peak_kib / 1024),
     ]
 
