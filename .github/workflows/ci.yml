@@ -45,7 +45,7 @@ jobs:
         with:
           path: ~/.cache/cutheal/exact
           key: kernel-${{ hashFiles('harness/deterministic/kernel/**') }}
-      - run: bash .ci/run packages install kernel
+      - run: bash .ci/run packages install kernel yama
 
   tests:
     name: ${{ matrix.suite }} (Python ${{ matrix.python }})
