@@ -32,7 +32,17 @@ _FAULT_CODES = {
 _TEST_PATH = re.compile(r"(^|/)(tests?/|test_[^/]*$|[^/]*_test\.py$|tests\.py$|conftest\.py$)")
 _INSTALLED_PATH = re.compile(r".*/(?:site|dist)-packages/(.*)")
 _HTTP_PATH = re.compile(r" [^?+]+")
-_DATA_LAYERS = ("django/db/", "sqlalchemy/", "psycopg/", "urllib3/", "requests/", "httpcore/", "httpx/")
+_DATA_LAYERS = (
+    "django/db/",
+    "django/utils/",
+    "asgiref/",
+    "sqlalchemy/",
+    "psycopg/",
+    "urllib3/",
+    "requests/",
+    "httpcore/",
+    "httpx/",
+)
 _DEFINITION = re.compile(r"\s*(async\s+)?def\s")
 
 

@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 
 from cutheal.harness.sweep import checks
 from cutheal.harness.sweep.checks import Suspect
+from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.plan import PlannedSite
 from cutheal.harness.sweep.repetition import NotRepeatable, RepeatedTest
 from cutheal.harness.sweep.results import AdviceKind, FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.targets import Target
 from cutheal.harness.sweep.transactions import may_change_data
 
 CONFIRMATIONS = 2
@@ -139,7 +139,7 @@ class SiteExperiments:
     def _inject(self, kind: FaultKind, *, server: str | None = None, awaits_timeout: bool = True) -> Run:
         key = self._planned.site.key
         run = self._test.with_fault(
-            Target(kind=kind, site_key=key, server=server, awaits_timeout=awaits_timeout)
+            FaultSelector(kind=kind, site_key=key, server=server, awaits_timeout=awaits_timeout)
         )
         if (run.faulted or run.closed_connections) and kind not in self.outcome.faults:
             self.outcome.faults.append(kind)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from cutheal.harness.sweep.call_sites import Owner, Project, fault_at, project_callers, stable_key
 from cutheal.harness.sweep.checks import Suspect
+from cutheal.harness.sweep.fault_selector import selector_for_mark
 from cutheal.harness.sweep.protocols.commands import CommandEffect
 from cutheal.harness.sweep.recorder import server_of
 from cutheal.harness.sweep.results import (
@@ -22,7 +23,6 @@ from cutheal.harness.sweep.results import (
     RequestRecord,
 )
 from cutheal.harness.sweep.runs import Run, SentRequest
-from cutheal.harness.sweep.targets import describing_target
 
 REQUESTS_BEFORE = 6
 REQUESTS_AFTER = 8
@@ -145,14 +145,18 @@ def _sender(run: Run) -> Frame | None:
 
 def _mark(suspect: Suspect) -> str:
     assert suspect.run.fault is not None
-    target = describing_target(suspect.run, suspect.run.fault)
-    keywords = {"at": target.at, "request": target.request, "endpoint": target.endpoint}
-    arguments = [f'"{target.kind}"']
+    selector = selector_for_mark(suspect.run, suspect.run.fault)
+    keywords = {
+        "at": selector.caller_location,
+        "request": selector.request_label,
+        "endpoint": selector.app_route,
+    }
+    arguments = [f'"{selector.kind}"']
     arguments += [
         f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in keywords.items() if value
     ]
-    if target.occurrence > 1:
-        arguments.append(f"occurrence={target.occurrence}")
+    if selector.occurrence > 1:
+        arguments.append(f"occurrence={selector.occurrence}")
     if suspect.ignored_writes:
         arguments.append(f"ignore_writes={json.dumps(suspect.ignored_writes, ensure_ascii=False)}")
     if suspect.needs_second_run:
@@ -206,12 +210,19 @@ def _innermost_own_frame(request: SentRequest) -> Frame | None:
 def group_by_cause(findings: Iterable[CausedFinding]) -> tuple[FindingGroup, ...]:
     """Group findings by cause, most serious first."""
     by_cause: dict[str, list[CausedFinding]] = defaultdict(list)
-    for caused in sorted(findings, key=lambda caused: _order(caused.finding)):
-        by_cause[caused.cause_key].append(caused)
-    return tuple(
+    # A child process has no stack. It most likely runs the code that sends the same request elsewhere.
+    cause_of_request: dict[tuple[FindingKind, str], str] = {}
+    for caused in sorted(findings, key=lambda caused: (caused.cause is None, _order(caused.finding))):
+        finding = caused.finding
+        request = (_KEY_KINDS.get(finding.kind, finding.kind), finding.site.label)
+        known_cause = cause_of_request.setdefault(request, caused.cause_key)
+        has_no_place = caused.cause is None and finding.site.endpoint is None
+        by_cause[known_cause if has_no_place else caused.cause_key].append(caused)
+    groups = [
         FindingGroup(key, members[0].finding.kind, members[0].cause, tuple(item.finding for item in members))
         for key, members in by_cause.items()
-    )
+    ]
+    return tuple(sorted(groups, key=lambda group: _SERIOUSNESS[group.kind]))
 
 
 def _order(finding: Finding) -> tuple[object, ...]:

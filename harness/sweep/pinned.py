@@ -6,10 +6,10 @@ from dataclasses import dataclass, field, replace
 from cutheal.harness.sweep import checks
 from cutheal.harness.sweep.call_sites import Project
 from cutheal.harness.sweep.checks import Suspect
+from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.repetition import keeps_failing
 from cutheal.harness.sweep.results import FaultKind
 from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.targets import Target
 from cutheal.harness.sweep.worker_process import Worker
 
 
@@ -23,7 +23,7 @@ class PinnedFault:
 
     """
 
-    target: Target
+    selector: FaultSelector
     ignored_writes: Collection[str] = ()
     checks_recovery: bool = False
 
@@ -43,14 +43,14 @@ class PinnedOutcome:
 
 def run_pinned(worker: Worker, project: Project, test: str, pinned: PinnedFault) -> PinnedOutcome:
     """Run a test with its fault, and check the run as a sweep would."""
-    target = pinned.target
-    if target.kind is FaultKind.DEAD_CONNECTION:  # A first run fills the pool.
-        matches = target.matches_in(worker.run(test))
-        target = replace(target, server=matches[0].record.connection.server if matches else None)
-    run = worker.run(test, target, is_reported=True)
-    if run.faulted is None and run.has_passed and target.site_key and not run.closed_connections:
+    selector = pinned.selector
+    if selector.kind is FaultKind.DEAD_CONNECTION:  # A first run fills the pool.
+        matches = selector.matches_in(worker.run(test))
+        selector = replace(selector, server=matches[0].record.connection.server if matches else None)
+    run = worker.run(test, selector, is_reported=True)
+    if run.faulted is None and run.has_passed and selector.site_key and not run.closed_connections:
         # The sweep saw this call site in a process that had run the test before.
-        run = worker.run(test, target, is_reported=True)
+        run = worker.run(test, selector, is_reported=True)
     outcome = PinnedOutcome(run)
     if run.faulted is None:
         return outcome
@@ -78,11 +78,11 @@ def _compare_with_control(worker: Worker, run: Run, pinned: PinnedFault) -> list
     """The control run may fail, because the test may expect the error. Only its requests are compared."""
     assert run.faulted is not None
     control = worker.run(run.test)
-    if not pinned.target.matches_in(control):  # The fault has broken this process.
+    if not pinned.selector.matches_in(control):  # The fault has broken this process.
         worker.stop()
         control = worker.run(run.test)
     suspects = [checks.duplicate_write(run, control), checks.wrong_status(run, control)]
-    site_key, after_commit = pinned.target.site_key, run.faulted.after_commit
+    site_key, after_commit = pinned.selector.site_key, run.faulted.after_commit
     if site_key is None or (after_commit and after_commit.key == site_key):
         suspects.append(checks.partial_write(run, control, pinned.ignored_writes))
     return [suspect for suspect in suspects if suspect is not None]

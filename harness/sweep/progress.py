@@ -16,7 +16,7 @@ LOG_INTERVAL_REAL_S = 30.0
 @contextmanager
 def show_progress(console: Console, description: str, total: int) -> Iterator[Callable[[], None]]:
     """Yield a function that any thread can call to count one step."""
-    if console.is_terminal:
+    if console.is_terminal and total:
         columns = (TextColumn(description), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
         with Progress(*columns, console=console, transient=True, refresh_per_second=4) as progress:
             task = progress.add_task(description, total=total)

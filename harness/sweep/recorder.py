@@ -5,12 +5,12 @@ import threading
 from cutheal.clock import monotonic, monotonic_ns
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Location, Project, call_site, is_sent_by_test, site_after_commit
+from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
 from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.results import CallSite, FaultKind, Server
 from cutheal.harness.sweep.runs import EndpointCall, Run, SentRequest
-from cutheal.harness.sweep.targets import Target
 from cutheal.harness.sweep.transactions import CommitTracker
 
 PATIENCE_REAL_S = 10.0
@@ -29,11 +29,13 @@ def server_of(protocol: WireProtocol, address: str) -> Server:
 
 
 class Recorder:
-    """Builds a `Run`. With a target, the proxy's thread passes each request here before forwarding it."""
+    """Builds a `Run`. With a selector, the proxy's thread passes each request here before forwarding it."""
 
-    def __init__(self, test: str, target: Target | None, project: Project, interceptor: Interceptor) -> None:
-        self.run = Run(test, target.kind if target else None)
-        self._target = target
+    def __init__(
+        self, test: str, selector: FaultSelector | None, project: Project, interceptor: Interceptor
+    ) -> None:
+        self.run = Run(test, selector.kind if selector else None)
+        self._selector = selector
         self._project = project
         self._interceptor = interceptor
         self._lock = threading.Lock()
@@ -45,7 +47,7 @@ class Recorder:
         self._endless_samples = 0
         self._is_released = False
         self._pooled_connections: set[int] = set()
-        self._is_armed = target is not None and target.kind is not FaultKind.DEAD_CONNECTION
+        self._is_armed = selector is not None and selector.kind is not FaultKind.DEAD_CONNECTION
         interceptor.take_requests()  # Background threads may have sent some since the last run.
         if self._is_armed:
             interceptor.arm(self._choose_fault)
@@ -101,19 +103,19 @@ class Recorder:
             for record in records:
                 request = self._add(record)
                 if request and request.site and record.found_connection_closed and not self.run.faulted:
-                    self.run.faulted = request if self._target else None
+                    self.run.faulted = request if self._selector else None
 
     def _choose_fault(self, record: Request) -> RequestFault | None:
-        assert self._target is not None
+        assert self._selector is not None
         with self._lock:
             request = self._add(record)
-            if request is None or self.run.faulted or not self._target.matches(request):
+            if request is None or self.run.faulted or not self._selector.matches(request):
                 return None
             self._matches += 1
-            if self._matches < self._target.occurrence:
+            if self._matches < self._selector.occurrence:
                 return None
             self.run.faulted = request
-            return RequestFault(self._target.kind.value)
+            return RequestFault(self._selector.kind.value)
 
     def _add(self, record: Request) -> SentRequest | None:
         if self._body_started_at is None:
@@ -148,19 +150,19 @@ class Recorder:
 
     def _close_pooled_connections(self) -> None:
         """Close the idle connections that have outlived a test or an endpoint call, as a server would."""
-        if self._target is None or self._is_armed or self.run.faulted:
+        if self._selector is None or self._is_armed or self.run.faulted:
             return
         for connection in self._interceptor.open_connections():
             is_pooled = connection.opened_ns < self._started_ns or connection.id in self._pooled_connections
             is_idle = connection.is_idle and not connection.is_in_transaction
-            if connection.server == self._target.server and is_pooled and is_idle:
+            if connection.server == self._selector.server and is_pooled and is_idle:
                 self._interceptor.close_connection(connection.id)
                 self.run.closed_connections += 1
 
     def watch_silent_connection(self) -> None:
         """Sample how the client waits for a withheld reply, and end the wait once that is clear."""
         record = self._withheld()
-        if record is None or self._target is None or self._body_started_at is None:
+        if record is None or self._selector is None or self._body_started_at is None:
             return
         wait = self._interceptor.blocked_wait(record)
         if wait is None:
@@ -176,7 +178,7 @@ class Recorder:
                 self.run.endless_wait = f"was still waiting for a reply after {PATIENCE_REAL_S:g} s"
             self._release()
         elif not is_sliced and wait.system_call != "epoll" and wait.timeout_s is not None:
-            longest_real_s = PATIENCE_REAL_S if self._target.awaits_timeout else 0
+            longest_real_s = PATIENCE_REAL_S if self._selector.awaits_timeout else 0
             if wait.timeout_s > longest_real_s:
                 self._release()
 

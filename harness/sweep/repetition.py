@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from cutheal.errors import CuthealError
 from cutheal.harness.processes import waiting
 from cutheal.harness.sweep.call_sites import Owner, Project
+from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.targets import Target
 from cutheal.harness.sweep.worker_process import Worker
 
 RECOVERY_REAL_S = 3.0
@@ -92,11 +92,11 @@ class RepeatedTest:
         self._history.single_use.add(self._test)
         return first_run
 
-    def with_fault(self, target: Target) -> Run:
+    def with_fault(self, selector: FaultSelector) -> Run:
         """Run the test with a fault. If the last run did not pass, a control run comes first."""
         if not self._is_clean and not self.is_single_use:
             self.control()
-        return self._run(target)
+        return self._run(selector)
 
     def run_again(self) -> Run:
         """Run the test without a fault in the state that the last run has left."""
@@ -111,18 +111,18 @@ class RepeatedTest:
         self._worker.stop()
         return not self._run(None).has_passed
 
-    def _run(self, target: Target | None) -> Run:
+    def _run(self, selector: FaultSelector | None) -> Run:
         history, worker = self._history, self._worker
         if self.is_single_use:
             worker.start([worker.tests[self._test].path])
         elif history.has_only_one_file:
             worker.start()
         history.has_only_one_file = self.is_single_use
-        run = worker.run(self._test, target, usual=self._usual)
-        history.fault_runs += target is not None
-        history.control_runs += target is None
+        run = worker.run(self._test, selector, usual=self._usual)
+        history.fault_runs += selector is not None
+        history.control_runs += selector is None
         self._is_clean = run.has_passed and not run.failures
-        is_reusable = target is None and run.has_passed and not self.is_single_use
+        is_reusable = selector is None and run.has_passed and not self.is_single_use
         history.last_control = run if is_reusable else None
         self._is_clean |= is_reusable
         return run

@@ -3,6 +3,7 @@
 Session fixtures, such as a database with its migrations, are therefore set up once and not for each run.
 """
 
+import fcntl
 import math
 import os
 import select
@@ -25,11 +26,11 @@ from cutheal.harness.processes.run_directories import temporary_directory
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Project
 from cutheal.harness.sweep.errors import SweepInconclusive, SweepInterrupted
+from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.recorder import PATIENCE_REAL_S, Recorder
 from cutheal.harness.sweep.results import FaultKind
 from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.targets import Target
 
 FIXTURE_LIMIT_REAL_S = 600.0
 """How long collection and fixtures may take, which may pull images and run migrations."""
@@ -115,8 +116,12 @@ class Worker:
         self.stop()
         self._only_files = tuple(only_files)
         ours, theirs = socket.socketpair()
-        with ours, theirs:
-            self._process = self._spawn(theirs.fileno())
+        with ours, theirs, ExitStack() as cleanup:
+            worker_end, own_end = os.pipe()
+            cleanup.callback(os.close, worker_end)
+            self._lifeline = os.fdopen(own_end, "wb")
+            self._process = self._spawn(theirs.fileno(), worker_end)
+            _kill_on_close(worker_end, self._process.pid, with_group=not self._settings.uses_terminal)
             self._channel: messages.Channel[messages.FromWorker] = messages.Channel(
                 ours.detach(), msgspec.msgpack.Decoder(messages.FromWorker)
             )
@@ -132,7 +137,7 @@ class Worker:
         self.tests |= {test.node_id: test for test in message.tests}
         self._project.add_test_files(test.path for test in message.tests)
 
-    def _spawn(self, channel_fd: int) -> "subprocess.Popen[bytes]":
+    def _spawn(self, channel_fd: int, lifeline_fd: int) -> "subprocess.Popen[bytes]":
         settings = self._settings
         setup = messages.WorkerSetup(channel_fd, self._only_files, dict(settings.xdist_input))
         environment = os.environ | {messages.WORKER_VARIABLE: msgspec.json.encode(setup).decode()}
@@ -149,20 +154,20 @@ class Worker:
                 command,
                 env=environment,
                 cwd=settings.directory,
-                pass_fds=(channel_fd,),
+                pass_fds=(channel_fd, lifeline_fd),
                 **({} if settings.uses_terminal else detached),
             )
 
     def run(
         self,
         test: str,
-        target: Target | None = None,
+        selector: FaultSelector | None = None,
         *,
         usual: Run | None = None,
         next_test: str | None = None,
         is_reported: bool = False,
     ) -> Run:
-        """Run a test, with a fault if there is a target. `usual` is a run that tells how long it takes.
+        """Run a test, with a fault if there is a selector. `usual` is a run that tells how long it takes.
 
         Raises:
             SweepInconclusive: The project's reset hook failed.
@@ -171,8 +176,8 @@ class Worker:
         """
         if self._process is None:
             self.start(self._only_files)
-        recorder = Recorder(test, target, self._project, self.interceptor)
-        command = messages.RunTest(test, next_test, self._needs_reset, is_reported, target is not None)
+        recorder = Recorder(test, selector, self._project, self.interceptor)
+        command = messages.RunTest(test, next_test, self._needs_reset, is_reported, selector is not None)
         self._is_busy = True
         self._channel.send(command)
         try:
@@ -252,9 +257,20 @@ class Worker:
                 with suppress(ProcessLookupError, PermissionError):
                     os.killpg(process.pid, signal.SIGKILL)
             process.wait()
+            self._lifeline.close()
             self._is_busy = False
 
     def log_tail(self) -> str:
         """Return the end of the last process's output, as the continuation of an error message."""
         lines = self._log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
         return "; its last output was:\n" + "\n".join(lines[-LOG_TAIL_LINES:]) if lines else ""
+
+
+def _kill_on_close(read_fd: int, pid: int, *, with_group: bool) -> None:
+    """Make the kernel kill a process once the write end of a pipe is closed, as it is when we die.
+
+    A parent-death signal would not do, because it fires when the thread that started the process ends.
+    """
+    fcntl.fcntl(read_fd, fcntl.F_SETSIG, signal.SIGKILL)
+    fcntl.fcntl(read_fd, fcntl.F_SETOWN, -pid if with_group else pid)
+    fcntl.fcntl(read_fd, fcntl.F_SETFL, os.O_ASYNC)

@@ -6,6 +6,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from cutheal.harness.processes.linux import is_running
 from cutheal.harness.processes.waiting import START_REAL_S, wait_for
 from tests.sweep.sample_project import SampleProject
 
@@ -242,6 +243,30 @@ def test_ctrl_c_reports_what_was_found_and_leaves_no_process(shop: SampleProject
     assert process.returncode == 130
     assert "buggy_lock" in output
     assert psutil.wait_procs(children, START_REAL_S)[1] == []
+
+
+def test_a_hanging_worker_dies_with_a_sweep_that_is_killed(shop: SampleProject) -> None:
+    write_tests(shop, "def test_a():\n    pathlib.Path('waiting').touch()\n    threading.Event().wait()")
+    with shop.start(OWN, "--cutheal-sweep") as process:
+        wait_for("the test", Path(shop.path, "waiting").exists, bool, 4 * START_REAL_S)
+        children = [child.pid for child in psutil.Process(process.pid).children(recursive=True)]
+        process.kill()
+    wait_for("the workers to end", lambda: list(filter(is_running, children)), [].__eq__, START_REAL_S)
+
+
+@pytest.mark.slow
+def test_a_finding_in_a_child_process_joins_the_group_of_the_same_request(shop: SampleProject) -> None:
+    write_tests(
+        shop,
+        """
+        import subprocess, sys
+        def test_here(): stock.buggy_count_view("a")
+        def test_in_child():
+            code = "from shop import stock; stock.buggy_count_view('a')"
+            subprocess.run([sys.executable, "-c", code], check=True)
+        """,
+    )
+    assert [len(group["findings"]) for group in shop.sweep(OWN).report["groups"]] == [2]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,93 @@
+"""Selects the one request of a run that gets the fault."""
+
+from dataclasses import dataclass, replace
+
+from cutheal.harness.sweep.call_sites import project_callers, statement_of
+from cutheal.harness.sweep.results import FaultKind, Frame
+from cutheal.harness.sweep.runs import Run, SentRequest
+
+
+@dataclass(frozen=True, kw_only=True)
+class FaultSelector:
+    """A kind of fault, and the conditions that a request must meet to get it. None matches every request.
+
+    Attributes:
+        kind: The fault.
+        site_key: The key of the request's call site.
+        caller_location: `PATH` or `PATH::FUNCTION` of any of the project's frames on the request's stack.
+        request_label: The request's label, or the label or verb of one of its commands.
+        app_route: The route, such as `POST /orders`, that a web test client is calling at the time.
+        occurrence: The fault hits this one of the matching requests, counted from 1.
+        server: The address whose idle connections `DEAD_CONNECTION` closes.
+        awaits_timeout: Whether a half-open connection stays silent until the client's timeout expires. If
+            not, it is reset as soon as the client is known to have a timeout.
+
+    """
+
+    kind: FaultKind
+    site_key: str | None = None
+    caller_location: str | None = None
+    request_label: str | None = None
+    app_route: str | None = None
+    occurrence: int = 1
+    server: str | None = None
+    awaits_timeout: bool = True
+
+    def matches(self, request: SentRequest) -> bool:
+        """Return whether a request meets all conditions other than `occurrence`."""
+        if request.site is None:
+            return False
+        return (
+            (self.site_key is None or request.is_from(self.site_key))
+            and (self.caller_location is None or self.caller_location in _caller_locations(request))
+            and (self.request_label is None or self.request_label in _labels(request))
+            and (self.app_route is None or self.app_route == request.site.endpoint)
+        )
+
+    def matches_in(self, run: Run) -> list[SentRequest]:
+        """Return the requests of a run that match."""
+        return [request for request in run.requests if self.matches(request)]
+
+
+def _caller_locations(request: SentRequest) -> set[str]:
+    places = set()
+    for caller in project_callers(request.stack):
+        path, function = caller.frame.path, _outer_function(caller.frame)
+        places |= {path, f"{path}::{function}", f"{path}::{function.rpartition('.')[2]}"}
+    return places
+
+
+def _outer_function(frame: Frame) -> str:
+    """Return `reserve` for `reserve.<locals>.<lambda>`.
+
+    Fixing a bug often removes a lambda or a nested function, and a mark should still match afterwards.
+    """
+    return frame.function.partition(".<locals>")[0]
+
+
+def _labels(request: SentRequest) -> set[str]:
+    record = request.record
+    names = {record.label, statement_of(record.protocol, record.label)}
+    return names | {name for command in record.commands for name in (command.label, command.verb)}
+
+
+def selector_for_mark(run: Run, kind: FaultKind) -> FaultSelector:
+    """Return the selector that a report suggests as a `sweep_fault` mark for a run's faulted request.
+
+    A site key changes when the calling line is edited, so the mark names the function and the label instead.
+    """
+    faulted = run.faulted
+    assert faulted is not None
+    assert faulted.site is not None
+    callers = project_callers(faulted.stack)
+    selector = FaultSelector(
+        kind=kind,
+        caller_location=f"{callers[0].frame.path}::{_outer_function(callers[0].frame)}" if callers else None,
+        request_label=statement_of(faulted.record.protocol, faulted.record.label),
+        app_route=faulted.site.endpoint,
+    )
+    # The label of a Redis transaction changes whenever a command is added to it.
+    any_transaction = replace(selector, request_label="EXEC")
+    if callers and any_transaction.matches_in(run)[:1] == [faulted]:
+        return any_transaction
+    return replace(selector, occurrence=selector.matches_in(run).index(faulted) + 1)
