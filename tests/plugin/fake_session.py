@@ -68,6 +68,7 @@ class Node(str):  # noqa: SLOT000 - there are only a few instances
     conditions = ((2.0, "running"),)
     log = SimpleNamespace(arrivals=())
     plan = SimpleNamespace(stage_path="/nonexistent")
+    _client = SimpleNamespace(own_requests=SimpleNamespace(since=lambda _since_ns: ()))
 
     @property
     def _causes(self):
