@@ -29,6 +29,7 @@ _FAULT_CODES = {
 }
 """The last digit of a fault ID. Users store these IDs, so the digits never change."""
 
+_WORKER_PLUGIN_DIRECTORY = Path(__file__).resolve().parents[2] / "fixtures" / "sweep"
 _TEST_PATH = re.compile(r"(^|/)(tests?/|test_[^/]*$|[^/]*_test\.py$|tests\.py$|conftest\.py$)")
 _INSTALLED_PATH = re.compile(r".*/(?:site|dist)-packages/(.*)")
 _HTTP_PATH = re.compile(r" [^?+]+")
@@ -53,6 +54,7 @@ class Owner(Enum):
     TESTS = auto()
     LIBRARY = auto()
     STANDARD_LIBRARY = auto()
+    """No report names these frames. The sweep's wrappers around web frameworks count as such too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,9 +120,9 @@ class Project:
         return self._locations[key]
 
     def _classify(self, filename: str) -> tuple[str, Owner]:
-        if filename.startswith("<"):
-            return filename, Owner.STANDARD_LIBRARY
         path, root = Path(filename).resolve(), self.root.resolve()
+        if filename.startswith("<") or path.parent == _WORKER_PLUGIN_DIRECTORY:
+            return path.name, Owner.STANDARD_LIBRARY
         if installed := _INSTALLED_PATH.match(filename):
             # tox and `pip install .` run a copy of the project.
             originals = [root / installed[1], root / "src" / installed[1]]

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cutheal.fixtures.sweep import web_clients
 from cutheal.harness.sweep.call_sites import Owner, Project, call_site, fault_at, parse_fault_id
 from cutheal.harness.sweep.results import CallSite, FaultKind, Server
 
@@ -59,3 +60,19 @@ def test_files_are_told_apart_by_owner(tmp_path: Path, file: str, shown: str, ow
     project.add_test_files([str(tmp_path / "checks/stock_checks.py")])
     location = project.locate(str(tmp_path / file), 1, "reserve")
     assert (location.frame.path, location.owner) == (shown, owner)
+
+
+def test_a_site_without_project_frames_is_in_the_code_that_calls_the_database_layer(tmp_path: Path) -> None:
+    libraries = ["psycopg/connection.py", "django/db/transaction.py", "django/utils/asyncio.py"]
+    session = "django/contrib/sessions/backends/db.py"
+    files = [
+        *(f"/env/site-packages/{name}" for name in libraries),
+        web_clients.__file__,
+        f"/env/site-packages/{session}",
+    ]
+    stack = [Project(tmp_path).locate(file, 1, "save") for file in files]
+    sites = [
+        call_site(Server("PostgreSQL", "db"), "SAVEPOINT", stack, route) for route in ("GET /a", "GET /b")
+    ]
+    assert [frame.path for frame in sites[0].frames] == [session]
+    assert sites[0].key == sites[1].key
