@@ -103,16 +103,20 @@ def test_a_test_with_direct_fault_calls_is_shrunk_too(
 
 
 BOARD_FIX = """
+import collections
+from concurrent.futures import ThreadPoolExecutor
+
+# One thread per link, because a thread per note would overload the peers after a heal.
+SENDERS = collections.defaultdict(lambda: ThreadPoolExecutor(1))
+
+
 def replicate(link, note):  # The fix retries until the note is delivered.
-    def again():
+    def send_until_delivered():
         while True:
             with suppress(OSError):
                 return urlopen(Request(f"http://{link}/", note.encode(), method="PUT"), timeout=0.2).close()
 
-    threading.Thread(target=again, daemon=True).start()
-
-
-import threading
+    SENDERS[str(link)].submit(send_until_delivered)
 """
 
 
