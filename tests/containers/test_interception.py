@@ -29,8 +29,9 @@ def python_in_container(engine, several_users):
     images.make_python(engine)
     packages = sysconfig.get_path("purelib")
     options = ["--rm", "--user=65534", "--network=none", f"--workdir={ROOT}"]
-    options += [f"--volume={path}:{path}:ro" for path in (ROOT, packages)]
-    options += [f"--env=PYTHONPATH={ROOT}:{packages}", f"{images.REGISTRY}/python:3", "python"]
+    # The packages get their own path, because only its owner may enter the `.tox` that they may be in.
+    options += [f"--volume={ROOT}:{ROOT}:ro", f"--volume={packages}:/packages:ro"]
+    options += [f"--env=PYTHONPATH={ROOT}:/packages", f"{images.REGISTRY}/python:3", "python"]
     return lambda *arguments: engine.output_of("run", *options, *arguments, within_real_s=600)
 
 
