@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 UP_COMMAND = [sys.executable, "-m", "cutheal.harness.cli", "up"]
 TIMEOUT_REAL_S = 60.0
+SAVE_TIMEOUT_REAL_S = 400.0
+"""`save` runs its test many times."""
 
 
 class ControlClient:
@@ -30,7 +32,8 @@ class ControlClient:
         self.session.trust_env = False
 
     def post(self, command: dict[str, Any], route: str = "/commands") -> requests.Response:
-        return self.session.post(self.url + route, json=command, timeout=TIMEOUT_REAL_S)
+        timeout_s = SAVE_TIMEOUT_REAL_S if command.get("command") == "save" else TIMEOUT_REAL_S
+        return self.session.post(self.url + route, json=command, timeout=timeout_s)
 
     def execute(self, **fields: Any) -> dict[str, Any]:
         """Send a command, assert that it succeeded, and return the response."""

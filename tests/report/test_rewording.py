@@ -91,6 +91,7 @@ def test_the_headline_of_a_timeout_does_not_depend_on_its_message(cluster: Clust
     assert "expected 5" in headline
 
 
+@pytest.mark.cluster(time_scale=1)  # The instance has no heartbeats, and must not expire during a stall.
 def test_the_headline_of_a_divergence_does_not_depend_on_its_message(
     cluster: Cluster, tmp_path: Path
 ) -> None:
