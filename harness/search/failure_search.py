@@ -21,7 +21,13 @@ from cutheal.harness.faults.scheduled import OnLog
 from cutheal.harness.search.exhaustive import exhaustive_requests
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.novelty import NoveltySearch
-from cutheal.harness.search.rare_lines import DEFAULT_SHARE, ON_LOG, SELECTED_SHARE, RareLineSearch
+from cutheal.harness.search.rare_lines import (
+    DEFAULT_DELAY_SCHEDULES,
+    DEFAULT_SHARE,
+    ON_LOG,
+    SELECTED_SHARE,
+    RareLineSearch,
+)
 from cutheal.harness.search.run_protocol import ALL_KINDS, RunOutcome, RunReport, RunRequest
 from cutheal.harness.search.tally import Tally
 
@@ -138,7 +144,8 @@ class FailureSearch:
         template = replace(template, aim_at_leader=UNSET if options.timed_kinds else "if-declared")
         self.seed = secrets.randbelow(2**32) if options.seed is None else options.seed
         self._novelty = NoveltySearch(self.seed, template=template, learns=options.seed is None)
-        self._rare_lines = RareLineSearch(self.seed, options.trigger_share)
+        trigger_delay = 0 if ON_LOG in options.faults else DEFAULT_DELAY_SCHEDULES
+        self._rare_lines = RareLineSearch(self.seed, options.trigger_share, trigger_delay)
         self._confirmations: deque[RunRequest] = deque()
         self._unconfirmed: dict[RunRequest, _Unconfirmed] = {}
         """The key is the request that tries to reproduce the failure."""

@@ -23,6 +23,9 @@ ON_LOG = "on-log"
 DEFAULT_SHARE = 1 / 3
 """The share of schedules that get a trigger."""
 
+DEFAULT_DELAY_SCHEDULES = 30
+"""How many schedules come before the first trigger. Timed faults find common bugs sooner by themselves."""
+
 SELECTED_SHARE = 2 / 3
 """The same if `--faults` names the strategy. The other schedules are needed to discover lines."""
 
@@ -76,11 +79,13 @@ class RareLineSearch:
     Args:
         seed: The seed for all random choices.
         share: The fraction of requests to replace. With 0, the search changes nothing.
+        delay_schedules: How many requests at the start are never replaced.
     """
 
-    def __init__(self, seed: int, share: float) -> None:
+    def __init__(self, seed: int, share: float, delay_schedules: int = 0) -> None:
         self._random = Random(f"{seed} {ON_LOG}")
         self._share = share
+        self._delay_schedules = delay_schedules
         self._phrases: dict[str, _Phrase] = {}
 
     def learn(self, run: RunReport) -> None:
@@ -95,8 +100,8 @@ class RareLineSearch:
 
     def mix_into(self, requests: Iterable[RunRequest]) -> Iterator[RunRequest]:
         """Yield the requests lazily, with some of their schedules replaced."""
-        for request in requests:
-            if self._phrases and self._random.random() < self._share:
+        for number, request in enumerate(requests):
+            if number >= self._delay_schedules and self._phrases and self._random.random() < self._share:
                 yield replace(request, schedules=self._schedules_for(self._choose_phrase()), seed=None)
             elif request.schedules:  # A mutation may inherit a trigger, but not the faults that led to it.
                 yield replace(request, schedules=with_optional_triggers(request.schedules))

@@ -40,6 +40,15 @@ def triggers_after(phrases: dict[str, int], plan: SchedulePlan = PLAN) -> list[O
     return triggers
 
 
+def test_the_first_schedules_get_no_trigger():
+    search = RareLineSearch(seed=1, share=1, delay_schedules=2)
+    played = (PLAN.generate(seed=1),)
+    passed = RunReport(request=UNMODIFIED, outcome=RunOutcome.PASSED, played=played, plans=(PLAN,))
+    search.learn(replace(passed, rare_phrases={"sending snapshot": 1}))
+    requests = search.mix_into([UNMODIFIED] * 3)
+    assert [request is UNMODIFIED for request in requests] == [True, True, False]
+
+
 def test_phrases_have_no_numbers_and_routine_ones_are_left_out():
     log = '12:00:01 {"msg":"8e9e0 became leader at term 2","took":"5ms"}\n' + "12:00:02 sent heartbeat\n" * 50
     assert count_rare_phrases([log, "s2 became leader at term 3\n"]) == {"became leader at term": 2}
