@@ -9,8 +9,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 
-import psutil
-
 IpAddress = IPv4Address | IPv6Address
 IpNetwork = IPv4Network | IPv6Network
 
@@ -108,6 +106,8 @@ class ServerPolicy:
 def _is_on_this_machine(host: IpAddress) -> bool:
     if host.is_loopback or host.is_unspecified:
         return True
+    import psutil  # noqa: PLC0415 - a sweep whose servers are on loopback does not need it
+
     # Interfaces are listed each time, because a fixture may create a container network at any moment.
     for interface, addresses in psutil.net_if_addrs().items():
         for address in addresses:

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from rich.console import Console
 
+from cutheal.dependencies import find_problem
 from cutheal.harness.excerpt import pluralize
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.accepted import AcceptedFinding, add_accepted, read_accepted
 from cutheal.harness.sweep.output.files import UnwritableFile, check_writable, write_file
-from cutheal.harness.sweep.output.html_report import render_html
 from cutheal.harness.sweep.output.json_report import render_json
 from cutheal.harness.sweep.output.junit_report import render_junit
 from cutheal.harness.sweep.output.review import Review
@@ -47,9 +47,11 @@ def check_output_options(options: OutputOptions) -> None:
     """Refuse bad options before the sweep spends any time. No file is changed.
 
     Raises:
-        ValueError: The file of accepted findings is invalid, or an output cannot be written.
+        ValueError: The file of accepted findings is invalid, an output is unwritable, or Jinja2 is too old.
 
     """
+    if options.html_path is not None and (problem := find_problem("jinja2")):
+        raise ValueError(problem)
     paths = [path for _, path, _ in _reports(options)]
     for path in paths:
         check_writable(path)
@@ -91,9 +93,15 @@ def _reports(options: OutputOptions) -> list[tuple[str, Path, Callable[[Review],
     reports = [
         ("JSON", options.json_path, render_json),
         ("JUnit", options.junit_path, render_junit),
-        ("HTML", options.html_path, render_html),
+        ("HTML", options.html_path, _render_html),
     ]
     return [(name, path, render) for name, path, render in reports if path is not None]
+
+
+def _render_html(review: Review) -> str:
+    from cutheal.harness.sweep.output.html_report import render_html  # noqa: PLC0415 - only it needs Jinja2
+
+    return render_html(review)
 
 
 def _read_or_warn(path: Path | None, console: Console) -> dict[str, AcceptedFinding]:

@@ -1,0 +1,79 @@
+"""The oldest version of each dependency that works, and the check that a feature runs before it imports one.
+
+An installer honors these bounds, but a later `pip install -r requirements.txt` may downgrade a package. Each
+feature checks only the packages that it uses, so that an old one cannot stop the others. The check reads
+metadata and imports none of the packages.
+"""
+
+import re
+from functools import cache
+
+from cutheal.errors import CuthealError
+
+OLDEST = {
+    "cryptography": "3.4",
+    "httptools": "0.5",
+    "jinja2": "2.11",
+    "msgspec": "0.18",
+    "pluggy": "1.2",
+    "prometheus-client": "0.14",
+    "prompt-toolkit": "3.0",
+    "psutil": "5.9.4",
+    "pytest": "7.4",
+    "pytest-xdist": "3.0.2",
+    "requests": "2.25",
+    "rich": "12",
+    "shtab": "1.5",
+    "toxiproxy-python": "0.1.1",
+    "urllib3": "1.26",
+    "waitress": "2.1.2",
+}
+"""The same bounds as in `pyproject.toml`."""
+
+PLUGIN = ("pytest", "pluggy")
+SWEEP = (*PLUGIN, "msgspec", "rich")
+
+
+class DependencyTooOld(CuthealError):
+    """A package that a feature needs is older than the oldest version that works."""
+
+
+def require(*packages: str) -> None:
+    """Check the installed version of each package.
+
+    Raises:
+        DependencyTooOld: One of them is too old.
+    """
+    __tracebackhide__ = True
+    if problem := find_problem(*packages):
+        raise DependencyTooOld(problem)
+
+
+def find_problem(*packages: str) -> str | None:
+    """Return one line about the first package that is too old, or None if there is none."""
+    for package in packages:
+        installed, oldest = _installed_version(package), OLDEST[package]
+        if installed is not None and _release(installed) < _release(oldest):
+            return (
+                f"cutheal needs {package} {oldest} or newer, but {installed} is installed; "
+                f"run `pip install '{package}>={oldest}'`"
+            )
+    return None
+
+
+@cache
+def _installed_version(package: str) -> str | None:
+    """Return None for a package without metadata, such as a vendored copy, which may well work."""
+    from importlib import metadata  # noqa: PLC0415 - takes 20 ms
+
+    try:
+        return metadata.version(package)
+    except metadata.PackageNotFoundError:
+        return None
+
+
+def _release(version: str) -> tuple[int, ...]:
+    """Return the first three numbers of a version, so that `7.4`, `7.4.0` and `7.4.0rc1` are equal."""
+    numbers = re.match(r"(\d*)\.?(\d*)\.?(\d*)", version)
+    assert numbers is not None  # every part of the pattern is optional
+    return tuple(int(number or 0) for number in numbers.groups())
