@@ -1,7 +1,4 @@
-"""Every module can be imported in a project that treats warnings as errors.
-
-New Python versions add warnings: 3.14 deprecates the way in which hdrhistogram declares its structures.
-"""
+"""Every module can be imported in a project that treats warnings as errors."""
 
 import subprocess
 import sys

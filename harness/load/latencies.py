@@ -1,18 +1,21 @@
-"""A latency histogram, based on HdrHistogram: microseconds with three significant digits, up to an hour."""
+"""A latency histogram in HdrHistogram's format: microseconds with three significant digits, up to an hour."""
 
-import warnings
+from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any
+from itertools import accumulate
 
-with warnings.catch_warnings():
-    # Python 3.14 deprecates how hdrhistogram declares its ctypes structures. The layout is unchanged, and a
-    # project that treats warnings as errors could not import it at all.
-    warnings.filterwarnings("ignore", "Due to '_pack_'", DeprecationWarning)
-    from hdrh.histogram import HdrHistogram  # type: ignore[import-untyped]
+from cutheal.harness.load.histogram_format import (
+    HIGHEST_VALUE,
+    LOWEST_VALUE,
+    bucket_of,
+    decode,
+    encode,
+    values_of,
+)
 
-LOWEST_US = 1
-HIGHEST_US = 3_600_000_000
-SIGNIFICANT_DIGITS = 3
+LOWEST_US = LOWEST_VALUE
+HIGHEST_US = HIGHEST_VALUE
 
 PERCENTILES = (50.0, 90.0, 99.0, 99.9)
 """The percentiles that tables and result files show."""
@@ -26,7 +29,7 @@ class Latencies:
     """
 
     def __init__(self, latencies_us: Iterable[int] = ()) -> None:
-        self._histogram: Any = HdrHistogram(LOWEST_US, HIGHEST_US, SIGNIFICANT_DIGITS)
+        self._counts = Counter[int]()
         for latency_us in latencies_us:
             self.record(latency_us)
 
@@ -36,21 +39,21 @@ class Latencies:
         total = cls()
         for text in encoded:
             if text:
-                total._histogram.decode_and_add(text.encode())
+                total._counts.update(decode(text))
         return total
 
     @property
     def count(self) -> int:
         """The number of recorded latencies."""
-        return int(self._histogram.get_total_count())
+        return self._counts.total()
 
     def record(self, latency_us: int) -> None:
         """Add a latency."""
-        self._histogram.record_value(min(max(latency_us, LOWEST_US), HIGHEST_US))
+        self._counts[bucket_of(int(min(max(latency_us, LOWEST_US), HIGHEST_US)))] += 1
 
     def encoded(self) -> str:
         """Return HdrHistogram's compressed V2 encoding in base64, or "" for an empty histogram."""
-        return self._histogram.encode().decode() if self.count else ""
+        return encode(self._counts) if self._counts else ""
 
     def ms(self, percentile: float) -> float:
         """Return a percentile in milliseconds, or 0 for an empty histogram."""
@@ -58,20 +61,33 @@ class Latencies:
 
     def all_ms(self, percentiles: Sequence[float]) -> dict[float, float]:
         """Return several percentiles in milliseconds, in one pass over the histogram."""
-        if not self.count:
+        if not self._counts:
             return dict.fromkeys(percentiles, 0.0)
-        values_us = self._histogram.get_percentile_to_value_dict(list(percentiles))
-        return {percentile: values_us[percentile] / 1000 for percentile in percentiles}
+        buckets = sorted(self._counts)
+        running_counts = list(accumulate(self._counts[bucket] for bucket in buckets))
+
+        def ms_at(percentile: float) -> float:
+            if percentile > 100:
+                raise ValueError(f"expected a percentile of at most 100, got {percentile}")
+            rank = int(percentile * running_counts[-1] / 100 + 0.5)
+            values_us = values_of(buckets[bisect_left(running_counts, rank)])
+            return (values_us[-1] if percentile else values_us[0]) / 1000
+
+        return {percentile: ms_at(percentile) for percentile in percentiles}
 
     @property
     def mean_ms(self) -> float:
         """The mean latency, in milliseconds."""
-        return float(self._histogram.get_mean_value()) / 1000
+        total_us = 0
+        for bucket, count in self._counts.items():
+            values_us = values_of(bucket)
+            total_us += count * values_us[len(values_us) // 2]
+        return total_us / self.count / 1000 if self._counts else 0.0
 
     @property
     def max_ms(self) -> float:
         """The highest latency, in milliseconds."""
-        return float(self._histogram.get_max_value()) / 1000
+        return self.ms(100)
 
     def as_json(self) -> dict[str, float]:
         """Return the usual percentiles, the maximum and the mean, in milliseconds."""

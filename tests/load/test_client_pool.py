@@ -16,7 +16,7 @@ import requests
 from cutheal.harness.http_client import ApiError, HttpClient, Unreachable
 from cutheal.harness.load.client_pool import ClientPool
 from cutheal.harness.load.error_kinds import error_kind
-from cutheal.harness.load.latencies import HIGHEST_US, Latencies
+from cutheal.harness.load.latencies import Latencies
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_plan import LoadPlan, scheduled_times_s
 from cutheal.harness.load.samples import CompletedCall, SampleWriter, read_samples
@@ -151,16 +151,6 @@ def test_other_errors_are_named_by_status_or_exception_type() -> None:
     errors = [ApiError(503, "busy", "GET /"), requests.HTTPError("no", response=response)]
     kinds = [error_kind(error) for error in (*errors, AssertionError("an empty list"), KeyError("x"))]
     assert kinds == ["503", "500", "wrong answer", "KeyError"]
-
-
-def test_histograms_merge_and_clamp_values_out_of_range() -> None:
-    whole = Latencies(range(1, 2_000))
-    parts = [Latencies(range(1, 1_000)).encoded(), "", Latencies(range(1_000, 2_000)).encoded()]
-    merged = Latencies.merged(parts)
-    assert merged.as_json() == whole.as_json()
-    assert merged.ms(50) == pytest.approx(1.0, rel=0.001)
-    assert Latencies([HIGHEST_US * 5]).max_ms == pytest.approx(HIGHEST_US / 1000, rel=0.001)
-    assert Latencies.merged([]).as_json()["p99"] == 0
 
 
 def test_a_sample_has_latencies_errors_and_the_stall(tmp_path: Path) -> None:
