@@ -5,9 +5,15 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from cutheal.harness.faults.cut import Cut as Cut
 else:  # each process of the harness imports this file
-    from lazy_loader import attach
+    __all__ = ["Cut"]
 
-    __getattr__, _, __all__ = attach(__name__, submod_attrs={"faults.cut": ["Cut"]})
+    def __getattr__(name: str) -> object:
+        if name != "Cut":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from cutheal.harness.faults.cut import Cut  # noqa: PLC0415
+
+        return Cut
+
 
 if __name__ == "harness":  # the name of earlier releases
     from cutheal._compat.imports import alias_package

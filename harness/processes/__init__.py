@@ -11,6 +11,7 @@ children.
 The names in `__init__.pyi` are imported lazily, because most child processes need only `linux`.
 """
 
-from lazy_loader import attach_stub
+from cutheal.stub_exports import StubExports
 
-__getattr__, __dir__, __all__ = attach_stub(__name__, __file__)
+_exports = StubExports(__name__, __file__)
+__getattr__, __dir__, __all__ = _exports.load, _exports.names, _exports.names()
