@@ -1,14 +1,20 @@
 """The server behind `Wsgi`: many concurrent connections, and graceful shutdown."""
 
 import socket
+import struct
 import threading
 from contextlib import ExitStack
 
-from cutheal import ExternalProgram, Wsgi
+import psutil
+import pytest
+
+from cutheal import ExternalProgram, Nodecore, Wsgi
+from cutheal.harness.processes.waiting import wait_for
 
 CONNECTIONS = 990
 """This leaves room for cutheal's own connections."""
 
+RESET_CONNECTIONS = 20
 REAL_S = 10
 PAUSE = threading.Event()
 
@@ -68,3 +74,23 @@ def test_a_request_received_before_sigterm_gets_its_response(cluster_factory):
         send_request(connection, "/late")
         assert node.terminate().status == 0
         assert read_body(connection) == b"answer"
+
+
+@pytest.mark.parametrize("program", [APP, Nodecore()], ids=["Wsgi", "nodecore"])
+def test_a_connection_that_was_reset_before_it_was_accepted_is_closed(cluster_factory, program):
+    """waitress before 3.0.1 keeps such a connection, and polls it in a busy loop (CVE-2024-49769)."""
+    cluster = cluster_factory(program=program, nodes=1)
+    (node,) = cluster.nodes
+    process = psutil.Process(node.process.pid)
+    open_before = process.num_fds()
+    node.pause()
+    for _ in range(RESET_CONNECTIONS):
+        with connect(node.plan) as connection:
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            send_request(connection, "/")
+    node.resume()
+    with connect(node.plan) as connection:  # The response shows that the earlier ones have been accepted.
+        send_request(connection, "/")
+        assert connection.recv(4) == b"HTTP"
+    open_max = open_before + RESET_CONNECTIONS // 2  # cutheal's own connections come and go
+    wait_for("the reset connections to be closed", process.num_fds, lambda count: count <= open_max, REAL_S)
