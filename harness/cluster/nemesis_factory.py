@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from msgspec import convert
+from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
@@ -97,7 +97,10 @@ class NemesisFactory:
             faults = self._supported_kinds(quorum=quorum)
         elif BLOCKS.request.faults:
             faults = BLOCKS.request.faults
-        schedule = convert(schedule, Schedule | None)  # This rejects any value that is not a schedule.
+        try:
+            schedule = convert(schedule, Schedule | None)  # This rejects any value that is not a schedule.
+        except ValidationError as error:
+            raise schedules.as_value_error(error) from None
         new_programs = plan_upgrades(self._cluster.nodes, upgrade_to)
         if faults is None:
             kinds = self._default_kinds(quorum=quorum)

@@ -230,12 +230,16 @@ def from_json(text: str | bytes, expected_type: type[T]) -> T:
     """
     try:
         return msgspec.json.decode(text, type=expected_type)
-    except msgspec.ValidationError:
-        raise
     except msgspec.DecodeError as error:
-        syntax_error = error
-    json.loads(text)  # msgspec reports a byte offset. This raises the same error with a line number.
-    raise syntax_error
+        problem = error
+    if not isinstance(problem, msgspec.ValidationError):
+        json.loads(text)  # msgspec reports a byte offset. This raises the same error with a line number.
+    raise as_value_error(problem)
+
+
+def as_value_error(error: Exception) -> ValueError:
+    """Return one of msgspec's errors as a `ValueError`, which it is by itself only since msgspec 0.21."""
+    return error if isinstance(error, ValueError) else ValueError(str(error))
 
 
 def _check_duration(name: str, value: object, *, minimum_s: float) -> None:

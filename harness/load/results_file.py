@@ -67,6 +67,6 @@ def read_results(path: Path) -> Mapping[str, Any]:
         msgspec.convert(content, _ResultsFile)
     except UnreadableFile as error:
         raise BadResultsFile(str(error)) from None
-    except ValueError as error:
+    except (ValueError, msgspec.DecodeError) as error:
         raise BadResultsFile(f"{path}: expected a file written by pytest --load-json FILE: {error}") from None
     return content

@@ -5,6 +5,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from cutheal.clock import Pace
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers import Operation
@@ -109,7 +111,7 @@ def _read_record(directory: Path) -> RunRecord:
         return read_record(directory) or RunRecord(test="", failed_ns=0, clock_ns=0)
     except UnreadableFile as error:
         raise NoBundle(str(error)) from None
-    except ValueError as error:
+    except (ValueError, msgspec.DecodeError) as error:
         raise NoBundle(f"{directory / RUN_FILE}: {error}") from None
 
 
@@ -151,7 +153,7 @@ def _read_messages(
             messages += [message for message in captured if {message.source, message.target} <= names]
         except UnreadableFile as error:
             raise NoBundle(str(error)) from None
-        except ValueError as error:
+        except (ValueError, msgspec.DecodeError) as error:
             raise NoBundle(f"{file}: {error}") from None
     return messages
 

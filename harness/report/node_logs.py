@@ -204,7 +204,7 @@ def read_captured_messages(path: Path) -> Iterator[SeenMessage]:
 
     Raises:
         UnreadableFile: The file cannot be read, or exceeds a limit.
-        ValueError: A line is not a message.
+        ValueError, msgspec.DecodeError: A line is not a message.
     """
     prefix = path.name.removesuffix("messages.jsonl")
     for line_number, line in enumerate(read_text(path, max_mib=MAX_MESSAGES_MIB).split("\n"), start=1):

@@ -249,7 +249,7 @@ def read_record(bundle: Path) -> RunRecord | None:
 
     Raises:
         UnreadableFile: The file cannot be read, or exceeds a limit.
-        ValueError: The file is not a run record.
+        ValueError, msgspec.DecodeError: The file is not a run record.
     """
     path = bundle / RUN_FILE
     if not path.exists():

@@ -42,7 +42,7 @@ def read_earlier(path: Path, benches: Collection[str]) -> Document:
         earlier = msgspec.json.decode(read_json_text(path), type=_EarlierDocument)
     except UnreadableFile as error:
         raise ConditionsDiffer(f"--compare {error}; {expected}") from None
-    except ValueError as error:
+    except (ValueError, msgspec.DecodeError) as error:
         raise ConditionsDiffer(f"--compare {path}: {error}; {expected}") from None
     available = sorted({case["bench"] for case in earlier["cases"]})
     if set(available).isdisjoint(benches):
