@@ -11,27 +11,29 @@ from functools import cache
 from cutheal.errors import CuthealError
 
 OLDEST = {
-    "cryptography": "3.4",
+    "cryptography": "3.1",
     "httptools": "0.5",
     "jinja2": "2.11",
-    "msgspec": "0.18",
+    "msgspec": "0.18.5",
     "pluggy": "1.2",
-    "prometheus-client": "0.14",
-    "prompt-toolkit": "3.0",
+    "prometheus-client": "0.8",
+    "prompt-toolkit": "3.0.11",
     "psutil": "5.9.4",
     "pytest": "7.4",
     "pytest-xdist": "3.0.2",
     "requests": "2.25",
-    "rich": "12",
+    "rich": "12.0",
     "shtab": "1.5",
     "toxiproxy-python": "0.1.1",
-    "urllib3": "1.26",
-    "waitress": "2.1.2",
+    "urllib3": "1.26.5",
+    "waitress": "2.0",
 }
 """The same bounds as in `pyproject.toml`."""
 
 PLUGIN = ("pytest", "pluggy")
 SWEEP = (*PLUGIN, "msgspec", "rich")
+LINK = ("msgspec",)
+CLUSTER = ("msgspec", "httptools", "psutil", "requests", "urllib3")
 
 
 class DependencyTooOld(CuthealError):

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from importlib import import_module
 
 from cutheal._compat.interfaces import OLD_COMMANDS
+from cutheal.dependencies import DependencyTooOld, require
 from cutheal.harness.commands.output import (
     ExitCode,
     exit_code_table,
@@ -41,6 +42,9 @@ importing all of them takes longer than most commands run.
 PACKAGE_COMMANDS = ("bench", "doctor")
 """Commands that are packages. Their `add_command` is in the package's `command.py`."""
 
+EXTRA_PACKAGES = {"report": ("jinja2",), "completion": ("shtab",)}
+"""What a command imports besides msgspec and rich. A cluster checks its own packages when it starts."""
+
 VERSION = "--version"
 
 
@@ -51,6 +55,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     """
     try:
         return _run(sys.argv[1:] if argv is None else argv, is_own_process=argv is None)
+    except DependencyTooOld as error:
+        print_diagnostic(str(error))
+        return ExitCode.DIED
     except BrokenPipeError:
         if stdout_has_reader():
             raise  # Some other pipe broke, which is a bug in cutheal.
@@ -66,6 +73,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(argv: Sequence[str], *, is_own_process: bool) -> int:
     if argv and argv[0] in OLD_COMMANDS:
         argv = [OLD_COMMANDS[argv[0]], *argv[1:]]
+    require("msgspec", "rich", *EXTRA_PACKAGES.get(argv[0] if argv else "", ()))
     parser = _parser(_commands_to_load(argv))
     if is_own_process:
         gc.freeze()  # Collecting the imported modules at exit would take a tenth of a short command's time.
@@ -79,7 +87,7 @@ def _run(argv: Sequence[str], *, is_own_process: bool) -> int:
         return ExitCode.USAGE_ERROR
     except KeyboardInterrupt:
         return ExitCode.INTERRUPTED
-    except BrokenPipeError:
+    except (BrokenPipeError, DependencyTooOld):
         raise
     except Exception as failure:
         from cutheal.harness.commands.command_session import exit_code_for  # noqa: PLC0415 - imports half of the harness

@@ -8,8 +8,6 @@ import select
 import socket
 from collections import deque
 
-from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
-
 RECEIVE_BYTES = 65_536
 EXCERPT_BYTES = 80
 """How much of an invalid response an error message shows."""
@@ -34,8 +32,11 @@ class ResponseReader:
     """Reads responses from a blocking socket, in the order of their requests."""
 
     def __init__(self, connection: socket.socket) -> None:
+        import httptools  # noqa: PLC0415 - `link` imports this module, but parses no response
+
         self.connection = connection
-        self._parser = HttpResponseParser(self)
+        self._parser = httptools.HttpResponseParser(self)
+        self._parser_errors = (httptools.HttpParserError, httptools.HttpParserUpgrade)
         self._responses: deque[tuple[int, bytes]] = deque()
         self._body_parts: list[bytes] = []
         self._error: str | None = None
@@ -55,7 +56,7 @@ class ResponseReader:
                 raise ValueError("the connection closed before the end of the response")
             try:
                 self._parser.feed_data(data)
-            except (HttpParserError, HttpParserUpgrade) as error:
+            except self._parser_errors as error:
                 # Complete responses that precede the error are returned first.
                 self._error = f"invalid HTTP response {data[:EXCERPT_BYTES]!r}: {error}"
         return self._responses.popleft()

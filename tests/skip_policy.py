@@ -66,7 +66,7 @@ class SkipPolicy:
         if self._unexpected and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
-    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
         if self._unexpected:
             terminalreporter.section("unexpected skips, which fail this run (tests/skip_policy.py)", red=True)
             for skip in sorted(self._unexpected):

@@ -25,6 +25,7 @@ from threading import Lock
 from msgspec import Struct, field
 
 from cutheal.clock import is_virtual, monotonic
+from cutheal.dependencies import CLUSTER, require
 from cutheal.harness.clocks.dilation import ClusterTime, dilation_problem
 from cutheal.harness.cluster import spec as specs
 from cutheal.harness.cluster.cluster import Cluster
@@ -101,9 +102,11 @@ class Session:
     Raises:
         NoLinkServer: No proxy backend is available. The message names the command that installs one.
         BadSpec: The time scale or the speed is out of range.
+        DependencyTooOld: A package that clusters need is too old.
     """
 
     def __init__(self, options: SessionOptions) -> None:
+        require(*CLUSTER)
         specs.check_time_scale(options.time_scale)
         if options.speed is not None:
             specs.check_speed(options.speed)

@@ -61,6 +61,7 @@ EXIT_CODE_MEANINGS: Mapping[ExitCode, Sequence[str]] = {
         "a node, the launcher or the proxy died",
         "the cluster was not ready in time",
         "the machine lacks a resource",
+        "a package that the command needs is too old",
     ),
     ExitCode.USAGE_ERROR: ("invalid command line or input file",),
     ExitCode.CRASHED: ("internal error in check, printed with its traceback",),

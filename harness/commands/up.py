@@ -8,6 +8,7 @@ import sys
 import warnings
 from contextlib import suppress
 
+from cutheal import dependencies
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import (
@@ -93,6 +94,7 @@ def _run(arguments: argparse.Namespace) -> int:
                 lines += _usage_lines(spec, cluster, control_url, has_prompt=has_prompt)
                 print("\n".join(lines), flush=True)
             if has_prompt:
+                dependencies.require("prompt-toolkit")
                 from cutheal.harness.interactive.prompt import run_prompt  # noqa: PLC0415 - takes 0.2 s
 
                 run_prompt(console)

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from cutheal._compat.own_host import OwnHostAlias, accepts_own_host
+from cutheal.dependencies import require
 from cutheal.harness.programs import placeholders
 from cutheal.harness.programs.code import Code, code_of
 from cutheal.harness.programs.plan import NodePlan
@@ -32,6 +33,7 @@ class _PythonCode:
     env: Mapping[str, str]
     runner: ClassVar[str]
     """The function in `RUNNER_MODULE` that runs the code."""
+    runner_packages: ClassVar[tuple[str, ...]] = ()
     dials_links: ClassVar[bool] = True
 
     @property
@@ -41,6 +43,7 @@ class _PythonCode:
 
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
+        require(*self.runner_packages)
         return Start(
             entry=f"{RUNNER_MODULE}:{self.runner}",
             argv=(self.code.to_json(), plan.to_json()),
@@ -83,6 +86,7 @@ class Wsgi(_PythonCode, OwnHostAlias):
     code: Code = field(init=False, repr=False)
 
     runner = "run_wsgi"
+    runner_packages = ("waitress",)
     has_peer_port: ClassVar[bool] = False
     has_front_door: ClassVar[bool] = True
     """cutheal chooses where the server listens, independently of the address that the node advertises."""

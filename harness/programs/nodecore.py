@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any
 
+from cutheal.dependencies import require
 from cutheal.harness.client import IDENTITY_HEADER, NodeApi
 from cutheal.harness.http_client import ApiError, Unreachable
 from cutheal.harness.programs.plan import Address, NodePlan
@@ -38,6 +39,7 @@ class Nodecore:
 
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
+        require("waitress", "prometheus-client", *(["cryptography"] if plan.raft_address else []))
         client_address = Address(plan.client_address)
         options = {
             "--name": plan.name,

@@ -40,7 +40,7 @@ def with_actual_times(schedule: Schedule, starts: Sequence[FaultStart]) -> Sched
     faults = [replace(fault, at_s=actual_s.get(fault.at_s, fault.at_s)) for fault in schedule.faults]
     try:
         # `replace` would not validate the schedule before msgspec 0.21.
-        return Schedule(**asdict(schedule) | {"faults": tuple(faults)})
+        return Schedule(**asdict(replace(schedule, faults=tuple(faults))))
     except ValueError:  # Rounding has made two faults of one node overlap.
         return schedule
 

@@ -36,6 +36,7 @@ def test_a_conftest_chooses_the_number_of_workers(inner: InnerRun, arguments: li
     assert observed(inner, "-n", "auto", *arguments)[0] == "3"
 
 
+@pytest.mark.skipif(pytest.version_tuple < (8, 4), reason="`pythonpath` does not apply to `-p`")
 def test_a_plugin_that_is_loaded_earlier_chooses_the_number_of_workers(inner: InnerRun) -> None:
     inner.pytester.makepyfile(sizing=CHOOSE_WORKERS.format(2))
     assert observed(inner, "-p", "sizing", "-n", "auto", "--cutheal-nodes=20", ini="pythonpath = .")[0] == "2"

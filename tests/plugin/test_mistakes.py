@@ -52,8 +52,9 @@ def test_invalid_call_gives_one_line_at_the_call_site(
     known = {"cluster": cluster, "cluster_factory": cluster_factory, "closed": closed, "load": load}
     known |= dict(zip(("s1", "s2", "s3", "t1", "t2"), (*cluster.nodes, *closed.nodes), strict=True))
     for call, values in MISTAKES.items():
-        with pytest.raises(Exception, check=lambda error: says(str(error), *values)) as mistake:  # noqa: B023
+        with pytest.raises(Exception) as mistake:  # noqa: PT011 - `says` checks the message
             eval(call, known)
+        assert says(str(mistake.value), *values), mistake.value
         shown = str(mistake.getrepr(style="short"))
         assert re.findall(r"^(\S+):\d+: in ", shown, re.MULTILINE)[1:] == ["<string>"], shown
 

@@ -39,11 +39,14 @@ cutheal_seed=true             yes
 """
 """On the command line and in pyproject.toml, with the values that the refusal has in its order."""
 
+INI_TABLE = "tool.pytest.ini_options"
+NATIVE_TABLE = "tool.pytest" if pytest.version_tuple >= (9,) else INI_TABLE
+
 
 @pytest.mark.parametrize("row", REFUSED.strip().splitlines())
 def test_invalid_value_is_rejected_in_one_line(pytester: pytest.Pytester, row: str) -> None:
     setting, *values = row.split()
-    pytester.makepyprojecttoml("[tool.pytest]\n" + setting * setting.startswith("cutheal"))
+    pytester.makepyprojecttoml(f"[{NATIVE_TABLE}]\n" + setting * setting.startswith("cutheal"))
     with pytest.raises(pytest.UsageError) as refusal:
         read(pytester, *[setting] * setting.startswith("--"))
     assert says(str(refusal.value), setting.partition("=")[0], *values)
@@ -72,13 +75,15 @@ def test_the_command_line_wins_over_the_ini_file(pytester: pytest.Pytester) -> N
     )
 
 
-@pytest.mark.parametrize(("table", "requirements"), [("", '["R1", "R3-R4"]'), (".ini_options", '"R1,R3-R4"')])
+@pytest.mark.parametrize(
+    ("table", "requirements"), [(NATIVE_TABLE, '["R1", "R3-R4"]'), (INI_TABLE, '"R1,R3-R4"')]
+)
 def test_toml_settings_accept_native_types_and_strings(
     pytester: pytest.Pytester, table: str, requirements: str
 ) -> None:
     """Since pytest 9, values in `[tool.pytest]` keep their TOML types."""
     pytester.makepyprojecttoml(
-        f"[tool.pytest{table}]\ncutheal_nodes = 5\ncutheal_time_scale = 0.1\ncutheal_keep_cluster = true\n"
+        f"[{table}]\ncutheal_nodes = 5\ncutheal_time_scale = 0.1\ncutheal_keep_cluster = true\n"
         f'cutheal_no_reuse = false\ncutheal_seed = "0"\ncutheal_requirements = {requirements}'
     )
     settings = read(pytester)

@@ -53,7 +53,7 @@ MISSING = re.compile(
 @pytest.mark.slow
 @pytest.mark.takes_long
 def test_the_examples_of_all_pages_pass(
-    inner: InnerRun, pytester: pytest.Pytester, subtests: pytest.Subtests, monkeypatch: pytest.MonkeyPatch
+    inner: InnerRun, pytester: pytest.Pytester, subtests: "pytest.Subtests", monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each example, including those of released pages, runs in an empty directory with only the plugin.
 

@@ -4,6 +4,8 @@ import os
 import pty
 from pathlib import Path
 
+import pytest
+
 from cutheal.harness.processes import run_directories
 from cutheal.harness.processes.run_directories import Owner
 from tests.plugin.conftest import InnerRun
@@ -26,18 +28,20 @@ def test_without(): pass
 def test_is_the_last(cluster): pass
 """
 
+STORY_OUTCOMES = {"passed": 8, "failed": 3, "xfailed": 1}
+"""pytest counts a failed subtest and its parent test as two failures."""
+if pytest.version_tuple < (9,):  # pytest-subtests lets the parent pass
+    STORY_OUTCOMES |= {"passed": 9, "failed": 2}
+
 
 def kept(inner: InnerRun) -> list[str]:
     return [note.rpartition("::")[2] for note in inner.notes if note.startswith("kept")]
 
 
 def test_cluster_is_reused_only_after_a_pass_and_for_the_same_spec(fake_run: InnerRun) -> None:
-    """Boot and reset appear as separate rows in the `--durations` table.
-
-    pytest counts a failed subtest and its parent test as two failures.
-    """
+    """Boot and reset appear as separate rows in the `--durations` table."""
     result = fake_run("--durations=0", "-vv", test=STORY)
-    result.assert_outcomes(passed=8, failed=3, xfailed=1)
+    result.assert_outcomes(**STORY_OUTCOMES)
     assert kept(fake_run) == ["test_passes"]
     result.stdout.fnmatch_lines_random(
         [
@@ -51,7 +55,7 @@ def test_cluster_is_reused_only_after_a_pass_and_for_the_same_spec(fake_run: Inn
 
 
 def test_no_reuse_starts_a_cluster_for_every_test(fake_run: InnerRun) -> None:
-    fake_run(test=STORY, ini="cutheal_no_reuse = yes").assert_outcomes(passed=8, failed=3, xfailed=1)
+    fake_run(test=STORY, ini="cutheal_no_reuse = yes").assert_outcomes(**STORY_OUTCOMES)
     assert kept(fake_run) == []
 
 

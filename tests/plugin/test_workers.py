@@ -224,6 +224,6 @@ def test_available_memory_respects_the_cgroup_limit(tmp_path: Path, names: tuple
 
 def test_auto_worker_count_uses_the_cutheal_settings(inner: InnerRun) -> None:
     """Only one cluster of 20 nodes fits into the slots at a time, so one worker is started."""
-    result = inner("-n", "auto", "--cutheal-nodes=20", test="def test_a(): pass")
+    test = "def test_a(pytestconfig): assert pytestconfig.workerinput['workercount'] == 1"
+    result = inner("-n", "auto", "--cutheal-nodes=20", test=test)
     result.assert_outcomes(passed=1)
-    result.stdout.fnmatch_lines(["*1 worker *"])

@@ -63,7 +63,7 @@ def test_a_reserved_port_can_be_listened_on_repeatedly(ports):
 def test_binding_a_reserved_port_without_reuseaddr_fails(ports):
 
     (address,) = ports.reserve(1)
-    with socket.socket() as outsider, pytest.raises(OSError, check=lambda e: e.errno == errno.EADDRINUSE):
+    with socket.socket() as outsider, pytest.raises(OSError, match=f"Errno {errno.EADDRINUSE}]"):
         outsider.bind(socket_address(address))
 
 
@@ -98,7 +98,7 @@ def test_running_out_of_descriptors_raises_emfile(ports):
     resource.setrlimit(resource.RLIMIT_NOFILE, (len(list(Path("/dev/fd").iterdir())), hard))
     try:
         for port in (0, 7000):
-            with pytest.raises(OSError, check=lambda error: error.errno == errno.EMFILE):
+            with pytest.raises(OSError, match=f"Errno {errno.EMFILE}]"):
                 ports.reserve(100, port)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
@@ -110,7 +110,7 @@ def test_release_frees_only_the_given_addresses(ports):
     assert ports.addresses == [second]
     with socket.socket() as outsider:
         outsider.bind(socket_address(first))
-    with pytest.raises(ValueError, check=lambda error: first in str(error)):
+    with pytest.raises(ValueError, match=first):
         ports.release([first, second])
     assert ports.addresses == [second], "a refused release changes nothing"
 

@@ -32,7 +32,7 @@ def test_a_pool_is_shared_between_workers(tmp_path):
         with here.take(2, owner="gw0") as got:
             assert got == 2
         with (
-            pytest.raises(WaitTimeout, check=lambda error: "gw1 (pid " in error.last_seen),
+            pytest.raises(WaitTimeout, match=r"gw1 \(pid "),
             here.take(3, owner="gw0", within_real_s=0.05),
         ):
             pytest.fail("got slots that are taken")
@@ -75,7 +75,7 @@ def test_a_cluster_larger_than_the_machine_takes_all_of_it(tmp_path):
         raise ZeroDivisionError
     with slots.take(20, owner="gw0", within_real_s=0) as got:
         assert got == 4
-    with pytest.raises(ValueError, check=lambda error: "0" in str(error)):
+    with pytest.raises(ValueError, match="0"):
         Slots(tmp_path, 0)
 
 

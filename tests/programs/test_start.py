@@ -68,7 +68,7 @@ def test_a_program_that_drops_root_can_use_its_data_directory(cluster_factory):
 
 def test_a_server_without_so_reuseaddr_gets_an_explanation(cluster_factory):
     """The port is reserved by a socket, which can be shared only with SO_REUSEADDR."""
-    with pytest.raises(NodeDied, check=lambda error: "SO_REUSEADDR" in str(error)):
+    with pytest.raises(NodeDied, match="SO_REUSEADDR"):
         cluster_factory(nodes=1, program=python(BINDS_EXCLUSIVELY, "{port}"))
 
 

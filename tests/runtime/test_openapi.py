@@ -2,6 +2,7 @@
 
 import re
 
+import msgspec
 import pytest
 
 from cutheal.nodecore.runtime.wire.nacos_constants import NAMING_PREFIX
@@ -35,6 +36,7 @@ def test_every_parameter_schema_is_used_by_a_route() -> None:
     assert used == set(PARAMETER_SCHEMAS)
 
 
+@pytest.mark.skipif(msgspec.__version__ == "0.18.5", reason="its schemas do not describe keys")
 def test_longest_key_matches_the_documented_schema(client: WsgiClient) -> None:
     """Snapshot readers may rely on the documented maximum length."""
     where = {"namespaceId": "n" * 512, "groupName": "g" * 255, "serviceName": "s" * 255}

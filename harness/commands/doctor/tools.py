@@ -9,6 +9,7 @@ from importlib import metadata
 
 import psutil
 
+from cutheal.dependencies import OLDEST, find_problem
 from cutheal.harness.commands.doctor import clock_probes
 from cutheal.harness.commands.doctor.finding import FindingState, MachineFinding, warning
 from cutheal.harness.deterministic.boot_check import boot_problem
@@ -33,6 +34,7 @@ def run_checks() -> list[MachineFinding]:
         check_go(has_server=toxiproxy.state is FindingState.OK),
         check_python(),
         check_xdist(),
+        *check_package_versions(),
         check_parent_death_signal(),
         *check_namespace_features(),
         check_deterministic_kernel(),
@@ -91,6 +93,16 @@ def check_xdist() -> MachineFinding:
         advice = "run `pip install pytest-xdist` to run tests in parallel"
         return warning("pytest-xdist", "not installed", advice)
     return MachineFinding("pytest-xdist", version)
+
+
+def check_package_versions() -> list[MachineFinding]:
+    """Report each dependency that is too old. It affects only the features that use it."""
+    findings = []
+    for package in OLDEST:
+        if problem := find_problem(package):
+            seen, _, advice = problem.partition("; ")
+            findings.append(warning(package, seen, advice))
+    return findings
 
 
 def check_parent_death_signal() -> MachineFinding:

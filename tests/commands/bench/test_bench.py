@@ -102,7 +102,7 @@ def test_a_suite_that_fails_is_not_timed(tmp_path: Path, monkeypatch: pytest.Mon
     pytest_that_fails.chmod(0o755)
     monkeypatch.setattr("sys.executable", str(pytest_that_fails))
     options = SessionOptions(directory=tmp_path, run_directory=tmp_path)
-    with pytest.raises(ConditionNotMet, check=lambda failed: "FAILED test_wrong" in str(failed)):
+    with pytest.raises(ConditionNotMet, match="FAILED test_wrong"):
         parallel_suite.tests_per_s(tmp_path, 1, options, workers=0)
 
 

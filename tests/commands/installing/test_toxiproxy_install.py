@@ -232,9 +232,9 @@ def test_download_from_loopback_bypasses_the_http_proxy(
         monkeypatch.setenv(name, value)
     with web(DEAF.parent) as url:
         assert install_from(f"{url}/{DEAF.name}", sha256(DEAF)) == custom(machine)
-        with pytest.raises(InstallFailed, check=lambda error: "404" in str(error)):
+        with pytest.raises(InstallFailed, match="404"):
             install_from(f"{url}/nothing", sha256(DEAF))
-    with pytest.raises(InstallFailed, check=lambda error: refusing in str(error)):
+    with pytest.raises(InstallFailed, match=re.escape(refusing)):
         install_from(f"http://{refusing}/server", sha256(DEAF))
     assert sha256(custom(machine)) == sha256(DEAF)
 
@@ -261,7 +261,7 @@ def test_invalid_source_is_not_installed(machine: Path, source: str, digest: str
     if source in PROGRAMS:
         program = script(machine / "program", PROGRAMS[source])
         source, digest = str(program), sha256(program)
-    with pytest.raises(InstallFailed, check=lambda error: named in str(error)):
+    with pytest.raises(InstallFailed, match=re.escape(named)):
         install_from(source, digest)
     assert not custom(machine).exists()
 
@@ -303,7 +303,7 @@ def test_a_server_that_is_too_old_is_skipped(machine: Path) -> None:
     old = script(machine / "bin" / "toxiproxy-server", "#!/bin/sh\necho toxiproxy-server version 2.5.0\n")
     assert choose("auto").name == "embedded"
     assert f"{old} (PATH) is Toxiproxy 2.5.0" in choose("auto").hint
-    with pytest.raises(NoLinkServer, check=lambda error: "2.7 or newer" in str(error)):
+    with pytest.raises(NoLinkServer, match=r"2\.7"):
         choose("toxiproxy")
     shutil.copy(DEAF, script(custom(machine), ""))
     for links in ("auto", "toxiproxy"):
