@@ -34,6 +34,18 @@ jobs:
       - run: git config --system safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run install minimal
 
+  lowest:
+    runs-on: ubuntu-latest
+    container:
+      image: python:3.11-bookworm # the oldest versions have no wheels for a later Python
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --system safe.directory "$GITHUB_WORKSPACE"
+      - run: bash .ci/run install lowest
+
   kernel:
     runs-on: ubuntu-latest
     container:

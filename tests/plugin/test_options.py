@@ -46,6 +46,8 @@ NATIVE_TABLE = "tool.pytest" if pytest.version_tuple >= (9,) else INI_TABLE
 @pytest.mark.parametrize("row", REFUSED.strip().splitlines())
 def test_invalid_value_is_rejected_in_one_line(pytester: pytest.Pytester, row: str) -> None:
     setting, *values = row.split()
+    if setting.endswith("=true") and NATIVE_TABLE == INI_TABLE:
+        pytest.skip("TOML values keep their types only since pytest 9")
     pytester.makepyprojecttoml(f"[{NATIVE_TABLE}]\n" + setting * setting.startswith("cutheal"))
     with pytest.raises(pytest.UsageError) as refusal:
         read(pytester, *[setting] * setting.startswith("--"))
