@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
-from cutheal.harness.sweep.protocols.commands import WireProtocol
+from cutheal.harness.sweep.interception.records import Stack
+from cutheal.harness.sweep.protocols.commands import Command, WireProtocol
 from cutheal.harness.sweep.results import CallSite, Fault, FaultKind, Frame, Server
 
 SITE_DEPTH = 2
@@ -29,7 +30,14 @@ _FAULT_CODES = {
 }
 """The last digit of a fault ID. Users store these IDs, so the digits never change."""
 
-_WORKER_PLUGIN_DIRECTORY = Path(__file__).resolve().parents[2] / "fixtures" / "sweep"
+_OWN_DIRECTORIES = (
+    Path(__file__).resolve().parent,
+    Path(__file__).resolve().parents[2] / "fixtures" / "sweep",
+)
+_FACTORY_PATH = re.compile(r"(factory|model_bakery|polyfactory|mixer)/")
+_CONNECTION_SETUP = re.compile(
+    r"sqlalchemy/.*::.*(first_connect|on_connect)$|asyncpg/.*::.*_introspect_types?$"
+)
 _TEST_PATH = re.compile(r"(^|/)(tests?/|test_[^/]*$|[^/]*_test\.py$|tests\.py$|conftest\.py$)")
 _INSTALLED_PATH = re.compile(r".*/(?:site|dist)-packages/(.*)")
 _HTTP_PATH = re.compile(r" [^?+]+")
@@ -54,7 +62,7 @@ class Owner(Enum):
     TESTS = auto()
     LIBRARY = auto()
     STANDARD_LIBRARY = auto()
-    """No report names these frames. The sweep's wrappers around web frameworks count as such too."""
+    """No report names these frames. The sweep's own hooks count as such too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,12 +73,14 @@ class Location:
         frame: The frame as reports show it.
         owner: Whose code it is.
         identity: Its file, function and source text, which stay the same when other lines move.
+        filename: Where its source can be read.
 
     """
 
     frame: Frame
     owner: Owner
     identity: str
+    filename: str
 
 
 def stable_key(*parts: object, length: int = 12) -> str:
@@ -78,9 +88,14 @@ def stable_key(*parts: object, length: int = 12) -> str:
     return hashlib.sha256("\0".join(map(str, parts)).encode(errors="replace")).hexdigest()[:length]
 
 
-def fault_at(site: CallSite, kind: FaultKind) -> Fault:
+def server_of(protocol: WireProtocol, address: str) -> Server:
+    """Return a server as reports show it."""
+    return Server("a server" if protocol is WireProtocol.UNKNOWN else protocol.value, address)
+
+
+def fault_at(key: str, kind: FaultKind) -> Fault:
     """Return the fault of this kind at a call site. Its ID is all that is needed to repeat it."""
-    return Fault(site.key + _FAULT_CODES[kind], kind)
+    return Fault(key + _FAULT_CODES[kind], kind)
 
 
 def parse_fault_id(text: str) -> tuple[str, FaultKind]:
@@ -103,6 +118,8 @@ class Project:
         self.root = root
         self._test_files: set[Path] = set()
         self._locations: dict[tuple[str, int, str], Location] = {}
+        self._stacks: dict[int, tuple[Stack, tuple[Location, ...]]] = {}
+        self._files: dict[str, tuple[str, Owner]] = {}
         self._standard_library = Path(sysconfig.get_path("stdlib")).resolve()
 
     def add_test_files(self, paths: Iterable[str]) -> None:
@@ -113,15 +130,23 @@ class Project:
         """Return the location of a frame."""
         key = (filename, line, function)
         if key not in self._locations:
-            path, owner = self._classify(filename)
+            if filename not in self._files:
+                self._files[filename] = self._classify(filename)
+            path, owner = self._files[filename]
             frame = Frame(path, line, function, in_project=owner in (Owner.PROJECT, Owner.TESTS))
             identity = f"{path}::{function}::{_source_identity(filename, line)}"
-            self._locations[key] = Location(frame, owner, identity)
+            self._locations[key] = Location(frame, owner, identity, filename)
         return self._locations[key]
+
+    def locate_stack(self, stack: Stack) -> tuple[Location, ...]:
+        """Return the locations of a stack. The same object gives the same object, since loops repeat it."""
+        if id(stack) not in self._stacks:
+            self._stacks.setdefault(id(stack), (stack, tuple(self.locate(*frame) for frame in stack)))
+        return self._stacks[id(stack)][1]
 
     def _classify(self, filename: str) -> tuple[str, Owner]:
         path, root = Path(filename).resolve(), self.root.resolve()
-        if filename.startswith("<") or path.parent == _WORKER_PLUGIN_DIRECTORY:
+        if filename.startswith("<") or any(map(path.is_relative_to, _OWN_DIRECTORIES)):
             return path.name, Owner.STANDARD_LIBRARY
         if installed := _INSTALLED_PATH.match(filename):
             # tox and `pip install .` run a copy of the project.
@@ -177,6 +202,18 @@ def is_sent_by_test(stack: Sequence[Location]) -> bool:
     return not project_callers(stack) and any(location.owner is Owner.TESTS for location in stack)
 
 
+def is_preparation(stack: Sequence[Location], commands: Sequence[Command], *, is_in_body: bool) -> bool:
+    """Return whether a driver or a test's factory sent a request, to prepare for one that matters."""
+    if commands and all(command.verb in ("PREPARE", "DEALLOCATE", "SYNC") for command in commands):
+        return True
+    libraries = [location.frame for location in stack if location.owner is Owner.LIBRARY]
+    return any(
+        _CONNECTION_SETUP.match(f"{frame.path}::{frame.function}")
+        or (is_in_body and _FACTORY_PATH.match(frame.path))
+        for frame in libraries
+    )
+
+
 def client_library(stack: Sequence[Location]) -> str:
     """Return the top-level package that sent a request, such as `redis`, or the project's own file."""
     sender = next((location for location in stack if location.owner is not Owner.STANDARD_LIBRARY), None)
@@ -190,7 +227,7 @@ def statement_of(protocol: str, label: str) -> str:
     return _HTTP_PATH.sub("", label) if protocol == WireProtocol.HTTP else label
 
 
-def call_site(server: Server, label: str, stack: Sequence[Location], endpoint: str | None) -> CallSite:
+def call_site(server: Server, label: str, stack: Sequence[Location]) -> CallSite:
     """Return the site of a request. Without a frame of the project, it is in the framework that sent it."""
     depth = HTTP_SITE_DEPTH if server.protocol == WireProtocol.HTTP else SITE_DEPTH
     callers = project_callers(stack)[:depth]
@@ -200,16 +237,10 @@ def call_site(server: Server, label: str, stack: Sequence[Location], endpoint: s
         callers, place = [caller], [caller.frame.path, caller.frame.function]
     statement = statement_of(server.protocol, label) if callers else label
     key = stable_key(server.protocol, statement, *place, length=SITE_KEY_LENGTH)
-    return CallSite(key, server, label, tuple(caller.frame for caller in callers), endpoint)
+    return CallSite(key, server, label, tuple(caller.frame for caller in callers))
 
 
 def _caller_of_client(stack: Sequence[Location]) -> Location | None:
     client = (f"{client_library(stack)}/", *_DATA_LAYERS)
     own = (location for location in stack if location.owner is not Owner.STANDARD_LIBRARY)
     return next((location for location in own if not location.frame.path.startswith(client)), None)
-
-
-def site_after_commit(site: CallSite, endpoint: str, commits: Sequence[str]) -> CallSite:
-    """Return the site of the first request after an endpoint's commit, where a fault splits its work."""
-    key = stable_key("after commit", site.key, endpoint, *commits, length=SITE_KEY_LENGTH)
-    return CallSite(key, site.server, site.label, site.frames, endpoint)

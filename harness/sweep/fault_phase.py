@@ -1,7 +1,8 @@
 """The part of a sweep that follows the reference run: the faults at each call site and each client."""
 
-from collections import Counter
-from collections.abc import Callable, Iterator
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
@@ -9,21 +10,26 @@ from rich.console import Console
 
 from cutheal.clock import monotonic
 from cutheal.harness.sweep.call_sites import Project
-from cutheal.harness.sweep.experiments import SiteExperiments, SiteOutcome
-from cutheal.harness.sweep.findings import CausedFinding, FindingWriter
-from cutheal.harness.sweep.plan import Plan, PlannedSite
+from cutheal.harness.sweep.checks.blind_spots import blind_spots
+from cutheal.harness.sweep.experiments import SiteExperiments
+from cutheal.harness.sweep.findings import FindingList, FindingWriter
+from cutheal.harness.sweep.plan import Candidate, Occasion, Plan, PlannedSite
 from cutheal.harness.sweep.progress import show_progress
-from cutheal.harness.sweep.repetition import NotRepeatable, RepeatedTest, RunHistory
+from cutheal.harness.sweep.repetition import ForkedOperation, NotRepeatable, RepeatedTest, RunHistory
 from cutheal.harness.sweep.results import (
     Advice,
     AdviceKind,
-    Finding,
+    BlindSpot,
+    FaultKind,
+    OperationResult,
     SiteResult,
     SiteStatus,
 )
+from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.screening import Screened, screen
 from cutheal.harness.sweep.settings import SweepSettings
 from cutheal.harness.sweep.worker_pool import WorkerPool
-from cutheal.harness.sweep.worker_process import Worker
+from cutheal.harness.sweep.worker_process import ForkFailed, RunOptions, Worker
 
 Task = TypeVar("Task")
 
@@ -32,6 +38,12 @@ ADVICE_SITES_MAX = 3
 
 ENDLESS_WAITS_MAX = 3
 """After this many endless waits, a deep sweep tries no more half-open connections on a client."""
+
+FORKED_SITES_MAX = 100
+"""How many call sites are tried while one test is paused, before other operations get their turn."""
+
+FAILED_PAUSES_MAX = 3
+"""A worker that has never forked at a kind of point is not asked again after this many attempts."""
 
 
 class FaultPhase:
@@ -47,29 +59,51 @@ class FaultPhase:
     ) -> None:
         self.sites = {
             planned: SiteResult(
-                planned.site, SiteStatus.OUT_OF_TIME, planned.candidates[0].test, planned.requests
+                planned.site, SiteStatus.OUT_OF_TIME, planned.candidates[0].occasion.test, planned.requests
             )
             for planned in sites
         }
-        self.findings: list[CausedFinding] = []
-        self.unconfirmed: dict[str, Finding] = {}
         self.advice: list[Advice] = []
         self.histories = {worker: RunHistory() for worker in pool.workers}
+        self._writer = FindingWriter(project, settings.reproduce)
+        self.findings = FindingList(self._writer)
         self._settings = settings
         self._project = project
         self._pool = pool
         self._plan = plan
-        self._writer = FindingWriter(project, settings.reproduce)
+        self._chosen = {planned: planned.candidates[0] for planned in sites}
+        self._blind_spots: dict[str, set[BlindSpot]] = defaultdict(set)
+        self._unclaimed: dict[Occasion, dict[PlannedSite, None]] = defaultdict(dict)
+        for planned in sites:
+            self._unclaimed[planned.candidates[0].occasion][planned] = None
+        self._claim_lock = threading.Lock()
+        self._fork_balance: Counter[bool] = Counter()
+        self._unforkable: set[Occasion] = set()
         self._endless_waits: Counter[tuple[str, str]] = Counter()
         self._deadline = monotonic() + settings.budget_real_s
 
     def run(self, console: Console) -> None:
         """Try the call sites, then the clients, and last the sites that need a new process for each run."""
-        self._share(console, "call sites", list(self.sites), self._try_site)
-        clients = list(dict.fromkeys(planned.client for planned in self._sites_with(SiteStatus.TRIED)))
-        self._share(console, "timeouts and pools", clients, self._try_client)
+        self._share(console, "call sites", list(self.sites), self._take_turn)
+        tried = [planned for planned in self._sites_with(SiteStatus.TRIED) if planned.has_socket]
+        self._share(
+            console,
+            "timeouts and pools",
+            list(dict.fromkeys(planned.client for planned in tried)),
+            self._try_client,
+        )
         unreached = self._sites_with(SiteStatus.NOT_REACHED)
         self._share(console, "call sites that run once per process", unreached, self._try_first_use)
+
+    def operations(self) -> tuple[OperationResult, ...]:
+        """Return how well each operation has been checked."""
+        untried: Counter[str] = Counter()
+        for planned, result in self.sites.items():
+            untried[self._chosen[planned].occasion.name] += result.status is not SiteStatus.TRIED
+        return tuple(
+            OperationResult(name, untried[name], tuple(sorted(self._blind_spots[name])))
+            for name in sorted(untried)
+        )
 
     def _share(
         self, console: Console, description: str, tasks: list[Task], perform: Callable[[Worker, Task], None]
@@ -88,21 +122,74 @@ class FaultPhase:
     def _has_time(self) -> bool:
         return monotonic() < self._deadline
 
+    def _take_turn(self, worker: Worker, planned: PlannedSite) -> None:
+        """Try a call site. If forks can repeat its operation, that operation's other sites come along."""
+        occasion = planned.candidates[0].occasion
+        with self._claim_lock:
+            unclaimed = self._unclaimed[occasion]
+            if planned not in unclaimed or not self._has_time():
+                return
+            can_fork = bool(self._fork_points(occasion))
+            claimed = list(dict.fromkeys([planned, *unclaimed]))[: FORKED_SITES_MAX if can_fork else 1]
+            for site in claimed:
+                del unclaimed[site]
+        screened = self._screen(worker, occasion, claimed) if can_fork else {}
+        if can_fork and not screened:
+            with self._claim_lock:
+                self._unforkable.add(occasion)
+                unclaimed |= dict.fromkeys(claimed[1:])
+            claimed = [planned]
+        for site in claimed:
+            result = screened.get(site)
+            if result and not result.needs_assertions and all(map(self.findings.is_known, result.suspects)):
+                self._note_status(site, site.candidates[0], SiteStatus.TRIED, result.faults)
+            else:
+                self._try_site(worker, site)
+
+    def _fork_points(self, occasion: Occasion) -> list[int]:
+        if self._settings.is_deep or occasion in self._unforkable:  # Recovery shows only in a whole process.
+            return []
+        return [
+            number for number in occasion.fork_at if self._fork_balance[bool(number)] > -FAILED_PAUSES_MAX
+        ]
+
+    def _screen(
+        self, worker: Worker, occasion: Occasion, sites: Sequence[PlannedSite]
+    ) -> dict[PlannedSite, Screened]:
+        history, options = self.histories[worker], self._options(occasion, keeps_fixtures=True)
+        history.is_clean = False
+        for number in self._fork_points(occasion):
+            screened = {}
+            with (
+                suppress(ForkFailed),
+                self._pool.exclusively(self._pool.workers[0].tests[occasion.test]),
+                worker.paused_before(occasion.test, number, options) as run_in_fork,
+            ):
+                forks = ForkedOperation(run_in_fork, history)
+                screened = screen(forks, occasion, sites, self._plan.housekeeping, self._has_time)
+                self._note_blind_spots(occasion, forks.controls if screened else [])
+            self._fork_balance[bool(number)] += 1 if screened else -1
+            if screened:
+                return screened
+        return {}
+
     def _try_site(self, worker: Worker, planned: PlannedSite) -> None:
         for candidate in planned.candidates:
-            if not self._has_time() or self._try_with(worker, planned, candidate.test):
+            if not self._has_time() or self._try_with(worker, planned, candidate):
                 return
 
     def _try_first_use(self, worker: Worker, planned: PlannedSite) -> None:
         if self._has_time():
-            self._try_with(worker, planned, self.sites[planned].test, needs_new_process=True)
+            self._try_with(worker, planned, planned.candidates[0], needs_new_process=True)
 
     def _try_with(
-        self, worker: Worker, planned: PlannedSite, test: str, *, needs_new_process: bool = False
+        self, worker: Worker, planned: PlannedSite, candidate: Candidate, *, needs_new_process: bool = False
     ) -> bool:
         """Try a call site with one test, and return whether a fault fired."""
         status = SiteStatus.NOT_REACHED
-        with self._experiments(worker, planned, test, needs_new_process=needs_new_process) as experiments:
+        with self._experiments(
+            worker, planned, candidate, needs_new_process=needs_new_process
+        ) as experiments:
             outcome = experiments.outcome
             try:
                 experiments.try_resets()
@@ -111,37 +198,45 @@ class FaultPhase:
                         experiments.try_silence()
             except NotRepeatable:
                 status = SiteStatus.NOT_REPEATABLE
-        if outcome.faults and status is not SiteStatus.NOT_REPEATABLE:
-            status = SiteStatus.TRIED
+            if outcome.faults and status is not SiteStatus.NOT_REPEATABLE:
+                status = SiteStatus.TRIED
+                self._note_blind_spots(candidate.occasion, experiments.controls)
         self._endless_waits[planned.client] += outcome.waits_forever
-        self._add_findings(planned, outcome)
+        self.findings.add(outcome.confirmed, outcome.unconfirmed, candidate.site)
         if status is not SiteStatus.NOT_REPEATABLE or self.sites[planned].status is SiteStatus.OUT_OF_TIME:
-            self.sites[planned] = SiteResult(
-                planned.site, status, test, planned.requests, tuple(outcome.faults)
-            )
+            self._note_status(planned, candidate, status, outcome.faults)
         return status is SiteStatus.TRIED
+
+    def _note_status(
+        self, planned: PlannedSite, candidate: Candidate, status: SiteStatus, faults: Sequence[FaultKind]
+    ) -> None:
+        self._chosen[planned] = candidate
+        self.sites[planned] = SiteResult(
+            candidate.site, status, candidate.occasion.test, planned.requests, tuple(faults)
+        )
+
+    def _note_blind_spots(self, occasion: Occasion, controls: Sequence[Run]) -> None:
+        if controls:
+            self._blind_spots[occasion.name] |= blind_spots(controls[-1], occasion.number)
 
     def _wants_silence(self, planned: PlannedSite) -> bool:
         has_timeouts = self._endless_waits[planned.client] < ENDLESS_WAITS_MAX
-        return self._settings.is_deep and has_timeouts and not planned.is_after_commit
-
-    def _add_findings(self, planned: PlannedSite, outcome: SiteOutcome) -> None:
-        confirmed = self._writer.findings(outcome.confirmed, planned.site.key)
-        doubtful = [caused.finding for caused in self._writer.findings(outcome.unconfirmed, planned.site.key)]
-        self.findings += confirmed
-        self.unconfirmed |= {finding.key: finding for finding in doubtful}
-        for caused in confirmed:
-            self.unconfirmed.pop(caused.finding.key, None)
+        return self._settings.is_deep and has_timeouts and planned.has_socket
 
     def _try_client(self, worker: Worker, client: tuple[str, str]) -> None:
         """Timeouts and pools are properties of a client, so one call site answers for all.
 
         These few runs ignore the time budget, because missing advice would read as a clean result.
         """
-        tried = [planned for planned in self._sites_with(SiteStatus.TRIED) if planned.client == client]
+        tried = [
+            planned
+            for planned in self._sites_with(SiteStatus.TRIED)
+            if planned.client == client and planned.has_socket
+        ]
         tried.sort(key=lambda planned: planned.candidates[0])
         questions = {AdviceKind.NO_TIMEOUT: SiteExperiments.try_timeout}
-        if client[1] != "django":  # Django checks its connections between requests, but not under test.
+        # Django checks its connections between requests, but not under test.
+        if client[1] != "django" and not tried[0].is_in_process:
             questions[AdviceKind.DEAD_CONNECTIONS] = SiteExperiments.try_dead_connections
         for kind, try_question in questions.items():
             untried = tried
@@ -149,21 +244,39 @@ class FaultPhase:
                 if not untried:
                     break
                 planned, *untried = untried
-                with (
-                    suppress(NotRepeatable),
-                    self._experiments(worker, planned, self.sites[planned].test) as trial,
-                ):
+                candidate = self._chosen[planned]
+                with suppress(NotRepeatable), self._experiments(worker, planned, candidate) as trial:
                     if try_question(trial):  # The client of another server may have other settings.
                         untried = [other for other in untried if other.site.server != planned.site.server]
                     if run := trial.outcome.advice.get(kind):
-                        self.advice.append(self._writer.advice(kind, run, planned.site.key, client[1]))
+                        self.advice.append(self._writer.advice(kind, run, candidate.fault_key, client[1]))
                         break
+
+    def _options(self, occasion: Occasion, *, keeps_fixtures: bool) -> RunOptions:
+        usual = self._plan.timings[occasion.test]
+        return RunOptions(
+            usual=usual,
+            watch=occasion.watch,
+            keeps_fixtures=keeps_fixtures,
+            defers_commit_hooks=usual.defers_commit_hooks,
+        )
 
     @contextmanager
     def _experiments(
-        self, worker: Worker, planned: PlannedSite, test: str, *, needs_new_process: bool = False
+        self, worker: Worker, planned: PlannedSite, candidate: Candidate, *, needs_new_process: bool = False
     ) -> Iterator[SiteExperiments]:
-        usual, history = self._plan.timings[test], self.histories[worker]
-        repeated = RepeatedTest(worker, self._project, history, usual, needs_new_process=needs_new_process)
-        with self._pool.exclusively(self._pool.workers[0].tests[test]):
-            yield SiteExperiments(planned, repeated, self._plan.housekeeping, is_deep=self._settings.is_deep)
+        occasion, is_deep = candidate.occasion, self._settings.is_deep
+        # A fault on a socket may break a connection that belongs to the fixture of a module.
+        options = self._options(occasion, keeps_fixtures=planned.is_in_process and not is_deep)
+        test = RepeatedTest(
+            worker,
+            self._project,
+            self.histories[worker],
+            occasion,
+            options,
+            needs_new_process=needs_new_process,
+        )
+        with self._pool.exclusively(self._pool.workers[0].tests[occasion.test]):
+            yield SiteExperiments(
+                candidate, test, self._plan.housekeeping, self.findings.is_known, is_deep=is_deep
+            )

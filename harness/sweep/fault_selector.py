@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, replace
 
+from cutheal._compat.sweep_keys import released_site_keys
 from cutheal.harness.sweep.call_sites import project_callers, statement_of
 from cutheal.harness.sweep.results import FaultKind, Frame
 from cutheal.harness.sweep.runs import Run, SentRequest
@@ -13,10 +14,11 @@ class FaultSelector:
 
     Attributes:
         kind: The fault.
-        site_key: The key of the request's call site.
+        site_key: The key in the ID of the fault.
+        is_stored_id: Whether a user has given that ID, which an earlier release may have printed.
         caller_location: `PATH` or `PATH::FUNCTION` of any of the project's frames on the request's stack.
         request_label: The request's label, or the label or verb of one of its commands.
-        app_route: The route, such as `POST /orders`, that a web test client is calling at the time.
+        app_route: The route, such as `POST /orders`, of the web request that is being served.
         occurrence: The fault hits this one of the matching requests, counted from 1.
         server: The address whose idle connections `DEAD_CONNECTION` closes.
         awaits_timeout: Whether a half-open connection stays silent until the client's timeout expires. If
@@ -26,6 +28,7 @@ class FaultSelector:
 
     kind: FaultKind
     site_key: str | None = None
+    is_stored_id: bool = False
     caller_location: str | None = None
     request_label: str | None = None
     app_route: str | None = None
@@ -38,10 +41,15 @@ class FaultSelector:
         if request.site is None:
             return False
         return (
-            (self.site_key is None or request.is_from(self.site_key))
+            (self.site_key is None or self._has_key(request))
             and (self.caller_location is None or self.caller_location in _caller_locations(request))
             and (self.request_label is None or self.request_label in _labels(request))
-            and (self.app_route is None or self.app_route == request.site.endpoint)
+            and (self.app_route is None or self.app_route in request.operation.aliases)
+        )
+
+    def _has_key(self, request: SentRequest) -> bool:
+        return self.site_key == request.fault_key or (
+            self.is_stored_id and self.site_key in released_site_keys(request)
         )
 
     def matches_in(self, run: Run) -> list[SentRequest]:
@@ -80,11 +88,13 @@ def selector_for_mark(run: Run, kind: FaultKind) -> FaultSelector:
     assert faulted is not None
     assert faulted.site is not None
     callers = project_callers(faulted.stack)
+    # In a middleware, the route may not be known yet when the request is sent.
+    is_route_known = faulted.site.endpoint == faulted.operation.endpoint
     selector = FaultSelector(
         kind=kind,
         caller_location=f"{callers[0].frame.path}::{_outer_function(callers[0].frame)}" if callers else None,
         request_label=statement_of(faulted.record.protocol, faulted.record.label),
-        app_route=faulted.site.endpoint,
+        app_route=faulted.site.endpoint if is_route_known else None,
     )
     # The label of a Redis transaction changes whenever a command is added to it.
     any_transaction = replace(selector, request_label="EXEC")

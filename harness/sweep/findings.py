@@ -3,13 +3,16 @@
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from cutheal.harness.sweep.call_sites import Owner, Project, fault_at, project_callers, stable_key
-from cutheal.harness.sweep.checks import Suspect
+import msgspec
+
+from cutheal._compat.sweep_keys import released_keys_after_commit, released_place_keys
+from cutheal.harness.sweep.call_sites import Owner, Project, fault_at, project_callers, server_of, stable_key
+from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import selector_for_mark
+from cutheal.harness.sweep.messages import BODY, Phase
 from cutheal.harness.sweep.protocols.commands import CommandEffect
-from cutheal.harness.sweep.recorder import server_of
 from cutheal.harness.sweep.results import (
     Advice,
     AdviceKind,
@@ -32,6 +35,11 @@ _SERIOUSNESS = {kind: rank for rank, kind in enumerate(FindingKind)}
 _KEY_KINDS = {FindingKind.DUPLICATE_WRITE: FindingKind.UNSAFE_RETRY}
 """Whether a test notices a duplicate depends on the test. It is the same bug, and keeps the same key."""
 
+_NO_TRANSACTIONS = (
+    "no view of this application runs in one transaction; wrap them all, as Django's ATOMIC_REQUESTS does"
+)
+_SHARED_ERROR_HANDLER = "no view catches the error, so one of the application's error handlers does"
+
 _OUTCOMES = {
     FaultKind.LOSE_REQUEST: RequestOutcome.REQUEST_LOST,
     FaultKind.LOSE_REPLY: RequestOutcome.REPLY_LOST,
@@ -46,11 +54,13 @@ ReproduceCommand = Callable[[str, Sequence[str]], str]
 
 @dataclass(frozen=True)
 class CausedFinding:
-    """A finding, with the key and the frame of its cause."""
+    """A finding, with the key and the frame of its cause. `Suspect` describes `is_sql_only`."""
 
     finding: Finding
     cause_key: str
     cause: Frame | None
+    is_sql_only: bool = False
+    summary: str | None = None
 
 
 @dataclass(frozen=True)
@@ -60,21 +70,20 @@ class FindingWriter:
     project: Project
     reproduce: ReproduceCommand
 
-    def findings(self, suspects: Iterable[Suspect], site_key: str) -> list[CausedFinding]:
-        """Describe the suspects of one call site. Of those that are the same bug, the clearest is kept."""
-        best: dict[FindingKind, Suspect] = {}
-        for suspect in sorted(suspects, key=lambda suspect: _SERIOUSNESS[suspect.kind]):
-            best.setdefault(_KEY_KINDS.get(suspect.kind, suspect.kind), suspect)
-        return [self._describe(suspect, family, site_key) for family, suspect in best.items()]
-
-    def _describe(self, suspect: Suspect, family: FindingKind, site_key: str) -> CausedFinding:
-        run = suspect.run
+    def finding(self, suspect: Suspect, planned_site: CallSite) -> CausedFinding:
+        """Describe a suspect that was seen at a call site of the plan."""
+        run, faulted = suspect.run, suspect.faulted
         assert run.fault is not None
-        site = faulted_site(run, site_key)
-        fault = fault_at(site, run.fault)
+        assert faulted.site is not None
+        assert faulted.fault_key is not None
+        site = msgspec.structs.replace(
+            faulted.site, key=planned_site.key, endpoint=faulted.operation.endpoint
+        )
+        fault = fault_at(faulted.fault_key, run.fault)
         options = [f"--cutheal-fault={fault.id}", *["--cutheal-sweep-deep"] * suspect.needs_second_run]
+        key = finding_key(suspect)
         finding = Finding(
-            key=stable_key(family, site.key),
+            key=key,
             kind=suspect.kind,
             site=site,
             fault=fault,
@@ -84,11 +93,14 @@ class FindingWriter:
             mark=_mark(suspect),
             failure=describe_failure(run, self.project),
             requests=requests_around_fault(run, suspect.repeat),
+            cause=suspect.cause.frame if suspect.cause else None,
+            earlier_keys=tuple(sorted(_earlier_keys(suspect) - {key})),
         )
-        cause, place = _cause_of(suspect, family, site)
-        return CausedFinding(finding, stable_key("cause", family, place), cause)
+        cause, place, summary = _cause_of(suspect, site)
+        cause_key = stable_key("cause", _family(suspect), place)
+        return CausedFinding(finding, cause_key, cause, suspect.is_sql_only, summary)
 
-    def advice(self, kind: AdviceKind, run: Run, site_key: str, library: str) -> Advice:
+    def advice(self, kind: AdviceKind, run: Run, fault_key: str, library: str) -> Advice:
         """Describe a weakness of the client in a library."""
         assert run.faulted is not None
         assert run.faulted.site is not None
@@ -101,7 +113,7 @@ class FindingWriter:
                 f"the pool for {site.server} hands out dead connections: {site} fails if the server has "
                 "closed an idle connection"
             )
-        fault = fault_at(CallSite(site_key, site.server, site.label, site.frames), run.fault)
+        fault = fault_at(fault_key, run.fault)
         return Advice(
             key=stable_key(kind, site.server.protocol, library),
             kind=kind,
@@ -114,28 +126,99 @@ class FindingWriter:
         )
 
 
-def _cause_of(suspect: Suspect, family: FindingKind, site: CallSite) -> tuple[Frame | None, str]:
-    """Return the frame that causes a finding, and a name that all findings with this cause share."""
+class FindingList:
+    """The findings of a sweep, with one for each bug however many call sites show it."""
+
+    def __init__(self, writer: FindingWriter) -> None:
+        self._writer = writer
+        self._confirmed: dict[str, CausedFinding] = {}
+        self._unconfirmed: dict[str, Finding] = {}
+
+    def is_known(self, suspect: Suspect) -> bool:
+        """Return whether the same bug has been confirmed already."""
+        return finding_key(suspect) in self._confirmed
+
+    def add(self, confirmed: Iterable[Suspect], unconfirmed: Iterable[Suspect], site: CallSite) -> None:
+        """Add the suspects of one call site. Of those that are the same bug, the most serious is kept."""
+        for suspect in sorted(confirmed, key=lambda suspect: _SERIOUSNESS[suspect.kind]):
+            if not self.is_known(suspect):
+                self._confirmed[finding_key(suspect)] = self._writer.finding(suspect, site)
+        for suspect in sorted(unconfirmed, key=lambda suspect: _SERIOUSNESS[suspect.kind]):
+            self._unconfirmed.setdefault(finding_key(suspect), self._writer.finding(suspect, site).finding)
+
+    def unconfirmed(self) -> tuple[Finding, ...]:
+        """Return the suspected findings that no call site has confirmed."""
+        return tuple(finding for key, finding in self._unconfirmed.items() if key not in self._confirmed)
+
+    def groups(self, *, has_view_transaction: bool) -> tuple[FindingGroup, ...]:
+        """Return the findings by cause. `Plan` describes the argument."""
+        findings = list(self._confirmed.values())
+        partial = [
+            item for item in findings if item.finding.kind is FindingKind.PARTIAL_WRITE and item.is_sql_only
+        ]
+        if len({item.cause_key for item in partial}) > 1 and not has_view_transaction:
+            key = stable_key("cause", "no transactions")
+            findings = [
+                replace(item, cause_key=key, summary=_NO_TRANSACTIONS) if item in partial else item
+                for item in findings
+            ]
+        return _group_by_cause(findings)
+
+
+def _family(suspect: Suspect) -> FindingKind:
+    return _KEY_KINDS.get(suspect.kind, suspect.kind)
+
+
+def _function_of(suspect: Suspect) -> str:
+    return f"{suspect.cause.frame.path}::{suspect.cause.frame.function}" if suspect.cause else ""
+
+
+def finding_key(suspect: Suspect) -> str:
+    """Return a key that two suspects share if they are in one endpoint, and one change fixes both."""
+    family, faulted = _family(suspect), suspect.faulted
+    is_in_middleware = faulted.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
+    if family is FindingKind.PARTIAL_WRITE:
+        return stable_key(family, faulted.operation.endpoint)
+    if faulted.operation.number == BODY or is_in_middleware or suspect.needs_second_run:
+        return stable_key(family, faulted.place_key)
+    return stable_key(family, faulted.operation.endpoint, _function_of(suspect))
+
+
+def _earlier_keys(suspect: Suspect) -> set[str]:
+    """Release 0.8 had a finding for each call site, where there is now one for the endpoint."""
+    family = _family(suspect)
+    if family in (FindingKind.LOST_WRITE, FindingKind.FAILS_OPEN):
+        return set()
+    requests = [suspect.faulted]
+    if suspect.faulted.operation.number != BODY:
+        requests += (suspect.control or suspect.faulted.operation).requests
+    if family is FindingKind.PARTIAL_WRITE:
+        return {
+            stable_key(family, key) for request in requests for key in released_keys_after_commit(request)
+        }
+    if suspect.cause is not None:
+        function = suspect.cause.frame.path, suspect.cause.frame.function
+        requests = [
+            request
+            for request in requests
+            if any((location.frame.path, location.frame.function) == function for location in request.stack)
+        ]
+    return {stable_key(family, key) for request in requests for key in released_place_keys(request)}
+
+
+def _cause_of(suspect: Suspect, site: CallSite) -> tuple[Frame | None, str, str | None]:
+    """Return a finding's cause as a frame, as a name that all findings with that cause share, and in words."""
+    family = _family(suspect)
     cause = suspect.cause.frame if suspect.cause else next(iter(site.frames), None)
     if family in (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY):
         # The state of a connection is the business of the client, wherever it is called from.
         cause = _sender(suspect.run) or cause
-        return cause, f"{site.server.protocol} {cause.path if cause else ''}"
-    is_per_endpoint = (family is FindingKind.PARTIAL_WRITE and suspect.cause is None) or (
-        family is FindingKind.WRONG_STATUS and (cause is None or cause.in_project)
-    )
-    if is_per_endpoint:
-        return cause, str(site.endpoint)
-    return cause, f"{cause.path}::{cause.function}" if cause else site.key
-
-
-def faulted_site(run: Run, site_key: str | None) -> CallSite:
-    """Return the call site of a run's faulted request. A request after a commit has two."""
-    assert run.faulted is not None
-    after_commit = run.faulted.after_commit
-    site = after_commit if after_commit and after_commit.key == site_key else run.faulted.site
-    assert site is not None
-    return site
+        return cause, f"{site.server.protocol} {cause.path if cause else ''}", None
+    if suspect.cause is None and family is FindingKind.PARTIAL_WRITE:
+        return cause, str(site.endpoint), None
+    if suspect.cause is None and family is FindingKind.WRONG_STATUS and suspect.faulted.phase is Phase.VIEW:
+        return cause, "error handler", _SHARED_ERROR_HANDLER
+    return cause, f"{cause.path}::{cause.function}" if cause else site.key, None
 
 
 def _sender(run: Run) -> Frame | None:
@@ -181,7 +264,7 @@ def requests_around_fault(run: Run, repeat: SentRequest | None = None) -> tuple[
     faulted = run.faulted
     if faulted is None or run.fault is None:
         return ()
-    requests = [request for request in run.requests if request.record.effect > CommandEffect.HANDSHAKE]
+    requests = [request for request in faulted.operation.requests if request.effect > CommandEffect.HANDSHAKE]
     position = requests.index(faulted)
     shown = requests[max(position - REQUESTS_BEFORE, 0) : position + 1 + REQUESTS_AFTER]
     if repeat is not None and repeat not in shown:
@@ -207,7 +290,7 @@ def _innermost_own_frame(request: SentRequest) -> Frame | None:
     return callers[0].frame if callers else None
 
 
-def group_by_cause(findings: Iterable[CausedFinding]) -> tuple[FindingGroup, ...]:
+def _group_by_cause(findings: Iterable[CausedFinding]) -> tuple[FindingGroup, ...]:
     """Group findings by cause, most serious first."""
     by_cause: dict[str, list[CausedFinding]] = defaultdict(list)
     # A child process has no stack. It most likely runs the code that sends the same request elsewhere.
@@ -219,8 +302,14 @@ def group_by_cause(findings: Iterable[CausedFinding]) -> tuple[FindingGroup, ...
         has_no_place = caused.cause is None and finding.site.endpoint is None
         by_cause[known_cause if has_no_place else caused.cause_key].append(caused)
     groups = [
-        FindingGroup(key, members[0].finding.kind, members[0].cause, tuple(item.finding for item in members))
-        for key, members in by_cause.items()
+        FindingGroup(
+            key,
+            first.finding.kind,
+            first.cause,
+            (first.finding, *(item.finding for item in others)),
+            first.summary,
+        )
+        for key, (first, *others) in by_cause.items()
     ]
     return tuple(sorted(groups, key=lambda group: _SERIOUSNESS[group.kind]))
 

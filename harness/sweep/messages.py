@@ -6,14 +6,25 @@ test each request was sent.
 
 import os
 import struct
+from enum import StrEnum
 from typing import Generic, Literal, TypeVar
 
 import msgspec
+
+from cutheal.harness.sweep.effects.changes import Change
+from cutheal.harness.sweep.protocols.commands import Command, Reply, WireProtocol
+from cutheal.harness.sweep.results import FaultKind
 
 WORKER_VARIABLE = "CUTHEAL_SWEEP_WORKER"
 """The environment variable that makes pytest a worker. It holds a `WorkerSetup` as JSON."""
 
 _LENGTH = struct.Struct("!I")
+
+BODY = 0
+"""The number of the operation that is the body of a test. Its web requests are numbered from 1."""
+
+HIDDEN_SCOPE = "hidden"
+"""Starts the scope of what the worker sends for itself. The names of the protocols that it uses follow."""
 
 Outcome = Literal["passed", "failed", "skipped", "not collected", "uses cutheal"]
 
@@ -27,12 +38,14 @@ class WorkerSetup(msgspec.Struct, frozen=True):
         channel_fd: Its end of the channel.
         only_files: The files to collect, or none to collect what the command line selects.
         xdist_input: The `workerinput` of pytest-xdist, by which projects choose a database for each worker.
+        keeps_bodies: Whether to report the start of each request that is made inside the process.
 
     """
 
     channel_fd: int
     only_files: tuple[str, ...] = ()
     xdist_input: dict[str, str | int] | None = None
+    keeps_bodies: bool = False
 
 
 class CollectedTest(msgspec.Struct, frozen=True):
@@ -73,23 +86,115 @@ class BodyChanged(msgspec.Struct, frozen=True, tag=True):
     is_running: bool
 
 
-class EndpointStarted(msgspec.Struct, frozen=True, tag=True):
-    """A web framework's test client passes a request, such as `POST /orders`, to the application."""
+class Phase(StrEnum):
+    """The part of an application that is handling a request. In an unknown framework, all of it is the view."""
 
-    name: str
-    is_django: bool
-
-
-class EndpointFinished(msgspec.Struct, frozen=True, tag=True):
-    """The application has responded. The status is None if other requests overlapped with this one."""
-
-    status: int | None
+    BEFORE_VIEW = "before view"
+    VIEW = "view"
+    AFTER_VIEW = "after view"
+    BACKGROUND = "background"
 
 
-class AtomicChanged(msgspec.Struct, frozen=True, tag=True):
-    """One of Django's `atomic` blocks begins or ends. Inside a `TestCase`, the server sees no commits."""
+class Response(msgspec.Struct, frozen=True):
+    """What tells a response that reports success from one that does not.
 
-    event: Literal["begin", "commit", "rollback"]
+    Attributes:
+        status: The HTTP status.
+        location: The path to which it redirects, without identifiers.
+        error_signs: How many words in its body and its flash messages suggest an error.
+
+    """
+
+    status: int
+    location: str | None = None
+    error_signs: int = 0
+
+
+class RequestStarted(msgspec.Struct, frozen=True, tag=True):
+    """A WSGI or ASGI application has been called. The first name is shown, and a mark may use any."""
+
+    number: int
+    names: tuple[str, ...]
+
+
+class PhaseChanged(msgspec.Struct, frozen=True, tag=True):
+    """The request enters another part of the application, which may know its route."""
+
+    phase: Phase
+    name: str | None = None
+
+
+class RequestFinished(msgspec.Struct, frozen=True, tag=True):
+    """The application has returned. There is no response if other requests overlapped with this one."""
+
+    response: Response | None
+
+
+class TablesRead(msgspec.Struct, frozen=True, tag=True):
+    """What a watched operation has changed in SQL databases since the last such message."""
+
+    operation: int
+    changes: tuple[tuple[Change, int], ...]
+    problems: tuple[str, ...] = ()
+
+
+class CallStarted(msgspec.Struct, frozen=True, tag=True):
+    """A client makes a request whose fault, if it gets one, is injected inside the process.
+
+    Attributes:
+        call: Identifies the request within its run.
+        stack_id: The caller's stack in the journal.
+        call_ids: As in `Request`.
+        has_socket: Whether the client talks to a real server, as it does inside a test's transaction.
+        is_forkable: Whether a fork of the process gets a copy of all that the request can change.
+
+    """
+
+    call: int
+    time_ns: int
+    protocol: WireProtocol
+    address: str
+    commands: tuple[Command, ...]
+    stack_id: int
+    call_ids: tuple[int, ...] = ()
+    has_socket: bool = False
+    is_forkable: bool = False
+    preview: str | None = None
+
+
+class CallEnded(msgspec.Struct, frozen=True, tag=True):
+    """The database or the mock has executed that request."""
+
+    call: int
+    reply: Reply
+
+
+class TransactionHidden(msgspec.Struct, frozen=True, tag=True):
+    """The application does not see the test's transaction, or one of its `on_commit` hooks was held back."""
+
+    has_deferred_hook: bool = False
+
+
+Event = (
+    BodyChanged
+    | RequestStarted
+    | PhaseChanged
+    | RequestFinished
+    | TablesRead
+    | CallStarted
+    | CallEnded
+    | TransactionHidden
+)
+
+
+class Events(msgspec.Struct, frozen=True, tag=True):
+    """What has happened since the last message. The response concerns the last event."""
+
+    events: tuple[Event, ...]
+
+
+class ForkPoint(msgspec.Struct, frozen=True, tag=True):
+    """The worker is about to begin an operation, and can run it in a fork first."""
 
 
 class RunFinished(msgspec.Struct, frozen=True, tag=True):
@@ -115,6 +220,23 @@ class ResetFailed(msgspec.Struct, frozen=True, tag=True):
     traceback: str
 
 
+class Watch(msgspec.Struct, frozen=True):
+    """The operations whose effect is read from the servers.
+
+    Attributes:
+        operation: Its number, or None for all.
+        usual_writes: The labels of its SQL writes in the reference run, if they are known.
+
+    """
+
+    operation: int | None = None
+    usual_writes: tuple[str, ...] | None = None
+
+    def covers(self, operation: int) -> bool:
+        """Return whether the operation with this number is watched."""
+        return self.operation in (None, operation)
+
+
 class RunTest(msgspec.Struct, frozen=True, tag=True):
     """Run one test.
 
@@ -123,7 +245,12 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
         next_test: The test whose fixtures are kept. Without one, only session fixtures are kept.
         resets_servers: Whether to call the project's reset hook first, because the last process could not.
         is_reported: Whether the user sees this run. It then returns reports, and may enter the debugger.
-        has_fault: Whether a fault is armed. Invocations are then numbered, and the reset hook runs last.
+        has_fault: Whether a fault is armed. The reset hook then runs last.
+        watch: The operations whose effect is needed. Invocations are then numbered too.
+        fork_at: The number of the operation before which to send `ForkPoint`.
+        keeps_fixtures: Whether to keep the fixtures of the test's class and module for its next run.
+        uses_sockets: Whether to leave connections to servers to the proxy, even in a test's transaction.
+        defers_commit_hooks: Whether `on_commit` hooks wait for the test's transaction, as they usually do.
 
     """
 
@@ -132,15 +259,34 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
     resets_servers: bool = False
     is_reported: bool = False
     has_fault: bool = False
+    watch: Watch | None = None
+    fork_at: int | None = None
+    keeps_fixtures: bool = False
+    uses_sockets: bool = False
+    defers_commit_hooks: bool = False
 
 
 class Proceed(msgspec.Struct, frozen=True, tag=True):
-    """The response to a message that is sent while a test runs."""
+    """The response to a message that is sent while a test runs.
+
+    Attributes:
+        fault: After `CallStarted`, the fault of that request.
+        is_ignored: After `RequestStarted`, whether the application only stands in for a service.
+
+    """
+
+    fault: FaultKind | None = None
+    is_ignored: bool = False
 
 
-Event = BodyChanged | EndpointStarted | EndpointFinished | AtomicChanged
-FromWorker = Collected | Event | RunFinished | ResetFailed
-ToWorker = RunTest | Proceed
+class Fork(msgspec.Struct, frozen=True, tag=True):
+    """The response to `ForkPoint` that makes a fork run the watched operation. `Proceed` ends the forking."""
+
+    has_fault: bool
+
+
+FromWorker = Collected | Events | ForkPoint | RunFinished | ResetFailed
+ToWorker = RunTest | Proceed | Fork
 
 
 class Channel(Generic[Incoming]):

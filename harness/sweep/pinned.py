@@ -1,16 +1,19 @@
 """Runs one test with one given fault, for `--cutheal-fault` and the `sweep_fault` mark."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
+from functools import partial
 
-from cutheal.harness.sweep import checks
 from cutheal.harness.sweep.call_sites import Project
-from cutheal.harness.sweep.checks import Suspect
+from cutheal.harness.sweep.checks import recovery
+from cutheal.harness.sweep.checks.effects import check_operation, depends_on_location
+from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import FaultSelector
+from cutheal.harness.sweep.messages import BODY, Watch
 from cutheal.harness.sweep.repetition import keeps_failing
 from cutheal.harness.sweep.results import FaultKind
 from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.worker_process import Worker
+from cutheal.harness.sweep.worker_process import RunOptions, Worker
 
 
 @dataclass(frozen=True)
@@ -18,7 +21,7 @@ class PinnedFault:
     """A fault, and what to check besides the test's own assertions.
 
     Attributes:
-        ignored_writes: Writes that do not count toward a partial write.
+        ignored_writes: Writes that do not count toward a lost or partial write.
         checks_recovery: Whether the test must also pass when it runs again after the fault.
 
     """
@@ -47,42 +50,48 @@ def run_pinned(worker: Worker, project: Project, test: str, pinned: PinnedFault)
     if selector.kind is FaultKind.DEAD_CONNECTION:  # A first run fills the pool.
         matches = selector.matches_in(worker.run(test))
         selector = replace(selector, server=matches[0].record.connection.server if matches else None)
-    run = worker.run(test, selector, is_reported=True)
-    if run.faulted is None and run.has_passed and selector.site_key and not run.closed_connections:
-        # The sweep saw this call site in a process that had run the test before.
-        run = worker.run(test, selector, is_reported=True)
+    run, options = _run_with_fault(worker, test, selector)
     outcome = PinnedOutcome(run)
     if run.faulted is None:
         return outcome
+    run_again = partial(worker.run, test, None, replace(options, is_reported=False))
     if pinned.checks_recovery and worker.is_running:
-        second_run = worker.run(test)
-        if misdelivered := checks.misdelivered_reply(run, second_run, [run]):
+        second_run = run_again()
+        if misdelivered := recovery.misdelivered_reply(run, second_run, [run]):
             outcome.suspects.append(misdelivered)
-        elif second_run.outcome == "hung" or (
-            second_run.has_failed and keeps_failing(lambda: worker.run(test), project)
-        ):
-            outcome.suspects.append(checks.no_recovery(run))
-    if _needs_control(run):
-        outcome.suspects += _compare_with_control(worker, run, pinned)
+        elif second_run.outcome == "hung" or (second_run.has_failed and keeps_failing(run_again, project)):
+            outcome.suspects.append(recovery.no_recovery(run))
+    if run.faulted.operation.number != BODY or any(request.site for request in run.after_fault):
+        outcome.suspects += _compare_with_controls(worker, run, run_again, pinned)
     return outcome
 
 
-def _needs_control(run: Run) -> bool:
-    assert run.faulted is not None
-    endpoint = run.faulted.endpoint
-    has_failed_endpoint = endpoint is not None and (endpoint.status or 0) >= 400
-    return has_failed_endpoint or any(request.site for request in run.after_fault)
+def _run_with_fault(worker: Worker, test: str, selector: FaultSelector) -> tuple[Run, RunOptions]:
+    options = RunOptions(is_reported=True, watch=Watch())
+    run = worker.run(test, selector, options)
+    if run.has_failed and run.has_hidden_transaction and worker.run(test).has_failed:
+        options = replace(options, defers_commit_hooks=True)  # The test may rely on its hooks not running.
+        run = worker.run(test, selector, options)
+    if run.faulted is None and run.has_passed and selector.site_key and not run.closed_connections:
+        # The sweep saw this call site in a process that had run the test before.
+        run = worker.run(test, selector, options)
+    if run.faulted is None and any(request.is_in_process and request.has_socket for request in run.requests):
+        # The fault may name a savepoint of the test's transaction, which only the socket shows.
+        on_sockets = replace(options, uses_sockets=True)
+        if (second_run := worker.run(test, selector, on_sockets)).faulted is not None:
+            return second_run, on_sockets
+    return run, options
 
 
-def _compare_with_control(worker: Worker, run: Run, pinned: PinnedFault) -> list[Suspect]:
-    """The control run may fail, because the test may expect the error. Only its requests are compared."""
-    assert run.faulted is not None
-    control = worker.run(run.test)
+def _compare_with_controls(
+    worker: Worker, run: Run, run_again: Callable[[], Run], pinned: PinnedFault
+) -> list[Suspect]:
+    """A control run may fail, because the test may expect the error. Only its operations are compared."""
+    control = run_again()
     if not pinned.selector.matches_in(control):  # The fault has broken this process.
         worker.stop()
-        control = worker.run(run.test)
-    suspects = [checks.duplicate_write(run, control), checks.wrong_status(run, control)]
-    site_key, after_commit = pinned.selector.site_key, run.faulted.after_commit
-    if site_key is None or (after_commit and after_commit.key == site_key):
-        suspects.append(checks.partial_write(run, control, pinned.ignored_writes))
-    return [suspect for suspect in suspects if suspect is not None]
+        control = run_again()
+    suspects = check_operation(run, [control], pinned.ignored_writes)
+    if suspects or depends_on_location(run, [control]):
+        return check_operation(run, [control, run_again()], pinned.ignored_writes)
+    return suspects

@@ -1,18 +1,26 @@
-"""Turns the reference run into a list of call sites, each with the tests that are best suited to try it."""
+"""Collects the call sites of the reference run, and chooses a test for each and the order in which to try it."""
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cutheal.harness.sweep.call_sites import client_library
-from cutheal.harness.sweep.checks import own_commits
-from cutheal.harness.sweep.protocols.commands import CommandEffect
+import msgspec
+
+from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, Owner, client_library, stable_key
+from cutheal.harness.sweep.checks.effects import is_session_write, without_schema
+from cutheal.harness.sweep.checks.responses import is_refusal
+from cutheal.harness.sweep.checks.suspects import catching_frame
+from cutheal.harness.sweep.messages import BODY, Phase, Watch
+from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.results import CallSite, ExcludedTest, Server
-from cutheal.harness.sweep.runs import Commit, Run, SentRequest
-from cutheal.harness.sweep.transactions import may_change_data
+from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 CANDIDATES_MAX = 3
 """How many tests are kept for a call site, in case the best one cannot be repeated."""
+
+SITES_PER_TURN = 4
+"""How many call sites of one operation are tried before the next operation gets its turn."""
 
 EXCLUSION_REASONS = {
     "failed": "fails without a fault",
@@ -24,21 +32,37 @@ EXCLUSION_REASONS = {
 
 
 @dataclass(frozen=True, order=True)
-class Candidate:
-    """A passing test that reaches a call site. The best one sorts first.
+class Occasion:
+    """An operation in a passing test. The best one for a fault sorts first.
 
     Attributes:
-        lacks_endpoint: More can be checked inside a request of a test client.
-        slowness: Its duration, so coarse that two sweeps choose the same test.
-        commits: For a site after a commit, the endpoint's commits before and after it.
+        is_body: More can be checked in a request to a web application.
+        slowness: The test's duration, so coarse that two sweeps choose the same test.
+        fewer_writes: The negated number of writes. A lost write can show only where there is one.
+        name: The endpoint, or the test.
+        fork_at: The operations before which a fork gets a copy of all that the rest can change, best first.
+        is_isolated: Whether the test throws away whatever the operation writes.
 
     """
 
-    lacks_endpoint: bool
+    is_body: bool
     slowness: int
+    fewer_writes: int
     test: str
+    number: int
+    name: str = field(compare=False)
+    watch: Watch = field(compare=False)
+    fork_at: tuple[int, ...] = field(compare=False)
+    is_isolated: bool = field(compare=False)
+
+
+@dataclass(frozen=True, order=True)
+class Candidate:
+    """An occasion that reaches a call site, and the key that selects the request there."""
+
+    occasion: Occasion
+    fault_key: str = field(compare=False)
     site: CallSite = field(compare=False)
-    commits: tuple[list[Commit], list[Commit]] | None = field(compare=False, default=None)
 
 
 @dataclass(eq=False)
@@ -48,13 +72,16 @@ class PlannedSite:
     Attributes:
         client: The protocol and the library that speaks it. Tests may start a server on a new port each time.
         urgency: Sites with a lower value are tried first, in case the time budget runs out.
+        is_in_process: As in `SentRequest`.
+        has_socket: As in `SentRequest`.
 
     """
 
     site: CallSite
     client: tuple[str, str]
     urgency: int
-    is_after_commit: bool
+    is_in_process: bool
+    has_socket: bool
     requests: int = 0
     candidates: list[Candidate] = field(default_factory=list)
 
@@ -62,21 +89,32 @@ class PlannedSite:
 class Plan:
     """Adds up the runs of the reference run. It keeps no requests, so it stays small.
 
+    Args:
+        only: Texts of which a request's description must contain one, or none to keep every request.
+
     Attributes:
-        housekeeping: Writes that even a GET request commits, such as sessions and counters of visits.
+        housekeeping: Writes that even a GET request makes, such as those to counters of visits.
         timings: For each test, a run without its requests.
+        unselected_sites: The keys of the call sites that `only` has left out.
+        has_view_transaction: Whether any view makes several writes in a transaction that spans all of it.
+        has_hanging_commit_hook: Whether a test hung because an `on_commit` hook ran.
 
     """
 
-    def __init__(self) -> None:
+    def __init__(self, only: Sequence[str] = ()) -> None:
         self.tests = 0
         self.excluded: list[ExcludedTest] = []
         self.traffic: Counter[Server] = Counter()
         self.housekeeping: set[str] = set()
         self.timings: dict[str, Run] = {}
+        self.unselected_sites: set[str] = set()
+        self.has_view_transaction = False
+        self.has_hanging_commit_hook = False
         self.requests_outside_body = 0
         self.requests_of_tests = 0
         self.requests_of_unusable_tests = 0
+        self._only = only
+        self._selected_stacks: dict[int, bool] = {}
         self._sites: dict[str, PlannedSite] = {}
 
     def add(self, run: Run) -> None:
@@ -88,61 +126,155 @@ class Plan:
         if not run.has_passed:
             self.requests_of_unusable_tests += len(run.requests)
             return
-        self.timings[run.test] = Run(run.test, body_real_s=run.body_real_s, total_real_s=run.total_real_s)
-        for call in run.endpoints:
-            if call.name.startswith(("GET ", "HEAD ")):
-                self.housekeeping.update(write for commit in call.commits for write in commit)
-        seen: set[str] = set()
+        self.timings[run.test] = Run(
+            run.test,
+            defers_commit_hooks=run.defers_commit_hooks,
+            body_real_s=run.body_real_s,
+            total_real_s=run.total_real_s,
+        )
+        tests_application = any(request.site and request.operation.number != BODY for request in run.requests)
+        by_operation = defaultdict(list)
         for request in run.requests:
-            if request.site is None:
-                self.requests_of_tests += request.record.effect > CommandEffect.HANDSHAKE
-                continue
-            self.traffic[request.site.server] += 1
-            for site in filter(None, (request.site, request.after_commit)):
-                self._add_request(run, request, site, is_first=site.key not in seen)
-                seen.add(site.key)
+            if request.site is None or (tests_application and _prepares_or_inspects(request)):
+                self.requests_of_tests += (
+                    request.effect > CommandEffect.HANDSHAKE and request.operation.number == BODY
+                )
+            else:
+                self.traffic[request.site.server] += 1
+                by_operation[request.operation].append(request)
+        for operation, requests in by_operation.items():
+            self._add_operation(run, operation, requests)
 
-    def _add_request(self, run: Run, request: SentRequest, site: CallSite, *, is_first: bool) -> None:
-        is_after_commit = site is request.after_commit
+    def _add_operation(self, run: Run, operation: Operation, requests: list[SentRequest]) -> None:
+        if operation.has_safe_method:
+            self.housekeeping |= _write_labels(operation.writes())
+        self.has_view_transaction |= _has_view_transaction(operation)
+        occasion = _occasion_of(run, operation)
+        # What a fault does to a request that is refused is another question, with a site of its own.
+        refusal = operation.response.status if operation.response and is_refusal(operation) else None
+        seen: set[str] = set()
+        has_written = False
+        for request in requests:
+            assert request.site is not None
+            assert request.fault_key is not None
+            key = (
+                request.site.key
+                if refusal is None
+                else stable_key(request.site.key, refusal, length=SITE_KEY_LENGTH)
+            )
+            has_written |= request.effect > CommandEffect.READ
+            if not self._is_selected(request):
+                self.unselected_sites.add(key)
+                continue
+            if key not in seen:
+                seen.add(key)
+                site = msgspec.structs.replace(request.site, key=key, endpoint=operation.endpoint)
+                self._add_candidate(
+                    request, Candidate(occasion, request.fault_key, site), has_written=has_written
+                )
+            self._sites[key].requests += 1
+
+    def _add_candidate(self, request: SentRequest, candidate: Candidate, *, has_written: bool) -> None:
+        site = candidate.site
         if site.key not in self._sites:
             client = (site.server.protocol, client_library(request.stack))
-            urgency = 0 if is_after_commit else _urgency(request)
-            self._sites[site.key] = PlannedSite(site, client, urgency, is_after_commit)
+            urgency = _urgency(request, has_written=has_written)
+            self._sites[site.key] = PlannedSite(
+                site, client, urgency, request.is_in_process, request.has_socket
+            )
         planned = self._sites[site.key]
-        planned.requests += 1
-        if not is_first:
-            return
-        commits = None
-        if is_after_commit and request.endpoint:
-            if (request.endpoint.status or 500) >= 400:
-                return
-            all_commits = request.endpoint.commits
-            commits = all_commits[: request.commits_before], all_commits[request.commits_before :]
-        slowness = int(math.log(1 + run.body_real_s, 3))
-        candidate = Candidate(request.endpoint is None, slowness, run.test, site, commits)
-        planned.candidates = sorted([*planned.candidates, candidate])[:CANDIDATES_MAX]
+        if all(other.occasion.test != candidate.occasion.test for other in planned.candidates):
+            planned.candidates = sorted([*planned.candidates, candidate])[:CANDIDATES_MAX]
+            planned.site = planned.candidates[0].site
+
+    def _is_selected(self, request: SentRequest) -> bool:
+        if not self._only:
+            return True
+        if id(request.stack) not in self._selected_stacks:
+            frames = [
+                location.frame for location in request.stack if location.owner is not Owner.STANDARD_LIBRARY
+            ]
+            self._selected_stacks[id(request.stack)] = self._matches(frames)
+        site = request.site
+        assert site is not None
+        return self._selected_stacks[id(request.stack)] or self._matches(
+            [site.label, request.operation.endpoint or "", site.server]
+        )
+
+    def _matches(self, parts: Sequence[object]) -> bool:
+        return any(text in str(part) for part in parts for text in self._only)
 
     def sites(self) -> list[PlannedSite]:
-        """Return the call sites in the order in which to try them."""
-        sites = []
-        for planned in self._sites.values():
-            planned.candidates = [item for item in planned.candidates if self._is_useful(item)]
-            if planned.candidates:
-                planned.site = planned.candidates[0].site
-                sites.append(planned)
-        return sorted(sites, key=lambda planned: (planned.urgency, planned.candidates[0], planned.site.key))
-
-    def _is_useful(self, candidate: Candidate) -> bool:
-        """A site after a commit matters only if the endpoint has work of its own on both sides of it."""
-        return all(own_commits(commits, self.housekeeping) for commits in candidate.commits or ())
+        """Return the call sites in the order in which to try them. The operations take turns."""
+        ordered = sorted(self._sites.values(), key=lambda planned: (planned.urgency, planned.candidates[0]))
+        earlier_sites: Counter[tuple[int, str]] = Counter()
+        turns = {}
+        for planned in ordered:
+            queue = planned.urgency, planned.candidates[0].occasion.name
+            turns[planned] = earlier_sites[queue] // SITES_PER_TURN
+            earlier_sites[queue] += 1
+        return sorted(ordered, key=lambda planned: (planned.urgency, turns[planned]))
 
 
-def _urgency(request: SentRequest) -> int:
-    if request.record.effect >= CommandEffect.UNKNOWN:
-        return 1
-    return 2 if may_change_data(request.record) else 3
+def _prepares_or_inspects(request: SentRequest) -> bool:
+    """A test of a web application calls the project through helpers to set up, and directly to look."""
+    if request.operation.number != BODY:
+        return False
+    test_frames = sum(location.owner is Owner.TESTS for location in request.stack)
+    return test_frames > 1 or (test_frames == 1 and not request.may_change_data)
 
 
-def matches_filter(site: CallSite, text: str) -> bool:
-    """Return whether `--cutheal-sweep-only` selects a call site."""
-    return any(text in str(part) for part in (*site.frames, site.label, site.endpoint or "", site.server))
+def _write_labels(requests: Sequence[SentRequest]) -> set[str]:
+    """A Redis command has no target, so its label would stand for every key."""
+    return {
+        without_schema(command.label)
+        for request in requests
+        if request.record.protocol in (*SQL_PROTOCOLS, WireProtocol.HTTP)
+        for command in request.record.commands
+        if command.effect is CommandEffect.WRITE
+    }
+
+
+def _has_view_transaction(operation: Operation) -> bool:
+    in_view = [request for request in operation.requests if request.phase is Phase.VIEW and request.site]
+    statements = [request for request in in_view if request.record.protocol in SQL_PROTOCOLS]
+    labels = {label for label in _write_labels(statements) if not is_session_write(label)}
+    commits = [
+        request for request in statements if request.may_change_data and not _leaves_transaction_open(request)
+    ]
+    return (
+        operation.number != BODY
+        and len(labels) > 1
+        and len(commits) <= 1
+        and _leaves_transaction_open(statements[0])
+    )
+
+
+def _leaves_transaction_open(request: SentRequest) -> bool:
+    return request.record.reply is not None and request.record.reply.is_in_transaction
+
+
+def _occasion_of(run: Run, operation: Operation) -> Occasion:
+    writes = operation.writes()
+    fork_points = {operation.number: operation.requests, BODY: run.requests}
+    return Occasion(
+        is_body=operation.number == BODY,
+        slowness=int(math.log(1 + run.body_real_s, 3)),
+        fewer_writes=-len({request.record.label for request in writes}) if operation.number != BODY else 0,
+        test=run.test,
+        number=operation.number,
+        name=operation.endpoint or run.test,
+        watch=Watch(operation.number, tuple(sorted(_write_labels(writes)))),
+        fork_at=tuple(
+            number for number, requests in fork_points.items() if all(item.is_forkable for item in requests)
+        ),
+        is_isolated=all(request.is_in_process and request.has_socket for request in operation.requests),
+    )
+
+
+def _urgency(request: SentRequest, *, has_written: bool) -> int:
+    """Writes come first, and then the reads whose error the project may mishandle."""
+    is_in_body = request.operation.number == BODY
+    if request.effect > CommandEffect.READ or (request.is_commit and has_written):
+        return 1 if is_in_body else 0
+    return 2 if has_written or catching_frame(request) else 3 + is_in_body

@@ -1,198 +1,282 @@
 """Records one run, from the proxy's requests and the worker's events, and fires its fault."""
 
 import threading
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import count
 
 from cutheal.clock import monotonic, monotonic_ns
 from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Location, Project, call_site, is_sent_by_test, site_after_commit
+from cutheal.harness.sweep.call_sites import Owner, Project
+from cutheal.harness.sweep.connection_faults import ConnectionFaults
+from cutheal.harness.sweep.effects.key_value_stores import KeyWatch, RedisCommands
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
-from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
-from cutheal.harness.sweep.results import CallSite, FaultKind, Server
-from cutheal.harness.sweep.runs import EndpointCall, Run, SentRequest
-from cutheal.harness.sweep.transactions import CommitTracker
+from cutheal.harness.sweep.interception.records import ConnectionRecord, Request, RequestFault
+from cutheal.harness.sweep.messages import BODY, Phase
+from cutheal.harness.sweep.protocols.commands import WireProtocol
+from cutheal.harness.sweep.protocols.exchange import Exchange
+from cutheal.harness.sweep.results import RESETS, FaultKind
+from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.site_finder import SiteFinder
 
-PATIENCE_REAL_S = 10.0
-"""How long a client may wait on a silent connection before the sweep resets it."""
+AWAITED_REQUESTS_MAX = 20
+"""How far back to look for the request that a server inside the worker is responding to."""
 
-ENDLESS_WAIT_SAMPLES = 6
-"""An event loop has no timer between two steps either, so one sample proves nothing."""
-
-WAIT_SLICE_MAX_REAL_S = 1.0
-"""A shorter timeout of a system call may be one slice of an endless wait."""
+_OPAQUE_PROTOCOLS = (WireProtocol.TLS, WireProtocol.UNKNOWN)
 
 
-def server_of(protocol: WireProtocol, address: str) -> Server:
-    """Return a server as reports show it."""
-    return Server("a server" if protocol is WireProtocol.UNKNOWN else protocol.value, address)
+@dataclass(frozen=True)
+class Recording:
+    """What the recorders of one worker share."""
+
+    project: Project
+    interceptor: Interceptor
+    sites: SiteFinder = field(default_factory=SiteFinder)
+    redis_commands: RedisCommands = field(default_factory=RedisCommands)
 
 
 class Recorder:
-    """Builds a `Run`. With a selector, the proxy's thread passes each request here before forwarding it."""
+    """Builds a `Run`. With a fault or a watch, the proxy passes each request here before forwarding it."""
 
     def __init__(
-        self, test: str, selector: FaultSelector | None, project: Project, interceptor: Interceptor
+        self, test: str, selector: FaultSelector | None, watch: messages.Watch | None, recording: Recording
     ) -> None:
         self.run = Run(test, selector.kind if selector else None)
+        self.connection_faults = ConnectionFaults(self.run, selector, recording.interceptor)
         self._selector = selector
-        self._project = project
-        self._interceptor = interceptor
+        self._watch = watch
+        self._recording = recording
+        self._interceptor = recording.interceptor
         self._lock = threading.Lock()
-        self._started_ns = monotonic_ns()
+        self._started_at = monotonic()
         self._body_started_at: float | None = None
-        self._endpoint: tuple[EndpointCall, CommitTracker] | None = None
-        self._origins: dict[object, tuple[tuple[Location, ...], CallSite | None]] = {}
+        self._web_request: Operation | None = None
+        self._key_watches: dict[Operation, KeyWatch] = {}
+        self._test_statement: object = None
+        self._calls: dict[int, Request] = {}
+        self._call_connections: dict[tuple[WireProtocol, str], ConnectionRecord] = {}
+        self._call_connection_ids = count(-1, -1)
         self._matches = 0
-        self._endless_samples = 0
-        self._is_released = False
-        self._pooled_connections: set[int] = set()
-        self._is_armed = selector is not None and selector.kind is not FaultKind.DEAD_CONNECTION
-        interceptor.take_requests()  # Background threads may have sent some since the last run.
+        self._is_armed = (selector or watch) is not None and self.run.fault is not FaultKind.DEAD_CONNECTION
+        recording.sites.start_run()
+        self._interceptor.take_requests()  # Background threads may have sent some since the last run.
         if self._is_armed:
-            interceptor.arm(self._choose_fault)
+            self._interceptor.arm(self._choose_fault)
 
-    def handle(self, event: messages.Event) -> None:
-        """Note an event of the worker, which is waiting for our response."""
-        self._catch_up()
+    def handle(self, events: Sequence[messages.Event]) -> messages.Proceed:
+        """Note the events of the worker, which is waiting for our response to the last."""
+        records = deque(self._take_records())
+        response = messages.Proceed()
         with self._lock:
-            match event:
-                case messages.BodyChanged(is_running=True):
-                    self._body_started_at = monotonic()
-                case messages.BodyChanged():
-                    self._end_body()
-                case messages.EndpointStarted():
-                    call = EndpointCall(event.name, event.is_django)
-                    self.run.endpoints.append(call)
-                    self._endpoint = call, CommitTracker(call)
-                case messages.EndpointFinished() if self._endpoint:
-                    (call, tracker), self._endpoint = self._endpoint, None
-                    tracker.settle()
-                    call.status = event.status
-                case messages.AtomicChanged() if self._endpoint:
-                    self._endpoint[1].change_atomic(event.event)
-                case _:
-                    pass
-        if isinstance(event, messages.EndpointStarted) or event == messages.BodyChanged(is_running=True):
-            self._close_pooled_connections()
-        elif event == messages.BodyChanged(is_running=False):
-            self._release()
+            for event in events:
+                if isinstance(event, messages.CallStarted):
+                    self._add_records(records, until_ns=event.time_ns)
+                elif event is events[-1]:
+                    self._add_records(records)
+                response = self._apply(event, is_last=event is events[-1])
+            self._add_records(records)
+        last = events[-1]
+        if isinstance(last, messages.RequestStarted) or last == messages.BodyChanged(is_running=True):
+            self.connection_faults.close_pooled_connections()
+        elif last == messages.BodyChanged(is_running=False):
+            self.connection_faults.end_silence(has_body_ended=True)
+        return response
 
     def finish(self) -> Run:
         """Stop recording, and return the run."""
-        self._catch_up()
+        records = deque(self._take_records())
         self._interceptor.disarm()
         with self._lock:
+            self._add_records(records)
             self._end_body()
-        self.run.total_real_s = (monotonic_ns() - self._started_ns) / 1e9
+        self.run.total_real_s = monotonic() - self._started_at
         faulted = self.run.faulted
         if self._is_armed and faulted and faulted.record.fault is None:
             self.run.faulted = None  # The request expects no reply, so there was none to lose.
         return self.run
 
+    @property
+    def is_in_body(self) -> bool:
+        """Whether the body of the test is running."""
+        return self._body_started_at is not None
+
+    def _apply(self, event: messages.Event, *, is_last: bool) -> messages.Proceed:
+        match event:
+            case messages.BodyChanged(is_running=True):
+                self._body_started_at = monotonic()
+                self._start_watch(self.run.operations[BODY])
+            case messages.BodyChanged():
+                self._end_body()
+            case messages.RequestStarted():
+                return messages.Proceed(is_ignored=not self._start_request(event))
+            case messages.CallStarted():
+                return messages.Proceed(self._add_call(event, can_fault=is_last))
+            case messages.CallEnded():
+                if (record := self._calls.pop(event.call, None)) is not None:
+                    record.reply = event.reply
+            case messages.TablesRead():
+                operation = self.run.operations[event.operation]
+                operation.stored[operation.phase].update(dict(event.changes))
+                operation.problems.update(event.problems)
+            case messages.TransactionHidden():
+                self.run.has_hidden_transaction = True
+                self.run.has_deferred_hook |= event.has_deferred_hook
+            case messages.PhaseChanged() | messages.RequestFinished():
+                self._advance_request(event)
+        return messages.Proceed()
+
+    # ---- operations ----
+
+    def _start_request(self, event: messages.RequestStarted) -> bool:
+        """Return False if the project's code is the caller, so that the application stands in for a service."""
+        if any(_awaits_server(request) for request in self.run.requests[-AWAITED_REQUESTS_MAX:]):
+            return False
+        if self._web_request is None:
+            operation = Operation(event.number, event.names[0], set(event.names))
+            self._web_request = self.run.operations[event.number] = operation
+            self._start_watch(operation)
+        return True
+
+    def _advance_request(self, event: messages.PhaseChanged | messages.RequestFinished) -> None:
+        if (operation := self._web_request) is None:
+            return
+        if isinstance(event, messages.RequestFinished):
+            self._read_keys(operation)
+            self._key_watches.pop(operation, None)
+            operation.response, self._web_request = event.response, None
+            return
+        if event.phase is Phase.BEFORE_VIEW:  # What came before the framework was middleware too.
+            for request in operation.requests:
+                request.phase = event.phase
+        else:
+            self._read_keys(operation)
+        operation.phase = event.phase
+        if event.name is not None:
+            operation.endpoint = event.name
+            operation.aliases.add(event.name)
+
     def _end_body(self) -> None:
         if self._body_started_at is not None:
             self.run.body_real_s += monotonic() - self._body_started_at
-        self._body_started_at, self._endpoint = None, None
+            self._read_keys(self.run.operations[BODY])
+        self._body_started_at, self._web_request, self._key_watches = None, None, {}
 
-    def _catch_up(self) -> None:
+    def _start_watch(self, operation: Operation) -> None:
+        if self._watch is not None and self._watch.covers(operation.number):
+            self._key_watches[operation] = KeyWatch()
+
+    def _read_keys(self, operation: Operation) -> None:
+        if (watch := self._key_watches.get(operation)) is not None:
+            operation.stored[operation.phase] += watch.take_changes()
+            operation.problems |= watch.problems
+
+    def _watch_keys(self, request: SentRequest) -> None:
+        """A body is read after each of the test's statements, because a later one may consume a duplicate."""
+        statement = [location for location in request.stack if location.owner is Owner.TESTS]
+        if statement and statement != self._test_statement:
+            self._test_statement = statement
+            self._read_keys(self.run.operations[BODY])
+        for watch in self._key_watches.values():
+            watch.note(request.record, request.effect)
+
+    # ---- requests ----
+
+    def _take_records(self) -> list[Request]:
         records = self._interceptor.take_requests()
-        if self._is_armed:
-            return
-        with self._lock:
-            for record in records:
-                request = self._add(record)
-                if request and request.site and record.found_connection_closed and not self.run.faulted:
-                    self.run.faulted = request if self._selector else None
+        return [] if self._is_armed else records
+
+    def _add_records(self, records: deque[Request], until_ns: int | None = None) -> None:
+        while records and (until_ns is None or records[0].time_ns <= until_ns):
+            request = self._add(records.popleft())
+            if request and request.site and request.record.found_connection_closed and self._selector:
+                self.run.faulted = self.run.faulted or request
 
     def _choose_fault(self, record: Request) -> RequestFault | None:
-        assert self._selector is not None
         with self._lock:
             request = self._add(record)
-            if request is None or self.run.faulted or not self._selector.matches(request):
+            if request is None:
                 return None
-            self._matches += 1
-            if self._matches < self._selector.occurrence:
-                return None
-            self.run.faulted = request
-            return RequestFault(self._selector.kind.value)
+            self._watch_keys(request)
+            return RequestFault(self.run.fault) if self.run.fault and self._gets_fault(request) else None
 
-    def _add(self, record: Request) -> SentRequest | None:
+    def _add_call(self, call: messages.CallStarted, *, can_fault: bool) -> FaultKind | None:
+        record = self._calls[call.call] = self._record_of(call)
+        request = self._add(record, call)
+        fault = self.run.fault
+        if request is None or not can_fault or fault not in RESETS or not self._gets_fault(request):
+            return None
+        record.fault, record.is_delivered = RequestFault(fault), fault is not FaultKind.LOSE_REQUEST
+        return fault
+
+    def _record_of(self, call: messages.CallStarted) -> Request:
+        key = call.protocol, call.address
+        if key not in self._call_connections:
+            number = next(self._call_connection_ids)
+            self._call_connections[key] = ConnectionRecord(
+                number, call.address, 0, monotonic_ns(), call.protocol
+            )
+        exchange = Exchange()
+        for command in call.commands:
+            exchange.add(command)
+        return Request(
+            self._call_connections[key],
+            call.time_ns,
+            scope="",
+            stack=self._interceptor.stack(call.stack_id),
+            call_ids=call.call_ids,
+            protocol=call.protocol,
+            label=exchange.label,
+            commands=call.commands,
+            effect=exchange.effect,
+            digest=exchange.digest,
+            expects_reply=True,
+            preview=call.preview,
+        )
+
+    def _gets_fault(self, request: SentRequest) -> bool:
+        if self._selector is None or self.run.faulted or not self._selector.matches(request):
+            return False
+        self._matches += 1
+        if self._matches >= self._selector.occurrence:
+            self.run.faulted = request
+        return self.run.faulted is request
+
+    def _add(self, record: Request, call: messages.CallStarted | None = None) -> SentRequest | None:
+        if _is_hidden(record):
+            return None
         if self._body_started_at is None:
             self.run.requests_outside_body += 1
             return None
-        request = SentRequest(record, *self._origin_of(record))
+        recording = self._recording
+        operation = self._web_request or self.run.operations[BODY]
+        stack = recording.project.locate_stack(record.stack)
+        request = SentRequest(
+            record, recording.redis_commands.effect_of(record), stack, operation, operation.phase
+        )
+        if call is not None:
+            request.is_in_process, request.has_socket, request.is_forkable = (
+                True,
+                call.has_socket,
+                call.is_forkable,
+            )
+        recording.sites.assign(request)
         self.run.requests.append(request)
-        if request.site is None or self._endpoint is None:
-            return request
-        call, tracker = self._endpoint
-        self._pooled_connections.add(record.connection.id)
-        request.endpoint = call
-        if tracker.add(record):
-            writes = dict.fromkeys(write for commit in call.commits for write in commit)
-            request.after_commit = site_after_commit(request.site, call.name, list(writes))
-        request.commits_before = len(call.commits)
+        if self._web_request is not None:
+            self._web_request.requests.append(request)
         return request
 
-    def _origin_of(self, record: Request) -> tuple[tuple[Location, ...], CallSite | None]:
-        """Return a request's stack and site. Loops send thousands of requests from the same place."""
-        endpoint = self._endpoint[0].name if self._endpoint else None
-        key = (record.stack, record.label, record.effect, record.connection.server, endpoint)
-        if key not in self._origins:
-            stack = tuple(self._project.locate(*frame) for frame in record.stack)
-            site = None
-            if record.effect > CommandEffect.HANDSHAKE and (endpoint or not is_sent_by_test(stack)):
-                site = call_site(
-                    server_of(record.protocol, record.connection.server), record.label, stack, endpoint
-                )
-            self._origins[key] = stack, site
-        return self._origins[key]
 
-    def _close_pooled_connections(self) -> None:
-        """Close the idle connections that have outlived a test or an endpoint call, as a server would."""
-        if self._selector is None or self._is_armed or self.run.faulted:
-            return
-        for connection in self._interceptor.open_connections():
-            is_pooled = connection.opened_ns < self._started_ns or connection.id in self._pooled_connections
-            is_idle = connection.is_idle and not connection.is_in_transaction
-            if connection.server == self._selector.server and is_pooled and is_idle:
-                self._interceptor.close_connection(connection.id)
-                self.run.closed_connections += 1
+def _awaits_server(request: SentRequest) -> bool:
+    record = request.record
+    is_http = record.protocol in (WireProtocol.HTTP, WireProtocol.TLS) and not request.is_in_process
+    is_unanswered = record.expects_reply and record.is_delivered and record.reply is None
+    return is_http and is_unanswered and request.site is not None and bool(request.site.frames)
 
-    def watch_silent_connection(self) -> None:
-        """Sample how the client waits for a withheld reply, and end the wait once that is clear."""
-        record = self._withheld()
-        if record is None or self._selector is None or self._body_started_at is None:
-            return
-        wait = self._interceptor.blocked_wait(record)
-        if wait is None:
-            self._endless_samples = 0
-            return
-        self._endless_samples = self._endless_samples + 1 if wait.timeout_s is None else 0
-        is_sliced = wait.timeout_s is not None and wait.timeout_s <= WAIT_SLICE_MAX_REAL_S
-        if self._endless_samples >= ENDLESS_WAIT_SAMPLES:
-            self.run.endless_wait = "waits for a reply without any timeout"
-            self._release()
-        elif monotonic_ns() - record.time_ns > PATIENCE_REAL_S * 1e9:
-            if is_sliced:
-                self.run.endless_wait = f"was still waiting for a reply after {PATIENCE_REAL_S:g} s"
-            self._release()
-        elif not is_sliced and wait.system_call != "epoll" and wait.timeout_s is not None:
-            longest_real_s = PATIENCE_REAL_S if self._selector.awaits_timeout else 0
-            if wait.timeout_s > longest_real_s:
-                self._release()
 
-    def _withheld(self) -> Request | None:
-        faulted = self.run.faulted
-        if faulted is None or faulted.record.fault is not RequestFault.HALF_OPEN or self._is_released:
-            return None
-        return faulted.record
-
-    def _release(self) -> None:
-        """Reset the silent connection, so that neither the test nor its teardown waits on it forever."""
-        if (record := self._withheld()) is None:
-            return
-        self._is_released = True
-        has_stopped_waiting = self._body_started_at is None and record.reaction is None
-        self.run.kept_silent_connection = has_stopped_waiting or record.reaction is ClientReaction.SENT_AGAIN
-        self._interceptor.close_connection(record.connection.id, reset=True)
+def _is_hidden(record: Request) -> bool:
+    """Return whether the worker has sent a request for itself, or has reported it as a call already."""
+    marker, *protocols = record.scope.split(" ")
+    is_its_protocol = record.protocol in protocols or record.protocol in _OPAQUE_PROTOCOLS
+    return marker == messages.HIDDEN_SCOPE and is_its_protocol

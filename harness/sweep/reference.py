@@ -3,6 +3,7 @@
 import threading
 from collections import defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import zip_longest
 
 from rich.console import Console
@@ -14,10 +15,10 @@ from cutheal.harness.sweep.plan import Plan
 from cutheal.harness.sweep.progress import show_progress
 from cutheal.harness.sweep.runs import Run
 from cutheal.harness.sweep.worker_pool import WorkerPool
-from cutheal.harness.sweep.worker_process import Worker
+from cutheal.harness.sweep.worker_process import RunOptions, Worker
 
 
-def run_reference(pool: WorkerPool, console: Console) -> Plan:
+def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Plan:
     """Start the workers, run all tests, and return what they sent.
 
     Raises:
@@ -28,7 +29,7 @@ def run_reference(pool: WorkerPool, console: Console) -> Plan:
     tests = list(pool.workers[0].tests.values())
     if not tests:
         raise SweepInconclusive("pytest selected no tests")
-    plan, lock = Plan(), threading.Lock()
+    plan, lock = Plan(only), threading.Lock()
     for test in tests:
         if test.uses_cutheal:
             plan.add(Run(test.node_id, outcome="uses cutheal"))
@@ -38,13 +39,25 @@ def run_reference(pool: WorkerPool, console: Console) -> Plan:
         def run_batch(worker: Worker, batch: list[CollectedTest]) -> None:
             for test, next_test in zip_longest(batch, batch[1:]):
                 with pool.exclusively(test):
-                    run = worker.run(test.node_id, next_test=next_test.node_id if next_test else None)
+                    run = _run_test(worker, test.node_id, next_test.node_id if next_test else None, plan)
                 with lock:
                     plan.add(run)
                 advance()
 
         pool.share(_batches(usable, len(pool.workers)), run_batch)
     return plan
+
+
+def _run_test(worker: Worker, test: str, next_test: str | None, plan: Plan) -> Run:
+    """A test may pass only because its transaction keeps `on_commit` hooks from running."""
+    options = RunOptions(next_test=next_test, defers_commit_hooks=plan.has_hanging_commit_hook)
+    run = worker.run(test, None, options)
+    if not (run.has_failed and run.has_hidden_transaction) or options.defers_commit_hooks:
+        return run
+    second_run = worker.run(test, None, replace(options, defers_commit_hooks=True))
+    # A hook that waits for a missing broker would cost minutes in each test.
+    plan.has_hanging_commit_hook |= run.outcome == "hung" and second_run.has_passed
+    return second_run
 
 
 def _batches(tests: list[CollectedTest], workers: int) -> list[list[CollectedTest]]:
@@ -78,8 +91,8 @@ def explain_no_sites(plan: Plan, servers: Sequence[ServerRecord]) -> str:
         reasons.append("the tests opened connections, but sent no requests on them")
     elif not reasons:
         reasons.append(
-            "the tests opened no TCP or Unix socket connection; a sweep needs real servers, and cannot see "
-            "mocks, SQLite or in-memory fakes"
+            "the tests opened no TCP or Unix socket connection, used SQLite through neither Django nor "
+            "SQLAlchemy, and made no mocked HTTP request that a sweep can see"
         )
     return "found no call site to inject a fault at: " + "; ".join(reasons)
 

@@ -1,19 +1,23 @@
 """Runs one test again and again, and makes sure that no run fails because of an earlier fault."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from cutheal.errors import CuthealError
 from cutheal.harness.processes import waiting
 from cutheal.harness.sweep.call_sites import Owner, Project
 from cutheal.harness.sweep.fault_selector import FaultSelector
+from cutheal.harness.sweep.plan import Occasion
 from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.worker_process import Worker
+from cutheal.harness.sweep.worker_process import RunInFork, RunOptions, Worker
 
 RECOVERY_REAL_S = 3.0
 """How long a client may take to recover, for example because its pool backs off before it reconnects."""
 
 RECOVERY_POLL_REAL_S = 1.0
+
+CONTROLS_KEPT = 2
+"""Two controls show what varies by itself. Older ones may have begun with other data."""
 
 
 class NotRepeatable(CuthealError):
@@ -26,7 +30,9 @@ class RunHistory:
 
     Attributes:
         single_use: The tests that pass only once in each process.
-        last_control: The worker's last run, if it was a control run that passed.
+        needs_new_fixtures: The tests that fail if the fixtures of their class and module are kept.
+        controls: The last control runs that passed, which are all of `occasion`.
+        is_clean: Whether no fault can have left anything behind since the last of them.
 
     """
 
@@ -34,7 +40,10 @@ class RunHistory:
     control_runs: int = 0
     single_use: set[str] = field(default_factory=set)
     not_repeatable: set[str] = field(default_factory=set)
-    last_control: Run | None = None
+    needs_new_fixtures: set[str] = field(default_factory=set)
+    occasion: Occasion | None = None
+    controls: list[Run] = field(default_factory=list)
+    is_clean: bool = False
     has_only_one_file: bool = False
 
 
@@ -42,23 +51,56 @@ class RepeatedTest:
     """A test on a worker. With `needs_new_process`, each run is the first one in its process."""
 
     def __init__(
-        self, worker: Worker, project: Project, history: RunHistory, usual: Run, *, needs_new_process: bool
+        self,
+        worker: Worker,
+        project: Project,
+        history: RunHistory,
+        occasion: Occasion,
+        options: RunOptions,
+        *,
+        needs_new_process: bool,
     ) -> None:
         self._worker = worker
         self._project = project
         self._history = history
-        self._usual = usual
-        self._test = usual.test
+        self._occasion = occasion
+        self._options = options
+        self._test = occasion.test
         self._needs_new_process = needs_new_process
-        self._is_clean = False
+        self._has_passed = False
+        if history.occasion != occasion or needs_new_process:
+            history.occasion, history.controls, history.is_clean = occasion, [], False
 
     @property
     def is_single_use(self) -> bool:
         """Whether each run gets a new process, so that no fault can affect a later run."""
         return self._needs_new_process or self._test in self._history.single_use
 
-    def control(self) -> Run:
-        """Run the test without a fault, and return the run.
+    @property
+    def controls(self) -> list[Run]:
+        """The last runs without a fault."""
+        return self._history.controls
+
+    def control(self, *, may_be_old: bool = False) -> Run:
+        """Return a run without a fault, which is new unless the last run was one.
+
+        With `may_be_old`, an earlier one will do if the test has thrown away what the faults did since.
+
+        Raises:
+            NotRepeatable: The test does not pass, even in a new process.
+
+        """
+        history = self._history
+        is_usable = history.is_clean or (
+            may_be_old and self._occasion.is_isolated and self._worker.is_running
+        )
+        if not (history.controls and is_usable) or self.is_single_use:
+            self.add_control()
+        self._has_passed = True
+        return history.controls[-1]
+
+    def add_control(self) -> None:
+        """Run the test without a fault.
 
         Raises:
             NotRepeatable: It does not pass, even in a new process.
@@ -67,18 +109,21 @@ class RepeatedTest:
         history = self._history
         if self._test in history.not_repeatable:
             raise NotRepeatable
-        last = history.last_control
-        if last is not None and last.test == self._test and not self.is_single_use:
-            self._is_clean = True
-            return last
         run = self._run(None)
+        if (
+            not run.has_passed
+            and self._options.keeps_fixtures
+            and self._test not in history.needs_new_fixtures
+        ):
+            history.needs_new_fixtures.add(self._test)
+            run = self._run(None)
         if not run.has_passed and not self.is_single_use:
             run = self._control_in_new_process()
         if not run.has_passed:
             history.not_repeatable.add(self._test)
             self._worker.stop()
             raise NotRepeatable
-        return run
+        history.controls, history.is_clean = [*history.controls, run][-CONTROLS_KEPT:], True
 
     def _control_in_new_process(self) -> Run:
         """Tell a process that an earlier fault has broken from a test that cannot run twice."""
@@ -94,8 +139,8 @@ class RepeatedTest:
 
     def with_fault(self, selector: FaultSelector) -> Run:
         """Run the test with a fault. If the last run did not pass, a control run comes first."""
-        if not self._is_clean and not self.is_single_use:
-            self.control()
+        if not (self._has_passed or self.is_single_use):
+            self.add_control()
         return self._run(selector)
 
     def run_again(self) -> Run:
@@ -118,14 +163,40 @@ class RepeatedTest:
         elif history.has_only_one_file:
             worker.start()
         history.has_only_one_file = self.is_single_use
-        run = worker.run(self._test, selector, usual=self._usual)
+        keeps_fixtures = self._options.keeps_fixtures and self._test not in history.needs_new_fixtures
+        run = worker.run(self._test, selector, replace(self._options, keeps_fixtures=keeps_fixtures))
         history.fault_runs += selector is not None
         history.control_runs += selector is None
-        self._is_clean = run.has_passed and not run.failures
-        is_reusable = selector is None and run.has_passed and not self.is_single_use
-        history.last_control = run if is_reusable else None
-        self._is_clean |= is_reusable
+        history.is_clean = False
+        self._has_passed = run.has_passed and (selector is None or not run.failures)
         return run
+
+
+class ForkedOperation:
+    """One operation of a paused test, which each run repeats in a fork. Nothing outlasts a run."""
+
+    is_single_use = True
+
+    def __init__(self, run_in_fork: RunInFork, history: RunHistory) -> None:
+        self.controls: list[Run] = []
+        self._run_in_fork = run_in_fork
+        self._history = history
+
+    def control(self, *, may_be_old: bool = False) -> Run:  # noqa: ARG002 - every control is as good as new
+        """Return a run without a fault."""
+        if not self.controls:
+            self.add_control()
+        return self.controls[-1]
+
+    def add_control(self) -> None:
+        """Run the operation without a fault."""
+        self._history.control_runs += 1
+        self.controls = [*self.controls, self._run_in_fork(None)][-CONTROLS_KEPT:]
+
+    def with_fault(self, selector: FaultSelector) -> Run:
+        """Run the operation with a fault."""
+        self._history.fault_runs += 1
+        return self._run_in_fork(selector)
 
 
 def keeps_failing(run_again: Callable[[], Run], project: Project) -> bool:

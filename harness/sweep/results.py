@@ -23,11 +23,19 @@ class FaultKind(StrEnum):
     """The server has closed the pooled connections while they were idle."""
 
 
+RESETS = (FaultKind.LOSE_REQUEST, FaultKind.LOSE_REPLY)
+"""The faults that can also be injected inside the process."""
+
+
 class FindingKind(StrEnum):
     """The kinds of bugs that a sweep reports, most serious first."""
 
+    LOST_WRITE = "lost_write"
+    """An endpoint reported success, and did less than it does without the fault."""
     UNSAFE_RETRY = "unsafe_retry"
     DUPLICATE_WRITE = "duplicate_write"
+    FAILS_OPEN = "fails_open"
+    """An endpoint accepted a request that it refuses without the fault."""
     PARTIAL_WRITE = "partial_write"
     WRONG_STATUS = "wrong_status"
     """A server's failure was answered with a 4xx status."""
@@ -40,6 +48,10 @@ class FindingKind(StrEnum):
     def heading(self) -> str:
         """The kind in prose, such as `unsafe retry`."""
         return self.value.replace("_", " ")
+
+
+EFFECT_CHECKS = (FindingKind.LOST_WRITE, FindingKind.DUPLICATE_WRITE, FindingKind.PARTIAL_WRITE)
+STATUS_CHECKS = (FindingKind.FAILS_OPEN, FindingKind.WRONG_STATUS)
 
 
 class AdviceKind(StrEnum):
@@ -96,7 +108,7 @@ class Server(msgspec.Struct, frozen=True, order=True):
 
     Attributes:
         protocol: Its name in prose, such as `Redis`.
-        address: `HOST:PORT`, or the path of a Unix socket.
+        address: `HOST:PORT`, or the path of a Unix socket. For SQLite, it is the alias of the database.
 
     """
 
@@ -104,7 +116,7 @@ class Server(msgspec.Struct, frozen=True, order=True):
     address: str
 
     def __str__(self) -> str:
-        return f"{self.protocol} at {self.address}"
+        return self.protocol if self.protocol == "SQLite" else f"{self.protocol} at {self.address}"
 
 
 class CallSite(msgspec.Struct, frozen=True):
@@ -116,7 +128,7 @@ class CallSite(msgspec.Struct, frozen=True):
         label: The request in a few words, such as `EXEC`.
         frames: The innermost frames of the project, innermost first. If the project has none, this is the
             frame of the framework that called the client. Empty if the sender is not Python.
-        endpoint: The test client's request that was being served, such as `POST /orders`, if any.
+        endpoint: The web request that was being served, such as `POST /orders`, if any.
 
     """
 
@@ -182,7 +194,7 @@ class Fault(msgspec.Struct, frozen=True):
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """A bug at one call site, which appeared again beside a fault-free control run.
+    """A bug in one endpoint or at one call site, which appeared again beside a fault-free control run.
 
     Attributes:
         key: Identifies the finding in the file of accepted findings. It survives unrelated edits.
@@ -195,6 +207,8 @@ class Finding(msgspec.Struct, frozen=True):
         mark: The decorator that pins the fault on a test.
         failure: The type and location of the exception that failed the test, if it failed.
         requests: The requests around the fault, in order.
+        cause: The frame that has to change, if it is known.
+        earlier_keys: The keys under which an earlier release may have reported the same bug.
 
     """
 
@@ -208,6 +222,8 @@ class Finding(msgspec.Struct, frozen=True):
     mark: str
     failure: str | None = None
     requests: tuple[RequestRecord, ...] = ()
+    cause: Frame | None = None
+    earlier_keys: tuple[str, ...] = ()
 
 
 class FindingGroup(msgspec.Struct, frozen=True):
@@ -216,8 +232,9 @@ class FindingGroup(msgspec.Struct, frozen=True):
     Attributes:
         key: Identifies the cause. It survives unrelated edits.
         kind: The most serious kind among the findings.
-        cause: The frame that retries, which may be in a library. Without a retry, it is the call site.
+        cause: The frame that has to change, which may be in a library. If that is unknown, it is the call site.
         findings: At least one, with the best example first.
+        summary: The cause in words, if it is not in one function.
 
     """
 
@@ -225,6 +242,7 @@ class FindingGroup(msgspec.Struct, frozen=True):
     kind: FindingKind
     cause: Frame | None
     findings: tuple[Finding, ...]
+    summary: str | None = None
 
 
 class Advice(msgspec.Struct, frozen=True):
@@ -256,6 +274,33 @@ class ExcludedTest(msgspec.Struct, frozen=True):
     reason: str
 
 
+class BlindSpot(msgspec.Struct, frozen=True, order=True):
+    """Checks that could not look at an operation, and why."""
+
+    checks: tuple[FindingKind, ...]
+    reason: str
+
+
+class OperationResult(msgspec.Struct, frozen=True):
+    """How well one operation was checked.
+
+    Attributes:
+        name: An endpoint, or the node ID of a test whose body calls the project directly.
+        untried_sites: How many of its call sites got no fault.
+        blind_spots: The checks that could not look at the others.
+
+    """
+
+    name: str
+    untried_sites: int = 0
+    blind_spots: tuple[BlindSpot, ...] = ()
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether it got every check at every call site."""
+        return not (self.untried_sites or self.blind_spots)
+
+
 class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that a sweep found, and what it did not try.
 
@@ -267,6 +312,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
         excluded_tests: The tests that could not be used. Skipped tests are not listed.
         servers: The traffic of the reference run, busiest server first.
         sites: Every call site, whether or not it was tried.
+        operations: Every operation that has a call site.
         groups: The confirmed findings by cause, most serious first.
         advice: At most one of each kind for each client.
         unconfirmed: Suspected findings that did not appear again. They are not counted as findings.
@@ -284,6 +330,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     excluded_tests: tuple[ExcludedTest, ...] = ()
     servers: tuple[ServerTraffic, ...] = ()
     sites: tuple[SiteResult, ...] = ()
+    operations: tuple[OperationResult, ...] = ()
     groups: tuple[FindingGroup, ...] = ()
     advice: tuple[Advice, ...] = ()
     unconfirmed: tuple[Finding, ...] = ()
@@ -296,6 +343,15 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     def findings(self) -> list[Finding]:
         """The findings of all groups."""
         return [finding for group in self.groups for finding in group.findings]
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every test could be used, every call site was tried, and every check could look."""
+        has_gaps = self.is_interrupted or self.excluded_tests or self.unconfirmed
+        has_untried_sites = len(self.sites_with(SiteStatus.TRIED)) < len(self.sites)
+        return not (has_gaps or has_untried_sites) and all(
+            operation.is_complete for operation in self.operations
+        )
 
     def sites_with(self, status: SiteStatus) -> list[SiteResult]:
         """Return the call sites that have this status."""

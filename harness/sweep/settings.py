@@ -16,7 +16,7 @@ class SweepSettings:
         workers: The value of `-n`. With 0, one worker runs and does not pose as an xdist worker.
         distribution: The value of `--dist`.
         budget_real_s: No call site is begun this long after the reference run.
-        only: Selects call sites by a part of their description.
+        only: Selects the call sites whose description contains any of these texts.
 
     """
 
@@ -27,4 +27,4 @@ class SweepSettings:
     distribution: str = "no"
     is_deep: bool = False
     budget_real_s: float = 600.0
-    only: str = ""
+    only: tuple[str, ...] = ()

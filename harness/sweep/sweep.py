@@ -10,13 +10,11 @@ from dataclasses import replace
 from rich.console import Console
 
 from cutheal.clock import monotonic
-from cutheal.harness.sweep.call_sites import Project
+from cutheal.harness.sweep.call_sites import Project, server_of
 from cutheal.harness.sweep.errors import SweepInconclusive
 from cutheal.harness.sweep.fault_phase import FaultPhase
-from cutheal.harness.sweep.findings import group_by_cause
 from cutheal.harness.sweep.interception.records import ServerRecord
-from cutheal.harness.sweep.plan import Plan, PlannedSite, matches_filter
-from cutheal.harness.sweep.recorder import server_of
+from cutheal.harness.sweep.plan import Plan, PlannedSite
 from cutheal.harness.sweep.reference import explain_no_sites, run_reference
 from cutheal.harness.sweep.results import (
     ServerTraffic,
@@ -38,7 +36,7 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
     started_at = monotonic()
     project = Project(settings.root)
     with _start_pool(settings, project) as pool:
-        plan = run_reference(pool, console)
+        plan = run_reference(pool, settings.only, console)
         reference_real_s = monotonic() - started_at
         servers = [server for worker in pool.workers for server in worker.interceptor.servers()]
         sites = _select_sites(plan, servers, settings.only)
@@ -57,9 +55,10 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
         excluded_tests=tuple(plan.excluded),
         servers=_traffic(plan, sites, servers),
         sites=tuple(faults.sites.values()),
-        groups=group_by_cause(faults.findings),
+        operations=faults.operations(),
+        groups=faults.findings.groups(has_view_transaction=plan.has_view_transaction),
         advice=tuple(sorted(faults.advice, key=lambda advice: (advice.kind, advice.site.server))),
-        unconfirmed=tuple(faults.unconfirmed.values()),
+        unconfirmed=faults.findings.unconfirmed(),
         fault_runs=sum(history.fault_runs for history in faults.histories.values()),
         control_runs=sum(history.control_runs for history in faults.histories.values()),
         reference_real_s=reference_real_s,
@@ -82,18 +81,17 @@ def _start_pool(settings: SweepSettings, project: Project) -> Iterator[WorkerPoo
         yield pool
 
 
-def _select_sites(plan: Plan, servers: Sequence[ServerRecord], only: str) -> list[PlannedSite]:
-    sites = plan.sites()
-    if not sites:
+def _select_sites(plan: Plan, servers: Sequence[ServerRecord], only: Sequence[str]) -> list[PlannedSite]:
+    if sites := plan.sites():
+        return sites
+    if not plan.unselected_sites:
         raise SweepInconclusive(explain_no_sites(plan, servers))
-    selected = [planned for planned in sites if matches_filter(planned.site, only)]
-    if not selected:
-        raise SweepInconclusive(f"--cutheal-sweep-only={only} matches none of the {len(sites):,} call sites")
-    return selected
+    options = " ".join(f"--cutheal-sweep-only={text}" for text in only)
+    raise SweepInconclusive(f"{options} matches none of the {len(plan.unselected_sites):,} call sites")
 
 
 def _safety_notice(sites: Sequence[PlannedSite]) -> str:
-    servers = [str(server) for server in sorted({planned.site.server for planned in sites})]
+    servers = list(dict.fromkeys(map(str, sorted({planned.site.server for planned in sites}))))
     listed = ", ".join(servers[:4]) + (f" and {len(servers) - 4} more" if len(servers) > 4 else "")
     return (
         f"Injecting faults into requests to {listed}.\n"

@@ -12,24 +12,27 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Self
 
 import msgspec
 
 from cutheal.clock import monotonic
+from cutheal.errors import CuthealError
 from cutheal.harness.processes import process_tree
 from cutheal.harness.processes.run_directories import temporary_directory
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Project
+from cutheal.harness.sweep.connection_faults import PATIENCE_REAL_S
 from cutheal.harness.sweep.errors import SweepInconclusive, SweepInterrupted
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.recorder import PATIENCE_REAL_S, Recorder
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.recorder import Recorder, Recording
+from cutheal.harness.sweep.results import RESETS, FaultKind
 from cutheal.harness.sweep.runs import Run
 
 FIXTURE_LIMIT_REAL_S = 600.0
@@ -70,6 +73,32 @@ class WorkerSettings:
     xdist_input: Mapping[str, str | int] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, kw_only=True)
+class RunOptions:
+    """How to run a test. `messages.RunTest` describes the other attributes.
+
+    Attributes:
+        usual: A run that tells how long the test takes.
+
+    """
+
+    usual: Run | None = None
+    next_test: str | None = None
+    is_reported: bool = False
+    watch: messages.Watch | None = None
+    keeps_fixtures: bool = False
+    uses_sockets: bool = False
+    defers_commit_hooks: bool = False
+
+
+RunInFork = Callable[[FaultSelector | None], Run]
+"""Runs one operation in a fork of the worker. It raises `ForkFailed` if that hangs or crashes."""
+
+
+class ForkFailed(CuthealError):
+    """An operation cannot be run in a fork."""
+
+
 class Worker:
     """Runs tests one at a time, and starts its process whenever it has none."""
 
@@ -82,6 +111,7 @@ class Worker:
         self.tests: dict[str, messages.CollectedTest] = {}
         self._settings = settings
         self._project = project
+        self._recording = Recording(project, self.interceptor)
         self._stopping = stopping
         self._resources = ExitStack()
         self._process: subprocess.Popen[bytes] | None = None
@@ -139,7 +169,9 @@ class Worker:
 
     def _spawn(self, channel_fd: int, lifeline_fd: int) -> "subprocess.Popen[bytes]":
         settings = self._settings
-        setup = messages.WorkerSetup(channel_fd, self._only_files, dict(settings.xdist_input))
+        setup = messages.WorkerSetup(
+            channel_fd, self._only_files, dict(settings.xdist_input), settings.keeps_bodies
+        )
         environment = os.environ | {messages.WORKER_VARIABLE: msgspec.json.encode(setup).decode()}
         if xdist := settings.xdist_input:
             environment["PYTEST_XDIST_WORKER"] = str(xdist["workerid"])
@@ -158,63 +190,133 @@ class Worker:
                 **({} if settings.uses_terminal else detached),
             )
 
-    def run(
-        self,
-        test: str,
-        selector: FaultSelector | None = None,
-        *,
-        usual: Run | None = None,
-        next_test: str | None = None,
-        is_reported: bool = False,
-    ) -> Run:
-        """Run a test, with a fault if there is a selector. `usual` is a run that tells how long it takes.
+    def run(self, test: str, selector: FaultSelector | None = None, options: RunOptions | None = None) -> Run:
+        """Run a test, with a fault if there is a selector.
 
         Raises:
             SweepInconclusive: The project's reset hook failed.
             SweepInterrupted: The sweep is being stopped.
 
         """
-        if self._process is None:
-            self.start(self._only_files)
-        recorder = Recorder(test, selector, self._project, self.interceptor)
-        command = messages.RunTest(test, next_test, self._needs_reset, is_reported, selector is not None)
-        self._is_busy = True
-        self._channel.send(command)
+        options = options or RunOptions()
+        recorder = self._begin_run(test, selector, options)
+        return self._finish_run(recorder, options)
+
+    @contextmanager
+    def paused_before(self, test: str, operation: int, options: RunOptions) -> Iterator[RunInFork]:
+        """Run a test up to an operation, and yield a function that runs the watched operation in a fork.
+
+        Raises:
+            ForkFailed: The worker did not offer to fork there.
+
+        """
+        recorder = self._begin_run(test, None, options, fork_at=operation)
+        message = self._follow(recorder, options.usual)
+        recorder.finish()
+        if not isinstance(message, messages.ForkPoint):
+            self._end_run(message)
+            raise ForkFailed
         try:
-            self._follow(recorder, usual)
-        except TimeoutError:
-            recorder.run.outcome = "hung"
+            yield partial(self._run_in_fork, test, operation, options)
+        except ForkFailed:
+            self._end_run(None)
+            raise
+        recorder = self._recorder_at(test, operation, None, None)
+        self._channel.send(messages.Proceed())
+        self._finish_run(recorder, options)
+
+    def _run_in_fork(
+        self, test: str, operation: int, options: RunOptions, selector: FaultSelector | None
+    ) -> Run:
+        recorder = self._recorder_at(test, operation, selector, options.watch)
+        recorder.run.defers_commit_hooks = options.defers_commit_hooks
+        self._channel.send(messages.Fork(selector is not None))
+        try:
+            has_ended = isinstance(self._follow(recorder, options.usual), messages.RunFinished)
         finally:
             run = recorder.finish()
-        self._is_new = False
-        self._needs_reset |= self._is_busy
-        if self._needs_reset:
-            self.stop()
+        if not (has_ended and isinstance(self._follow(recorder, options.usual), messages.ForkPoint)):
+            raise ForkFailed
         return run
 
-    def _follow(self, recorder: Recorder, usual: Run | None) -> None:
-        """Respond to the worker until the test has ended, or the worker has died."""
+    def _recorder_at(
+        self, test: str, operation: int, selector: FaultSelector | None, watch: messages.Watch | None
+    ) -> Recorder:
+        recorder = Recorder(test, selector, watch, self._recording)
+        if operation != messages.BODY:
+            recorder.handle([messages.BodyChanged(is_running=True)])
+        return recorder
+
+    def _finish_run(self, recorder: Recorder, options: RunOptions) -> Run:
+        try:
+            message = self._follow(recorder, options.usual)
+        finally:
+            run = recorder.finish()
+        self._end_run(message)
+        return run
+
+    def _begin_run(
+        self, test: str, selector: FaultSelector | None, options: RunOptions, fork_at: int | None = None
+    ) -> Recorder:
+        if self._process is None:
+            self.start(self._only_files)
+        recorder = Recorder(test, selector, options.watch if fork_at is None else None, self._recording)
+        recorder.run.defers_commit_hooks = options.defers_commit_hooks
+        command = messages.RunTest(
+            test,
+            options.next_test,
+            resets_servers=self._needs_reset,
+            is_reported=options.is_reported,
+            has_fault=selector is not None,
+            watch=options.watch,
+            fork_at=fork_at,
+            keeps_fixtures=options.keeps_fixtures,
+            uses_sockets=options.uses_sockets or (selector is not None and selector.kind not in RESETS),
+            defers_commit_hooks=options.defers_commit_hooks,
+        )
+        self._is_busy = True
+        self._channel.send(command)
+        return recorder
+
+    def _end_run(self, last_message: messages.FromWorker | None) -> None:
+        self._is_new, self._is_busy = False, not isinstance(last_message, messages.RunFinished)
+        self._needs_reset = (
+            not isinstance(last_message, messages.RunFinished) or last_message.has_failed_reset
+        )
+        if self._needs_reset:
+            self.stop()
+
+    def _follow(
+        self, recorder: Recorder, usual: Run | None
+    ) -> messages.RunFinished | messages.ForkPoint | None:
+        """Respond to the worker until a test or a fork has ended, or until it pauses, hangs or dies."""
         body_limit, fixture_limit = UNTIMED_BODY_LIMIT_REAL_S, FIXTURE_LIMIT_REAL_S
         if usual is not None:
             body_limit = HANG_GRACE_REAL_S + HANG_FACTOR * usual.body_real_s
             fixture_limit = 3 * HANG_GRACE_REAL_S + HANG_FACTOR * usual.total_real_s
         if recorder.run.fault in (FaultKind.HALF_OPEN, FaultKind.LATE_REPLY):
             body_limit += PATIENCE_REAL_S
-        deadline = self._deadline(FIXTURE_LIMIT_REAL_S if self._is_new else fixture_limit)
-        while (message := self._receive(deadline, recorder)) is not None:
-            if isinstance(message, messages.RunFinished):
-                run = recorder.run
-                run.outcome, run.failures, run.reports = message.outcome, message.failures, message.reports
-                self._is_busy, self._needs_reset = False, message.has_failed_reset
-                return
-            if isinstance(message, messages.ResetFailed):
-                self._is_busy = False
-                raise SweepInconclusive(f"pytest_cutheal_sweep_reset failed:\n{message.traceback.rstrip()}")
-            assert not isinstance(message, messages.Collected)
-            recorder.handle(message)
-            if isinstance(message, messages.BodyChanged):
-                deadline = self._deadline(body_limit if message.is_running else fixture_limit)
-            self._channel.send(messages.Proceed())
+        was_in_body = recorder.is_in_body
+        first_limit = FIXTURE_LIMIT_REAL_S if self._is_new else fixture_limit
+        deadline = self._deadline(body_limit if was_in_body else first_limit)
+        try:
+            while isinstance(message := self._receive(deadline, recorder), messages.Events):
+                response = recorder.handle(message.events)
+                if recorder.is_in_body != was_in_body:
+                    was_in_body = recorder.is_in_body
+                    deadline = self._deadline(body_limit if was_in_body else fixture_limit)
+                self._channel.send(response)
+        except TimeoutError:
+            recorder.run.outcome = "hung"
+            return None
+        if isinstance(message, messages.ResetFailed):
+            self._is_busy = False
+            raise SweepInconclusive(f"pytest_cutheal_sweep_reset failed:\n{message.traceback.rstrip()}")
+        assert not isinstance(message, messages.Collected)
+        if isinstance(message, messages.RunFinished):
+            run = recorder.run
+            run.outcome, run.failures, run.reports = message.outcome, message.failures, message.reports
+        return message
 
     def _deadline(self, limit_real_s: float) -> float:
         return math.inf if self._settings.uses_terminal else monotonic() + limit_real_s
@@ -228,8 +330,8 @@ class Worker:
                 return None
             if monotonic() > deadline:
                 raise TimeoutError
-            if recorder is not None:
-                recorder.watch_silent_connection()
+            if recorder is not None and recorder.is_in_body:
+                recorder.connection_faults.watch_silent_connection()
         raise SweepInterrupted
 
     def _is_readable(self, within_real_s: float) -> bool:

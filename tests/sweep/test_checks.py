@@ -1,6 +1,7 @@
 """The checks on recorded requests, for sequences that the sample project does not send."""
 
 import pytest
+from cutheal.harness.sweep.transactions import CommitTracker
 
 from cutheal.harness.sweep import checks
 from cutheal.harness.sweep.call_sites import call_site
@@ -9,7 +10,6 @@ from cutheal.harness.sweep.protocols.commands import Reply, WireProtocol
 from cutheal.harness.sweep.protocols.sql import sql_commands
 from cutheal.harness.sweep.results import FaultKind, Server
 from cutheal.harness.sweep.runs import EndpointCall, Run, SentRequest
-from cutheal.harness.sweep.transactions import CommitTracker
 
 DATABASE = Server("PostgreSQL", "127.0.0.1:5432")
 ORDER = "INSERT INTO orders VALUES (1)"

@@ -179,6 +179,7 @@ class ProxiedConnection:
         parser, record = self._conversation.parser, self.record
         if parser.protocol is not WireProtocol.UNKNOWN:
             record.protocol = self.redirection.server_record.protocol = parser.protocol
+            record.first_protocol = record.first_protocol or parser.protocol
         record.is_idle = not (self._incoming or self._unanswered or self._reply_fault or parser.is_subscribed)
         record.is_in_transaction = parser.is_in_transaction
 
@@ -265,6 +266,9 @@ class ProxiedConnection:
         request, exchange = pending.request, pending.exchange
         request.label, request.effect, request.digest = exchange.label, exchange.effect, exchange.digest
         request.commands, request.expects_reply = tuple(exchange.commands), exchange.expects_reply
+        for command in exchange.commands:
+            if command.effect is CommandEffect.HANDSHAKE:
+                self.record.handshake[command.verb] = command.arguments
         if not exchange.commands:
             request.label, request.effect = "bytes", CommandEffect.UNKNOWN
         if pending.held is None:

@@ -29,7 +29,7 @@ from cutheal.harness.sweep.interception.journal_format import (
     UNKNOWN_SIZE,
     UNSENT,
 )
-from cutheal.harness.sweep.interception.journal_writer import JournalWriter, open_inherited
+from cutheal.harness.sweep.interception.journal_writer import CapturedStack, JournalWriter, open_inherited
 
 Method = Callable[..., Any]
 Wrap = Callable[[JournalWriter, Method], Method]
@@ -81,6 +81,13 @@ def set_scope(scope: str, *, stacks: bool = True, call_ids: bool = False) -> Non
     if journal is not None:
         journal.wants_stacks, journal.wants_call_ids = stacks, call_ids
         journal.append(journal_format.SCOPE, size=stacks, payload=scope.encode(errors="surrogatepass"))
+
+
+def capture_stack() -> CapturedStack:
+    """Return the stack of the caller, for a request that is made inside the process."""
+    journal = _journal()
+    assert journal is not None
+    return journal.capture(sys._getframe(1))  # noqa: SLF001
 
 
 @cache

@@ -14,6 +14,7 @@ from cutheal.harness.sweep.interception.records import (
     FaultChooser,
     Request,
     ServerRecord,
+    Stack,
 )
 from cutheal.harness.sweep.interception.self_check import check_interception
 from cutheal.harness.sweep.interception.supervisor import Supervisor
@@ -91,6 +92,10 @@ class Interceptor:
             return requests
 
         return self._supervisor.call(take)
+
+    def stack(self, stack_id: int) -> Stack:
+        """Return a stack that `hooks.capture_stack` had captured before the last `take_requests`."""
+        return self._proxy.state.journal.stacks.get(stack_id, ())
 
     def servers(self) -> list[ServerRecord]:
         """Return every server that was connected to, including those that cannot be faulted."""

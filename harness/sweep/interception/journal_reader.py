@@ -28,6 +28,7 @@ class JournalReader:
 
     Attributes:
         path: Where the filtered processes can open the journal.
+        stacks: The stacks that the processes have captured, by their IDs.
         scope: The last scope that a process has set.
         hooked_pids: The processes that have installed the hooks.
     """
@@ -37,7 +38,7 @@ class JournalReader:
         self._descriptor = create_memory_file("cutheal-journal")
         self._unparsed = b""
         self._read_bytes = self._freed_bytes = 0
-        self._stacks: dict[int, Stack] = {}
+        self.stacks: dict[int, Stack] = {}
         self._known_frames: dict[tuple[str, int, str], StackFrame] = {}
         self._known_stacks: dict[Stack, Stack] = {}
         self.path = f"/proc/{os.getpid()}/fd/{self._descriptor}"
@@ -77,7 +78,7 @@ class JournalReader:
             payload = data[end - payload_bytes : end]
             offset = end
             if kind == journal_format.STACK:
-                self._stacks[stack_id] = self.shared_stack(marshal.loads(payload))
+                self.stacks[stack_id] = self.shared_stack(marshal.loads(payload))
             elif kind == journal_format.SCOPE:
                 self.scope, self.wants_stacks = payload.decode(errors="surrogatepass"), bool(size)
             elif kind == journal_format.PROCESS:
@@ -93,4 +94,4 @@ class JournalReader:
             sends.subtract_unsent(size)
         elif kind != journal_format.LEAVE:
             call_ids = tuple(array("Q", payload)) if payload else ()
-            sends.add(Send(size, self.scope, self._stacks.get(stack_id, ()), call_ids))
+            sends.add(Send(size, self.scope, self.stacks.get(stack_id, ()), call_ids))

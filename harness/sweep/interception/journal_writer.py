@@ -7,6 +7,7 @@ import resource
 import sys
 from array import array
 from asyncio import _get_running_loop, current_task
+from collections.abc import Iterator
 from contextlib import suppress
 from itertools import count
 from threading import local
@@ -56,6 +57,14 @@ def open_inherited(path: str) -> int:
         return fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, min(_HIGH_DESCRIPTOR, soft_limit * 3 // 4))
     finally:
         os.close(descriptor)
+
+
+def _suspended_greenlet_frames() -> Iterator[FrameType]:
+    """Yield the frame that is waiting for this greenlet, if it is one in which SQLAlchemy runs a coroutine."""
+    greenlet = sys.modules.get("greenlet")
+    current = greenlet.getcurrent() if greenlet and hasattr(greenlet, "getcurrent") else None
+    if current is not None and type(current).__name__ == "_AsyncIoGreenlet":
+        yield current.parent.gr_frame
 
 
 class JournalWriter:
@@ -119,11 +128,12 @@ class JournalWriter:
             return _EMPTY_STACK
         origin, outermost = self._origin()
         frames, key = [], [origin.id]
+        suspended = _suspended_greenlet_frames()
         while frame is not None and (code := frame.f_code) is not _PYTEST_HOOK_CALL:
             if code.co_filename != self._hidden_file:
                 frames.append(frame)
                 key += (id(code), frame.f_lasti)
-            frame = None if frame is outermost else frame.f_back
+            frame = None if frame is outermost else frame.f_back or next(suspended, None)
         stack = self._stacks.get(tuple(key)) or self._define(tuple(key), frames, origin)
         if not self.wants_call_ids:
             return stack

@@ -4,7 +4,7 @@ Times are CLOCK_MONOTONIC. The proxy's thread keeps updating a record while its 
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -70,6 +70,8 @@ class ConnectionRecord:
     Attributes:
         server: The address, as in `ServerRecord`.
         pid: The process that opened it.
+        first_protocol: The protocol before the connection switched to another, as PostgreSQL does to TLS.
+        handshake: The arguments of the last handshake command of each verb, such as Redis's AUTH and SELECT.
         is_idle: No reply is outstanding, and it has no subscription.
     """
 
@@ -78,6 +80,8 @@ class ConnectionRecord:
     pid: int
     opened_ns: int
     protocol: WireProtocol = WireProtocol.UNKNOWN
+    first_protocol: WireProtocol | None = None
+    handshake: dict[str, tuple[bytes, ...]] = field(default_factory=dict)
     is_idle: bool = True
     is_in_transaction: bool = False
 
@@ -122,7 +126,7 @@ class Request:
 
 
 FaultChooser = Callable[[Request], RequestFault | None]
-"""Called in the proxy's thread with each request, before any of it is forwarded. It must not block."""
+"""Called in the proxy's thread with each request, before any of it is forwarded. All connections wait."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,8 +30,8 @@ class AcceptedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     Attributes:
         key: The key of the finding.
         kind: The kind of the finding.
-        at: The function that sends the request, as `PATH::NAME`.
-        request: The label of the request.
+        at: The function that has to change or that sends the request, as `PATH::NAME`.
+        request: The endpoint, or the label of the request.
         site: The key of the call site, which tells a fixed finding from one that was not tried.
         reason: The user's note.
 
@@ -99,8 +99,10 @@ def add_accepted(path: Path, findings: Iterable[Finding]) -> list[AcceptedFindin
 
 def _entry_for(finding: Finding) -> AcceptedFinding:
     site = finding.site
-    place = f"{site.frames[0].path}::{site.frames[0].function}" if site.frames else site.endpoint or ""
-    return AcceptedFinding(finding.key, finding.kind.value, printable(place), printable(site.label), site.key)
+    frame = finding.cause if site.endpoint and finding.cause else next(iter(site.frames), None)
+    place = f"{frame.path}::{frame.function}" if frame else site.endpoint or ""
+    request = site.endpoint or site.label
+    return AcceptedFinding(finding.key, finding.kind.value, printable(place), printable(request), site.key)
 
 
 def _as_toml(entry: AcceptedFinding) -> str:

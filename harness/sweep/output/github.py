@@ -6,7 +6,7 @@ from pathlib import Path
 from cutheal.harness.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
-from cutheal.harness.sweep.results import CallSite
+from cutheal.harness.sweep.results import CallSite, Frame
 from cutheal.workflow_commands import MAX_SUMMARY_BYTES, annotation
 
 OTHERS_MAX = 10
@@ -20,7 +20,9 @@ def annotations(review: Review) -> list[str]:
         findings = review.new_in(group)
         message = "\n".join(map(printable, phrases.describe_group(group, findings, OTHERS_MAX)))
         title = printable(phrases.title(findings[0]))
-        commands.append(annotation("error", title, message, root, _location(findings[0].site)))
+        commands.append(
+            annotation("error", title, message, root, _location(findings[0].site, findings[0].cause))
+        )
     for advice in review.result.advice:
         message = printable(advice.message)
         commands.append(annotation("notice", "advice", message, root, _location(advice.site)))
@@ -45,5 +47,6 @@ def job_summary(review: Review) -> str:
     return summary
 
 
-def _location(site: CallSite) -> tuple[str, int] | None:
-    return next(((frame.path, frame.line) for frame in site.frames if frame.in_project), None)
+def _location(site: CallSite, cause: Frame | None = None) -> tuple[str, int] | None:
+    frames = (cause, *site.frames) if cause and site.endpoint else site.frames
+    return next(((frame.path, frame.line) for frame in frames if frame.in_project), None)

@@ -15,9 +15,10 @@ def render_json(review: Review) -> str:
     """Return the whole result, with each finding marked as new or accepted."""
     document: dict[str, Any] = {"format": FORMAT, "new_findings": len(review.new_findings)}
     document |= msgspec.to_builtins(review.result)
-    for group in document["groups"]:
-        for finding in group["findings"]:
-            finding["is_new"] = finding["key"] not in review.accepted
+    rendered = [finding for group in document["groups"] for finding in group["findings"]]
+    for fields, finding in zip(rendered, review.result.findings, strict=True):
+        fields["is_new"] = review.is_new(finding)
+    document["is_complete"] = review.result.is_complete
     document["stale_accepted"] = [entry.key for entry in review.stale_entries]
     document["unchecked_accepted"] = [entry.key for entry in review.unchecked_entries]
     # msgspec's encoder refuses the lone surrogates that stand for undecodable bytes in file names.

@@ -28,8 +28,16 @@ def render_junit(review: Review) -> str:
             ET.SubElement(case, "skipped", message=f"not tried: {phrases.WHY_NOT_TRIED[outcome.status]}")
         elif outcome.site.key in suspected_sites:
             ET.SubElement(case, "skipped", message="a suspected finding was not confirmed by a second run")
+    for operation in result.operations:
+        if operation.blind_spots:
+            name = printable(f"all checks of {operation.name}")
+            case = ET.SubElement(suite, "testcase", classname=SUITE_NAME, name=name)
+            ET.SubElement(
+                case, "skipped", message="; ".join(map(phrases.describe_blind_spot, operation.blind_spots))
+            )
     # A CI server that reads only this file must not take an unfinished sweep for a success.
-    if result.is_interrupted or not result.sites_with(SiteStatus.TRIED):
+    is_too_lax = review.is_strict and not result.is_complete
+    if result.is_interrupted or is_too_lax or not result.sites_with(SiteStatus.TRIED):
         case = ET.SubElement(suite, "testcase", classname=SUITE_NAME, name="sweep")
         ET.SubElement(case, "error", message=phrases.verdict(review))
     counts = Counter(child.tag for case in suite for child in case)
@@ -44,12 +52,12 @@ def _add_group(suite: ET.Element, group: FindingGroup, review: Review) -> None:
     findings = review.new_in(group) or group.findings
     example = findings[0]
     case = _add_site(suite, example.site)
-    if review.is_new(example):
+    if (entry := review.entry_for(example)) is None:
         message = printable(phrases.title(example))
         failure = ET.SubElement(case, "failure", type=example.kind.value, message=message)
         failure.text = "\n".join(map(printable, phrases.describe_group(group, findings, None)))
     else:
-        reason = review.accepted[example.key].reason or example.kind.heading
+        reason = entry.reason or example.kind.heading
         ET.SubElement(case, "skipped", message=printable(f"accepted: {reason}"))
 
 

@@ -7,10 +7,10 @@ from typing import NamedTuple
 from cutheal.harness.excerpt import pluralize
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import (
+    BlindSpot,
     CallSite,
     Finding,
     FindingGroup,
-    FindingKind,
     RequestOutcome,
     RequestRecord,
     ServerTraffic,
@@ -53,6 +53,11 @@ def verdict(review: Review) -> str:
     if review.accepted_findings:
         findings += f", {len(review.accepted_findings):,} accepted"
     coverage = f"{tried:,} of {pluralize(len(result.sites), 'call site')} tried"
+    if result.operations:
+        complete = sum(operation.is_complete for operation in result.operations)
+        coverage = (
+            f"{complete:,} of {pluralize(len(result.operations), 'operation')} got every check; {coverage}"
+        )
     interrupted = "interrupted; " if result.is_interrupted else ""
     return f"{interrupted}{findings}; {coverage} in {result.duration_real_s:,.0f} s"
 
@@ -68,14 +73,29 @@ def traffic_lines(result: SweepResult) -> list[str]:
 
 def title(finding: Finding) -> str:
     """Name a finding, as in `unsafe retry: shop/stock.py:60 in reserve (EXEC)`."""
-    return f"{finding.kind.heading}: {finding.site}"
+    return f"{finding.kind.heading}: {subject(finding)}"
+
+
+def subject(finding: Finding) -> str:
+    """Name the call site of a finding, or its endpoint and the function that has to change."""
+    site = finding.site
+    if site.endpoint is None:
+        return str(site)
+    frames = (frame for frame in (finding.cause, *site.frames) if frame is not None and frame.in_project)
+    frame = next(frames, finding.cause)
+    return f"{frame} ({site.endpoint})" if frame else site.endpoint
 
 
 def describe_group(group: FindingGroup, findings: Sequence[Finding], others_max: int | None) -> list[str]:
     """Explain the first of a group's findings, and list up to `others_max` of the others."""
     example, *others = findings
     lines = list(example.explanation)
-    lines += [f"called from: {frame}" for frame in example.site.frames[1:]]
+    if group.summary:
+        lines.append(f"cause: {group.summary}")
+    if example.site.endpoint:
+        lines.append(f"fault at: {_site_item(example.site)}")
+    else:
+        lines += [f"called from: {frame}" for frame in example.site.frames[1:]]
     if example.failure:
         lines.append(f"failure: {example.failure}")
     lines += [f"reproduce: {example.reproduce}", f"regression test: {example.mark}"]
@@ -88,10 +108,9 @@ def describe_group(group: FindingGroup, findings: Sequence[Finding], others_max:
 def others_heading(group: FindingGroup, count: int) -> str:
     """Introduce the findings that follow a group's example, and say what they have in common."""
     others = pluralize(count, "more finding")
-    if group.kind is FindingKind.PARTIAL_WRITE:
-        endpoints = dict.fromkeys(finding.site.endpoint for finding in group.findings)
-        return f"{others} in {', '.join(filter(None, endpoints))}"
-    return f"{others} with the same cause" + (f" ({group.cause})" if group.cause else "")
+    return f"{others} with the same cause" + (
+        f" ({group.cause})" if group.cause and not group.summary else ""
+    )
 
 
 def shortened(items: Sequence[str], items_max: int | None) -> list[str]:
@@ -105,8 +124,14 @@ def gaps(result: SweepResult) -> list[Listing]:
     """List everything about which the sweep says nothing."""
     listings = []
     for status, reason in WHY_NOT_TRIED.items():
-        if sites := [_site_item(outcome.site) for outcome in result.sites_with(status)]:
+        if sites := [_untried_item(outcome.site) for outcome in result.sites_with(status)]:
             listings.append(Listing(f"{pluralize(len(sites), 'call site')} not tried: {reason}", sites))
+    names_by_spot = defaultdict(list)
+    for operation in result.operations:
+        for spot in operation.blind_spots:
+            names_by_spot[spot].append(operation.name)
+    for spot, names in names_by_spot.items():
+        listings.append(Listing(f"{pluralize(len(names), 'operation')} {describe_blind_spot(spot)}", names))
     tests_by_reason = defaultdict(list)
     for excluded in result.excluded_tests:
         tests_by_reason[excluded.reason].append(excluded.test)
@@ -116,6 +141,12 @@ def gaps(result: SweepResult) -> list[Listing]:
         heading = f"{pluralize(len(result.unconfirmed), 'suspected finding')} not confirmed by a second run"
         listings.append(Listing(heading, list(map(_finding_item, result.unconfirmed))))
     return listings
+
+
+def describe_blind_spot(spot: BlindSpot) -> str:
+    """Return a phrase such as `not checked for lost write or partial write: ...`."""
+    *others, last = (check.heading for check in spot.checks)
+    return f"not checked for {' or '.join(filter(None, [', '.join(others), last]))}: {spot.reason}"
 
 
 def stale_listing(review: Review) -> Listing:
@@ -140,7 +171,13 @@ def request_note(request: RequestRecord) -> str:
 
 
 def _finding_item(finding: Finding) -> str:
+    if finding.site.endpoint:
+        return f"{title(finding)}: {finding.reproduce}"
     return f"{finding.kind.heading}: {_site_item(finding.site)}, --cutheal-fault={finding.fault.id}"
+
+
+def _untried_item(site: CallSite) -> str:
+    return _site_item(site) + (f" in {site.endpoint}" if site.endpoint and site.frames else "")
 
 
 def _site_item(site: CallSite) -> str:

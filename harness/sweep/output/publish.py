@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from rich.console import Console
@@ -31,6 +31,7 @@ class OutputOptions:
         junit_path: The JUnit XML report.
         accepted_path: The file of accepted findings, which need not exist.
         accept: Whether to add this sweep's findings to that file.
+        is_strict: Whether a sweep that leaves anything unchecked fails.
         verbosity: pytest's verbosity, which is 1 for `-v` and -1 for `-q`.
 
     """
@@ -40,6 +41,7 @@ class OutputOptions:
     junit_path: Path | None = None
     accepted_path: Path | None = None
     accept: bool = False
+    is_strict: bool = False
     verbosity: int = 0
 
 
@@ -71,7 +73,7 @@ def publish(result: SweepResult, options: OutputOptions, console: Console) -> in
 
     A file that cannot be written costs one line of output, and does not affect the other files.
     """
-    review = Review(result, _read_or_warn(options.accepted_path, console))
+    review = Review(result, _read_or_warn(options.accepted_path, console), options.is_strict)
     # The summary comes first, so that `--cutheal-sweep-accept` shows what it accepts.
     print_summary(review, console, verbosity=options.verbosity)
     if options.accept and options.accepted_path is not None:
@@ -120,7 +122,7 @@ def _accept_findings(review: Review, path: Path, console: Console) -> Review:
         print_line(console, f"cutheal: no findings were accepted: {error}", "red")
         return review
     print_line(console, f"added {pluralize(len(added), 'finding')} to {path}")
-    return Review(review.result, {**review.accepted, **{entry.key: entry for entry in added}})
+    return replace(review, accepted={**review.accepted, **{entry.key: entry for entry in added}})
 
 
 def _publish_to_github(review: Review, console: Console) -> None:

@@ -15,10 +15,15 @@ class Review:
 
     result: SweepResult
     accepted: Mapping[str, AcceptedFinding]
+    is_strict: bool = False
+
+    def entry_for(self, finding: Finding) -> AcceptedFinding | None:
+        """Return the entry that accepts a finding, which an earlier release may have written."""
+        return next((self.accepted[key] for key in _keys_of(finding) if key in self.accepted), None)
 
     def is_new(self, finding: Finding) -> bool:
         """Return whether the finding fails the run."""
-        return finding.key not in self.accepted
+        return self.entry_for(finding) is None
 
     def new_in(self, group: FindingGroup) -> list[Finding]:
         """Return the findings of a group that have not been accepted, with the best example first."""
@@ -49,7 +54,7 @@ class Review:
         """The entries whose call site was tried, and no longer shows the finding."""
         tried = {outcome.site.key for outcome in self.result.sites_with(SiteStatus.TRIED)}
         # A finding that appeared once but not again may still be there.
-        suspected = {finding.key for finding in self.result.unconfirmed}
+        suspected = {key for finding in self.result.unconfirmed for key in _keys_of(finding)}
         return [
             entry
             for entry in self._unmatched_entries()
@@ -65,6 +70,10 @@ class Review:
         return [entry for entry in self._unmatched_entries() if entry not in stale]
 
     def _unmatched_entries(self) -> list[AcceptedFinding]:
-        found = {finding.key for finding in self.result.findings}
+        found = {key for finding in self.result.findings for key in _keys_of(finding)}
         unmatched = [entry for key, entry in self.accepted.items() if key not in found]
         return sorted(unmatched, key=lambda entry: (entry.at, entry.request, entry.key))
+
+
+def _keys_of(finding: Finding) -> tuple[str, ...]:
+    return finding.key, *finding.earlier_keys

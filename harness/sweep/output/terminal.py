@@ -11,7 +11,7 @@ from rich.text import Text
 from cutheal.harness.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
-from cutheal.harness.sweep.results import RequestOutcome, RequestRecord, SiteStatus
+from cutheal.harness.sweep.results import RequestOutcome, RequestRecord
 from cutheal.workflow_commands import escape_on_github
 
 ITEMS_MAX = 5
@@ -35,7 +35,7 @@ def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> No
     for group in review.new_groups:
         findings = review.new_in(group)
         console.line()
-        print_line(console, f"{findings[0].kind.heading.upper()}  {findings[0].site}", "bold red")
+        print_line(console, f"{findings[0].kind.heading.upper()}  {phrases.subject(findings[0])}", "bold red")
         for line in phrases.describe_group(group, findings, items_max):
             print_line(console, f"  {line}")
         if verbosity > 0 and findings[0].requests:
@@ -55,10 +55,8 @@ def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> No
 
 
 def print_verdict(review: Review, console: Console) -> None:
-    """Print the last line. It is green only if every call site was tried and nothing new was found."""
-    result = review.result
-    is_complete = result.sites and all(outcome.status is SiteStatus.TRIED for outcome in result.sites)
-    color = "green" if is_complete and not result.is_interrupted else "yellow"
+    """Print the last line. It is green only if everything was checked and nothing new was found."""
+    color = "green" if review.result.sites and review.result.is_complete else "yellow"
     print_line(console, phrases.verdict(review), "bold red" if review.new_findings else f"bold {color}")
 
 

@@ -1,4 +1,4 @@
-"""What the parsers report about a command and about a reply. Neither contains any payload."""
+"""What the parsers report about a command and about a reply."""
 
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum
@@ -11,14 +11,22 @@ class WireProtocol(StrEnum):
     REDIS = "Redis"
     POSTGRESQL = "PostgreSQL"
     MYSQL = "MySQL"
+    SQLITE = "SQLite"
+    """It has no connection, so its statements are seen only inside the process."""
     HTTP = "HTTP"
     MEMCACHED = "memcached"
     TLS = "TLS"
     UNKNOWN = "unknown"
 
 
+SQL_PROTOCOLS = (WireProtocol.POSTGRESQL, WireProtocol.MYSQL, WireProtocol.SQLITE)
+
+
 class CommandEffect(IntEnum):
-    """What a command does to the server's data. A request has the highest effect among its commands."""
+    """What a command is meant to do. A request has the highest effect among its commands.
+
+    This decides which faults are worth trying. What a command really changed is read from the server.
+    """
 
     GOODBYE = 0
     """It ends the connection."""
@@ -27,10 +35,9 @@ class CommandEffect(IntEnum):
     CONTROL = 2
     """It changes no data by itself: BEGIN, COMMIT, MULTI, EXEC, PING, or preparing a statement."""
     READ = 3
-    IDEMPOTENT_WRITE = 4
-    UNKNOWN = 5
+    UNKNOWN = 4
     """It may do anything: a script, a stored procedure, or encrypted bytes."""
-    NON_IDEMPOTENT_WRITE = 6
+    WRITE = 5
 
 
 class Command(NamedTuple):
@@ -41,14 +48,15 @@ class Command(NamedTuple):
         target: The table of an SQL statement, or an HTTP path with `{id}` in place of each identifier.
         digest: Equal for two commands with the same verb and arguments. HTTP headers and the names of
             prepared statements do not count. Digests are comparable only within one process.
-        key_hashes: Hashes of the start of a Redis command's first key, or of each key that it deletes.
+        arguments: The first arguments of a Redis command, the key of a memcached command, or the
+            idempotency key of an HTTP request. They may be secret, so no report contains them.
     """
 
     verb: str
     target: str | None
     effect: CommandEffect
     digest: bytes
-    key_hashes: tuple[int, ...] = ()
+    arguments: tuple[bytes, ...] = ()
 
     @property
     def label(self) -> str:

@@ -22,14 +22,13 @@ _PLAIN_SEGMENT = re.compile(r"[a-z]?|v\d{1,2}(?:\.\d+)?|(?:[._-]{0,2}[A-Za-z][a-
 _HEX_IDENTIFIER = re.compile(r"[a-f]{8,}")
 _IDEMPOTENCY_HEADER = re.compile(rb"idempoten|\Aif-match\Z|\Aif-none-match\Z|\Arepeatability-request-id\Z")
 _POST_THAT_MAY_BE_HARMLESS = re.compile(
-    r"/_?(?:m?search|query|count|mget|refresh|graphql|(?:json)?rpc|token|login|delete)/?(?:\?|\Z)"
+    r"/_?(?:m?search|query|count|mget|refresh|graphql|(?:json)?rpc|token|login|delete|\w*verify|introspect)/?(?:\?|\Z)"
     r"|[?&](?:delete|uploadId)\b"
 )
-"""POST also serves for searches, logins, deletions, completing an S3 upload, and remote procedure calls."""
+"""POST also serves for searches, logins, checks, deletions, completing an S3 upload, and remote calls."""
 _EFFECTS = {
     **dict.fromkeys(("GET", "HEAD", "OPTIONS", "TRACE", "QUERY", "PROPFIND"), CommandEffect.READ),
-    **dict.fromkeys(("PUT", "DELETE"), CommandEffect.IDEMPOTENT_WRITE),
-    **dict.fromkeys(("POST", "PATCH"), CommandEffect.NON_IDEMPOTENT_WRITE),
+    **dict.fromkeys(("PUT", "DELETE", "POST", "PATCH"), CommandEffect.WRITE),
     "CONNECT": CommandEffect.HANDSHAKE,
 }
 
@@ -54,7 +53,8 @@ def _is_plain(text: str) -> bool:
     return _PLAIN_SEGMENT.fullmatch(text) is not None and _HEX_IDENTIFIER.fullmatch(text) is None
 
 
-def _command(method: str, target: str, headers: dict[bytes, bytes]) -> Command:
+def http_command(method: str, target: str, headers: dict[bytes, bytes]) -> Command:
+    """Return the command of a request, without its digest. The names of the headers are in lower case."""
     effect, template = _EFFECTS.get(method, CommandEffect.UNKNOWN), path_template(target)
     if effect is CommandEffect.READ:
         return Command(method, template, effect, b"")
@@ -62,12 +62,10 @@ def _command(method: str, target: str, headers: dict[bytes, bytes]) -> Command:
     names = {parameter.partition("=")[0] for parameter in target.partition("?")[2].split("&")}
     if plain_names := sorted(name for name in names if name and _is_plain(name)):
         template += "?" + "&".join(plain_names[:QUERY_NAMES_MAX])
-    if effect is CommandEffect.NON_IDEMPOTENT_WRITE:
-        if any(map(_IDEMPOTENCY_HEADER.search, headers)):
-            effect = CommandEffect.IDEMPOTENT_WRITE
-        elif _POST_THAT_MAY_BE_HARMLESS.search(template) or b"x-amz-target" in headers:
-            effect = CommandEffect.UNKNOWN
-    return Command(method, template, effect, b"")
+    keys = tuple(value.strip() for name, value in headers.items() if _IDEMPOTENCY_HEADER.search(name))
+    if method == "POST" and (_POST_THAT_MAY_BE_HARMLESS.search(template) or b"x-amz-target" in headers):
+        effect = CommandEffect.UNKNOWN
+    return Command(method, template, effect, b"", keys)
 
 
 class HttpParser(MessageParser[str]):
@@ -90,7 +88,7 @@ class HttpParser(MessageParser[str]):
         if request_line is None:
             raise ValueError("malformed request line")
         method = request_line[1].decode()
-        self._exchange.add(_command(method, request_line[2].decode("latin-1"), head.headers))
+        self._exchange.add(http_command(method, request_line[2].decode("latin-1"), head.headers))
         self._expect(method)
         hasher = new_hasher(head.start_line)
         self.may_await_server = b"expect" in head.headers

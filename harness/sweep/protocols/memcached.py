@@ -13,8 +13,9 @@ _VERBS_BY_EFFECT = {
     CommandEffect.HANDSHAKE: "AUTH",
     CommandEffect.CONTROL: "VERSION VERBOSITY NOOP MN",
     CommandEffect.READ: "GET GETS STATS MG",
-    CommandEffect.IDEMPOTENT_WRITE: "SET ADD REPLACE CAS DELETE TOUCH GAT GATS FLUSH_ALL MD",
-    CommandEffect.NON_IDEMPOTENT_WRITE: "INCR DECR APPEND PREPEND MA",
+    CommandEffect.WRITE: """
+        SET ADD REPLACE CAS DELETE TOUCH GAT GATS FLUSH_ALL INCR DECR APPEND PREPEND MS MD MA
+    """,
 }
 _EFFECTS = {verb: effect for effect, verbs in _VERBS_BY_EFFECT.items() for verb in verbs.split()}
 
@@ -25,8 +26,8 @@ _TEXT_COMMAND = re.compile(
 _LENGTH_POSITIONS = {**dict.fromkeys(("SET", "ADD", "REPLACE", "APPEND", "PREPEND", "CAS"), 4), "MS": 2}
 _MISSES = (b"NOT_FOUND", b"NOT_STORED", b"EXISTS", b"EN", b"NF", b"NS", b"EX")
 
-_BINARY_HEADER = struct.Struct("!BB4xHI12x")
-"""The magic byte, the opcode, the status of a response, and the length of the body."""
+_BINARY_HEADER = struct.Struct("!BBHBxHI12x")
+"""The magic byte, the opcode, the lengths of key and extras, a response's status, and the body's length."""
 _BINARY_REQUEST, _BINARY_RESPONSE = 0x80, 0x81
 _BINARY_MISSES = (1, 2, 5)
 _OPCODES = {
@@ -74,12 +75,12 @@ class MemcachedTextParser(MessageParser[str]):
         line = yield from self._requests.until()
         words = line.split()
         verb = words[0].decode().upper()
-        if verb not in _EFFECTS and verb != "MS":
+        if verb not in _EFFECTS:
             raise ValueError("unknown memcached command")
         hasher = new_hasher(line)
         if verb in _LENGTH_POSITIONS:
             yield from self._requests.payload(int(words[_LENGTH_POSITIONS[verb]]) + 2, 0, hasher)
-        self._exchange.add(Command(verb, None, _EFFECTS.get(verb, CommandEffect.UNKNOWN), hasher.digest()))
+        self._exchange.add(Command(verb, None, _EFFECTS[verb], hasher.digest(), tuple(words[1:2])))
         if len(verb) == 2 and b"q" in words[2:]:
             self.next_protocol = WireProtocol.UNKNOWN  # A quiet meta command may or may not get a reply.
         elif words[-1] != b"noreply" and verb != "QUIT":
@@ -109,20 +110,20 @@ class MemcachedBinaryParser(MessageParser[int]):
 
     def _read_request(self) -> Reading[bool]:
         header = yield from self._requests.exactly(_BINARY_HEADER.size)
-        magic, opcode, _, size_bytes = _BINARY_HEADER.unpack(header)
+        magic, opcode, key_bytes, extras_bytes, _, size_bytes = _BINARY_HEADER.unpack(header)
         verb = _OPCODES.get(opcode) or _QUIET_OPCODES.get(opcode)
         if magic != _BINARY_REQUEST or verb is None:
             raise ValueError("unknown memcached command")
         hasher = new_hasher(verb.encode())
-        yield from self._requests.payload(size_bytes, 0, hasher)
-        self._exchange.add(Command(verb, None, _EFFECTS[verb], hasher.digest()))
+        start = yield from self._requests.payload(size_bytes, extras_bytes + key_bytes, hasher)
+        self._exchange.add(Command(verb, None, _EFFECTS[verb], hasher.digest(), (start[extras_bytes:],)))
         if opcode in _OPCODES:
             self._expect(opcode)
         return True
 
     def _read_reply(self) -> Reading[None]:
         header = yield from self._replies.exactly(_BINARY_HEADER.size)
-        magic, opcode, status, size_bytes = _BINARY_HEADER.unpack(header)
+        magic, opcode, _, _, status, size_bytes = _BINARY_HEADER.unpack(header)
         if magic != _BINARY_RESPONSE:
             raise ValueError("malformed memcached response")
         yield from self._replies.payload(size_bytes)

@@ -1,13 +1,26 @@
 """Parses RESP2 and RESP3, the protocol of Redis and Valkey."""
 
 from cutheal.harness.sweep.protocols.byte_stream import Hasher, Reading
-from cutheal.harness.sweep.protocols.commands import Command, WireProtocol
+from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.sweep.protocols.exchange import new_hasher
 from cutheal.harness.sweep.protocols.parser import MessageParser
-from cutheal.harness.sweep.protocols.redis_commands import HAS_SUBCOMMAND, effect_of
 
-_WORDS_KEPT = 9
-_WORD_BYTES_KEPT = 32
+_WORDS_KEPT = 32
+_WORD_BYTES_KEPT = 1024
+
+_CONNECTION_VERBS = {
+    CommandEffect.GOODBYE: "QUIT",
+    CommandEffect.HANDSHAKE: "AUTH HELLO SELECT CLIENT READONLY READWRITE",
+    CommandEffect.CONTROL: """
+        MULTI EXEC DISCARD WATCH UNWATCH PING ECHO RESET ASKING WAIT WAITAOF SCRIPT MONITOR
+        SUBSCRIBE PSUBSCRIBE SSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE SUNSUBSCRIBE
+    """,
+}
+_EFFECTS = {verb: effect for effect, verbs in _CONNECTION_VERBS.items() for verb in verbs.split()}
+"""The commands that concern the connection. Only the server knows which of the others write."""
+_HAS_SUBCOMMAND = frozenset(
+    ("ACL", "CLIENT", "CLUSTER", "CONFIG", "FUNCTION", "SCRIPT", "SENTINEL", "XGROUP", "XINFO")
+)
 
 _BLOBS = b"$!="
 _ELEMENTS_PER_ENTRY = {ord("*"): 1, ord("~"): 1, ord(">"): 1, ord("%"): 2, ord("|"): 2}
@@ -30,9 +43,9 @@ class RespParser(MessageParser[str]):
         if not words:
             return True
         verb = _name(words[0])
-        subcommand = _name(words[1]) if verb in HAS_SUBCOMMAND and len(words) > 1 else None
-        key_hashes = tuple(map(hash, words[1:] if verb in ("DEL", "UNLINK") else words[1:2]))
-        self._exchange.add(Command(verb, subcommand, effect_of(verb, words[1:]), hasher.digest(), key_hashes))
+        subcommand = _name(words[1]) if verb in _HAS_SUBCOMMAND and len(words) > 1 else None
+        effect = _EFFECTS.get(verb, CommandEffect.UNKNOWN)
+        self._exchange.add(Command(verb, subcommand, effect, hasher.digest(), tuple(words[1:])))
         self._expect(verb)
         if verb in ("MONITOR", "PSYNC", "SYNC") or (verb, subcommand) == ("CLIENT", "REPLY"):
             self.next_protocol = WireProtocol.UNKNOWN  # Replies no longer correspond to commands.

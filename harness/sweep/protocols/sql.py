@@ -1,7 +1,7 @@
-"""Finds the verb, the table and the effect of SQL statements, without a full parser.
+"""Finds the verb and the table of SQL statements, without a full parser.
 
-A statement counts as a non-idempotent write only if its text shows that it is one, because that verdict can
-lead to a finding. A statement that this module does not understand has an unknown effect.
+They name a statement in reports, and tell reads from statements that are worth more faults. A statement that
+this module does not understand has an unknown effect.
 """
 
 import re
@@ -24,7 +24,7 @@ _WRITE_IN_CTE = re.compile(r"\b(insert(?=\s+into)|delete(?=\s+from)|update(?=\s+
 _TABLE_AFTER = {
     "SELECT": r"\bfrom",
     "DELETE": r"\bfrom",
-    "INSERT": r"\binsert(?:\s+(?:low_priority|high_priority|ignore|into))*",
+    "INSERT": r"\binsert(?:\s+(?:low_priority|high_priority|or|replace|ignore|into)\b)*",
     "REPLACE": r"\breplace(?:\s+(?:low_priority|into))*",
     "MERGE": r"\binto",
     "UPDATE": r"\bupdate(?:\s+(?:only|ignore|low_priority))*",
@@ -43,23 +43,16 @@ _PURE_FUNCTIONS = frozenset(
         *("extract", "trim", "substring", "length", "concat", "date_trunc", "round", "abs", "convert_tz"),
     )
 )
-_IGNORES_DUPLICATES = re.compile(
-    r"\bon\s+conflict\b|\bon\s+duplicate\s+key\b|\bignore\s+into\b|\bnot\s+exists\b"
-)
-_ASSIGNMENTS = re.compile(r"\b(?:set|key\s+update)\b(.*?)(?:\bwhere\b(.*))?\Z", re.DOTALL)
-_OWN_COLUMN = r"(?:(?!excluded\.)\w+\.)?\1"
-_OPERATOR = r"(?:[-+*/]|\|\|)"
-_RELATIVE_ASSIGNMENT = re.compile(
-    rf"\b(\w+)\s*=[\s(]*(?:{_OWN_COLUMN}\s*{_OPERATOR}|[\w$?.]*\s*{_OPERATOR}\s*{_OWN_COLUMN}\b)"
-)
 
 _VERBS_BY_EFFECT = {
     CommandEffect.CONTROL: """
         BEGIN START COMMIT END ROLLBACK ABORT SAVEPOINT RELEASE SET RESET DISCARD PREPARE DEALLOCATE USE LOCK
         UNLOCK LISTEN UNLISTEN DECLARE CLOSE
     """,
-    CommandEffect.READ: "SELECT SHOW FETCH MOVE DESCRIBE DESC VALUES TABLE",
-    CommandEffect.IDEMPOTENT_WRITE: "DELETE REPLACE TRUNCATE CREATE DROP ALTER GRANT REVOKE COMMENT ANALYZE",
+    CommandEffect.READ: "SELECT SHOW FETCH MOVE DESCRIBE DESC VALUES TABLE PRAGMA",
+    CommandEffect.WRITE: """
+        INSERT UPDATE DELETE MERGE REPLACE TRUNCATE CREATE DROP ALTER GRANT REVOKE COMMENT ANALYZE
+    """,
 }
 _EFFECTS = {verb: effect for effect, verbs in _VERBS_BY_EFFECT.items() for verb in verbs.split()}
 _SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
@@ -76,7 +69,7 @@ def sql_commands(sql: bytes, digest: bytes, *, is_mysql: bool) -> list[Command]:
     for index, statement in enumerate(statements):
         verb, table, effect = _classify(statement)
         if is_cut_off and index == len(statements) - 1:
-            effect = CommandEffect.UNKNOWN  # ON CONFLICT, or further statements, may follow.
+            effect = max(effect, CommandEffect.UNKNOWN)  # Further statements may follow.
         commands.append(Command(verb, table, effect, new_hasher(b"%d:%b" % (index, digest)).digest()))
     return commands or [Command("EMPTY", None, CommandEffect.CONTROL, digest)]
 
@@ -104,24 +97,4 @@ def _classify(statement: str) -> tuple[str, str | None, CommandEffect]:
     if verb == "SELECT":
         statement = _FROM_IN_FUNCTION.sub(" ", statement)
     table = _TABLES[verb].search(statement) if verb in _TABLES else None
-    return _SYNONYMS.get(verb, verb), table[1] if table else None, _effect(verb, statement)
-
-
-def _effect(verb: str, statement: str) -> CommandEffect:
-    if verb == "INSERT" and not _IGNORES_DUPLICATES.search(statement):
-        return CommandEffect.NON_IDEMPOTENT_WRITE
-    if verb in ("INSERT", "UPDATE"):
-        return _effect_of_assignments(statement)
-    if verb == "COPY":
-        return CommandEffect.READ if re.search(r"\bto\s+stdout\b", statement) else CommandEffect.UNKNOWN
-    return _EFFECTS.get(verb, CommandEffect.UNKNOWN)
-
-
-def _effect_of_assignments(statement: str) -> CommandEffect:
-    """`SET n = n + 1` is not idempotent, unless the condition tests a column that the statement changes."""
-    clauses = _ASSIGNMENTS.search(statement)
-    if clauses is None or not _RELATIVE_ASSIGNMENT.search(clauses[1]):
-        return CommandEffect.IDEMPOTENT_WRITE
-    assigned = set(re.findall(r"(\w+)\s*=", clauses[1]))
-    compared = set(re.findall(r"(\w+)\s*(?:=|!=|<>|\sis\b|\sin\b)", clauses[2] or ""))
-    return CommandEffect.UNKNOWN if assigned & compared else CommandEffect.NON_IDEMPOTENT_WRITE
+    return _SYNONYMS.get(verb, verb), table[1] if table else None, _EFFECTS.get(verb, CommandEffect.UNKNOWN)

@@ -1,0 +1,53 @@
+"""The keys that release 0.8 gave to call sites and findings, which users have in IDs and accepted files.
+
+That release had no sites of an endpoint's own, except for the first write after each commit. It inferred the
+commits from the text of the requests, so this module offers a key for every place where one could have been.
+"""
+
+from collections.abc import Iterator
+
+from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, call_site, stable_key
+from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.sweep.runs import SentRequest
+
+_LABELS_IN_TEST_TRANSACTION = ("SAVEPOINT", "RELEASE")
+
+
+def released_site_keys(request: SentRequest) -> set[str]:
+    """Return the keys that the call sites of a request had."""
+    return {*released_place_keys(request), *released_keys_after_commit(request)}
+
+
+def released_place_keys(request: SentRequest) -> Iterator[str]:
+    """Yield the key of the place that sends a request, and of the driver's requests that were sites there."""
+    if request.site is None or request.place_key is None:
+        return
+    yield request.place_key
+    if request.record.protocol in SQL_PROTOCOLS:
+        prepared = f"PREPARE {request.record.label.partition(' ')[2]}".rstrip()
+        for label in _LABELS_IN_TEST_TRANSACTION if request.is_commit else (prepared,):
+            yield call_site(request.site.server, label, request.stack).key
+
+
+def released_keys_after_commit(request: SentRequest) -> Iterator[str]:
+    """Yield the keys that a request had if it was an endpoint's first write after a commit."""
+    if not _is_sql_write(request):
+        return
+    operation = request.operation
+    earlier = filter(_is_sql_write, operation.requests[: operation.requests.index(request)])
+    labels = dict.fromkeys(
+        command.label
+        for other in earlier
+        if not (other.record.reply and (other.record.reply.is_error or other.record.reply.is_empty))
+        for command in other.record.commands
+        if command.effect is CommandEffect.WRITE
+    )
+    for length in range(1, len(labels) + 1):
+        for name in operation.aliases:
+            committed = list(labels)[:length]
+            yield stable_key("after commit", request.place_key, name, *committed, length=SITE_KEY_LENGTH)
+
+
+def _is_sql_write(request: SentRequest) -> bool:
+    is_sql = request.record.protocol in SQL_PROTOCOLS
+    return is_sql and request.site is not None and request.effect is CommandEffect.WRITE

@@ -1,0 +1,63 @@
+"""Says which checks cannot look at an operation, so that "no findings" never stands for that."""
+
+from cutheal.harness.sweep.checks.effects import is_session_write
+from cutheal.harness.sweep.effects.changes import Store
+from cutheal.harness.sweep.messages import BODY
+from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
+from cutheal.harness.sweep.results import EFFECT_CHECKS, STATUS_CHECKS, BlindSpot, FindingKind
+from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+
+_UNREADABLE_PROTOCOLS = {
+    WireProtocol.TLS: "encrypted requests",
+    WireProtocol.UNKNOWN: "requests in an unknown protocol",
+}
+_OF_RESPONSES = (FindingKind.LOST_WRITE, FindingKind.PARTIAL_WRITE)
+
+NO_RESPONSE = BlindSpot(_OF_RESPONSES, "only a web application's response tells success from failure")
+
+
+def blind_spots(run: Run, number: int) -> set[BlindSpot]:
+    """Return what cannot be checked in a watched operation of a control run."""
+    operation = run.operations.get(number)
+    if operation is None:
+        return set()
+    spots = set()
+    if number == BODY:
+        spots |= {NO_RESPONSE} if any(map(_is_own_write, operation.requests)) else set()
+    elif operation.response is None:
+        spots.add(
+            BlindSpot((*_OF_RESPONSES, *STATUS_CHECKS), "the test makes several requests at the same time")
+        )
+    if run.has_deferred_hook:
+        spots.add(
+            BlindSpot(EFFECT_CHECKS, "the test fails if its on_commit hooks run, so they were left out")
+        )
+    return spots | {BlindSpot(EFFECT_CHECKS, reason) for reason in _unseen_effects(operation)}
+
+
+def _is_own_write(request: SentRequest) -> bool:
+    return (
+        request.operation.number == BODY and request.site is not None and request.effect > CommandEffect.READ
+    )
+
+
+def _unseen_effects(operation: Operation) -> set[str]:
+    writes = [request for request in operation.writes() if request.site and request.operation is operation]
+    reasons = {
+        f"cutheal cannot tell what {_UNREADABLE_PROTOCOLS[request.record.protocol]} change"
+        for request in writes
+        if request.record.protocol in _UNREADABLE_PROTOCOLS
+        and request.record.connection.first_protocol not in SQL_PROTOCOLS
+    }
+    sql_problems = {problem for problem in operation.problems if problem.startswith(SQL_PROTOCOLS)}
+    has_sql_change = any(change.store is Store.SQL for change in operation.effect())
+    if not has_sql_change and any(map(_changes_rows, writes)):
+        reasons |= sql_problems or {"its SQL writes change nothing that cutheal can read in this test"}
+    return reasons | (operation.problems - sql_problems)
+
+
+def _changes_rows(request: SentRequest) -> bool:
+    record = request.record
+    has_no_effect = record.reply is not None and (record.reply.is_error or record.reply.is_empty)
+    is_sql_write = record.protocol in SQL_PROTOCOLS and request.effect is CommandEffect.WRITE
+    return is_sql_write and not has_no_effect and not is_session_write(record.label)

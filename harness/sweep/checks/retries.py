@@ -1,0 +1,114 @@
+"""Finds retries, and reports those whose first attempt makes the test fail."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from cutheal.harness.sweep.call_sites import Location, statement_of
+from cutheal.harness.sweep.checks.suspects import FAULT_PHRASES, Suspect, place_of, shared_frame
+from cutheal.harness.sweep.messages import BODY
+from cutheal.harness.sweep.results import FaultKind, FindingKind
+from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+
+RESTART_WINDOW = 50
+"""How many requests of other threads may come between a fault and the first step of its retry."""
+
+
+def unsafe_retry(lost_request: Run, lost_reply: Run) -> Suspect | None:
+    """The client sees the same reset in both runs, so only the execution of the request can fail the test."""
+    faulted = lost_reply.faulted
+    if faulted is None or not lost_request.has_passed or not lost_reply.has_failed:
+        return None
+    verb = "hangs" if lost_reply.outcome == "hung" else "fails"
+    repeat = _find_repeat(faulted, lost_reply.after_fault)
+    retrier = shared_frame(faulted, repeat) if repeat else None
+    if repeat:
+        reaction = _sent_again(retrier)
+    elif retrier := _restarting_frame(lost_reply, faulted):
+        reaction = f"{place_of(retrier)} started over"
+    else:
+        reaction = "the code went on as if it had not been executed"
+    explanation = (
+        f"the request was executed, its reply was lost, and {reaction}",
+        f"{lost_reply.test} passes when the request is lost, and {verb} when the reply is lost",
+    )
+    return Suspect(FindingKind.UNSAFE_RETRY, lost_reply, explanation, repeat, retrier)
+
+
+def _find_repeat(original: SentRequest, later: Sequence[SentRequest]) -> SentRequest | None:
+    """Other threads may send the same request, so one from the same invocation is preferred."""
+    equal = [
+        request
+        for request in later
+        if request.site
+        and (request.record.digest == original.record.digest or request.place_key == original.place_key)
+    ]
+    retries = (request for request in equal if shared_frame(original, request))
+    return next(retries, None) or (equal[0] if equal and not any(original.record.call_ids) else None)
+
+
+def _restarting_frame(run: Run, faulted: SentRequest) -> Location | None:
+    """Return the frame that went back to an earlier step after the fault, such as WATCH or BEGIN."""
+    for later in run.after_fault[:RESTART_WINDOW]:
+        frame = shared_frame(faulted, later) if later.site else None
+        if frame is None or later.site is None:
+            continue
+        earlier = run.requests[: run.requests.index(faulted)]
+        steps = [request for request in earlier if request.place_key == later.place_key]
+        return frame if steps and shared_frame(later, steps[-1]) == shared_frame(later, faulted) else None
+    return None
+
+
+def _sent_again(retrier: Location | None) -> str:
+    return f"{place_of(retrier)} sent it again" if retrier else "it was sent again"
+
+
+def find_repeated_write(run: Run, control: Operation) -> SentRequest | None:
+    """Return a write after the fault that had been sent before it too, and is sent more often than usual."""
+    faulted = run.faulted
+    assert faulted is not None
+    operation = faulted.operation
+    position = operation.requests.index(faulted)
+    earlier = [
+        request
+        for request in operation.requests[: position + 1]
+        if request.site and request.may_change_data and request.record.is_delivered
+    ]
+    places, digests = (
+        {request.place_key for request in earlier},
+        {request.record.digest for request in earlier},
+    )
+    # A view may repeat a write from its `except` block, with a new ID or timestamp.
+    is_any_place = operation.number != BODY and faulted.record.is_delivered
+    labels = {request.record.label for request in earlier if is_any_place}
+    surplus = _count_labels(operation) - _count_labels(control)
+    repeats = [
+        request
+        for request in operation.requests[position + 1 :]
+        if request.site
+        and _statement(request) in surplus
+        and (
+            request.place_key in places or request.record.digest in digests or request.record.label in labels
+        )
+    ]
+    return next((request for request in repeats if shared_frame(faulted, request)), next(iter(repeats), None))
+
+
+def _statement(request: SentRequest) -> str:
+    return statement_of(request.record.protocol, request.record.label)
+
+
+def _count_labels(operation: Operation) -> Counter[str]:
+    return Counter(_statement(request) for request in operation.writes() if request.record.is_delivered)
+
+
+def describe_retry(run: Run, repeat: SentRequest, retrier: Location | None) -> str:
+    """Say how a write came to be repeated."""
+    assert run.faulted is not None
+    assert run.fault is not None
+    if run.faulted.record.is_delivered and (
+        run.faulted.is_commit or run.faulted.record.label == repeat.record.label
+    ):
+        problem = "its reply was lost" if run.fault is FaultKind.LOSE_REPLY else "its reply timed out"
+        return f"the request was executed, {problem}, and {_sent_again(retrier)}"
+    who = place_of(retrier) if retrier else "the code"
+    return f"the request {FAULT_PHRASES[run.fault]}, and {who} repeated a write that had taken effect"

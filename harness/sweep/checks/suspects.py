@@ -1,0 +1,92 @@
+"""A finding that has not been confirmed yet, and the frames that can be its cause."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+import msgspec
+
+from cutheal.harness.sweep.call_sites import Location, Owner, project_callers
+from cutheal.harness.sweep.error_handlers import guards_at
+from cutheal.harness.sweep.results import FaultKind, FindingKind
+from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+
+FAULT_PHRASES = {
+    FaultKind.LOSE_REQUEST: "was lost",
+    FaultKind.LOSE_REPLY: "lost its reply",
+    FaultKind.HALF_OPEN: "got no reply",
+    FaultKind.LATE_REPLY: "got a late reply",
+    FaultKind.DEAD_CONNECTION: "was sent on a dead connection",
+}
+
+
+@dataclass(frozen=True)
+class Suspect:
+    """A finding that has not been confirmed.
+
+    Attributes:
+        run: The run with the fault.
+        repeat: The request that repeats an earlier one, if there was a retry.
+        cause: The frame that has to change, if it is known.
+        control: The same operation without the fault, if the check has used it.
+        ignored_writes: The housekeeping writes that the check did not count.
+        needs_second_run: Whether the bug shows only when the test runs again after the fault.
+        is_sql_only: For a partial write, whether one database transaction would prevent it.
+
+    """
+
+    kind: FindingKind
+    run: Run
+    explanation: tuple[str, ...]
+    repeat: SentRequest | None = None
+    cause: Location | None = None
+    control: Operation | None = None
+    ignored_writes: tuple[str, ...] = ()
+    needs_second_run: bool = False
+    is_sql_only: bool = False
+
+    @property
+    def faulted(self) -> SentRequest:
+        """The request that got the fault."""
+        assert self.run.faulted is not None
+        return self.run.faulted
+
+
+def describe_fault(run: Run) -> str:
+    """Return a phrase such as `the request INSERT orders was lost`."""
+    assert run.faulted is not None
+    assert run.fault is not None
+    record = run.faulted.record
+    return f"the request {record.label} {FAULT_PHRASES[run.fault]}"
+
+
+def shared_frame(original: SentRequest, other: SentRequest) -> Location | None:
+    """Return the innermost invocation that sent both requests. For a retry, it has caught the error."""
+    shared = set(other.record.call_ids) - {0}
+    for location, call_id in zip(original.stack, original.record.call_ids, strict=False):
+        if call_id in shared and location.owner is not Owner.STANDARD_LIBRARY:
+            return None if location.owner is Owner.TESTS else location
+    return None
+
+
+def enclosing_frame(requests: Sequence[SentRequest]) -> Location | None:
+    """Return the project's innermost invocation that sent all of these requests, at the first of them."""
+    first, *others = requests
+    shared = set(first.record.call_ids).intersection(*(other.record.call_ids for other in others)) - {0}
+    frames = zip(first.stack, first.record.call_ids, strict=False)
+    return next(
+        (frame for frame, call_id in frames if call_id in shared and frame.owner is Owner.PROJECT), None
+    )
+
+
+def catching_frame(request: SentRequest) -> Location | None:
+    """Return the project's innermost handler that may keep the request's error from its caller."""
+    for caller in project_callers(request.stack):
+        lines = (guard.handler_line for guard in guards_at(caller.filename, caller.frame.line))
+        if (line := next(filter(None, lines), None)) is not None:
+            return replace(caller, frame=msgspec.structs.replace(caller.frame, line=line))
+    return None
+
+
+def place_of(location: Location) -> str:
+    """Return the file and the line of a frame."""
+    return f"{location.frame.path}:{location.frame.line}"

@@ -1,0 +1,107 @@
+"""Reads what Redis and memcached hold under the keys that an operation names.
+
+The proxy holds each request until its keys have been read, so this works for any client. Nothing but reading
+commands is sent, over short connections that log in as the client did.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+
+from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
+from cutheal.harness.sweep.effects.key_value_client import READ_ERRORS, Database, KeyValueClient, Value
+from cutheal.harness.sweep.effects.tables import changes_between
+from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
+from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
+
+
+class RedisCommands:
+    """Asks each Redis server once whether a command writes."""
+
+    def __init__(self) -> None:
+        self._effects: dict[tuple[str, str], CommandEffect] = {}
+
+    def effect_of(self, record: Request) -> CommandEffect:
+        """Return the effect of a request. For anything but Redis, that is what its parser has found."""
+        if record.protocol is not WireProtocol.REDIS or record.effect is not CommandEffect.UNKNOWN:
+            return record.effect
+        return max(
+            (self._effect_of(record.connection, item.verb, item.effect) for item in record.commands),
+            default=CommandEffect.UNKNOWN,
+        )
+
+    def _effect_of(self, connection: ConnectionRecord, verb: str, parsed: CommandEffect) -> CommandEffect:
+        key = connection.server, verb
+        if parsed is CommandEffect.UNKNOWN and key not in self._effects:
+            try:
+                with closing(KeyValueClient(Database.of(connection))) as server:
+                    ((description,),) = server.call([["COMMAND", "INFO", verb]])
+                flags = description[2]
+            except READ_ERRORS:
+                flags = []
+            effect = CommandEffect.READ if b"readonly" in flags else CommandEffect.UNKNOWN
+            self._effects[key] = CommandEffect.WRITE if b"write" in flags else effect
+        return self._effects.get(key, parsed)
+
+
+class KeyWatch:
+    """Follows the keys that one operation uses.
+
+    Attributes:
+        problems: Why some keys could not be read.
+
+    """
+
+    def __init__(self) -> None:
+        self.problems: set[str] = set()
+        self._before: dict[Database, dict[bytes, Value]] = {}
+        self._whole_databases: set[Database] = set()
+        self._looked_up: set[bytes] = set()
+
+    def note(self, record: Request, effect: CommandEffect) -> None:
+        """Read the keys that a request may change, before it is forwarded. Any argument may be a key."""
+        if record.protocol not in (WireProtocol.REDIS, WireProtocol.MEMCACHED):
+            return
+        names = {
+            word for item in record.commands if item.effect > CommandEffect.CONTROL for word in item.arguments
+        }
+        if effect is CommandEffect.READ:
+            self._looked_up |= names
+        elif effect > CommandEffect.READ:
+            database = Database.of(record.connection)
+            known = self._before.setdefault(database, {})
+            if database in self._whole_databases:
+                return
+            with self._reading(database) as server:
+                # A script can make up the names of its keys.
+                if effect is CommandEffect.UNKNOWN and (all_keys := server.all_keys()) is not None:
+                    names |= all_keys
+                    self._whole_databases.add(database)
+                known |= server.values(names - known.keys())
+
+    def take_changes(self) -> Effect:
+        """Return how the keys have changed since the last call."""
+        effect: Effect = Counter()
+        for database, known in self._before.items():
+            with self._reading(database) as server:
+                new_keys = server.all_keys() if database in self._whole_databases else None
+                for key, after in server.values(known.keys() | (new_keys or ())).items():
+                    effect += self._changes(database, key, known.get(key, Value()), after)
+        self._before, self._whole_databases = {}, set()
+        return effect
+
+    def _changes(self, database: Database, key: bytes, before: Value, after: Value) -> Effect:
+        """A cache entry is a string that expires, or that is filled after a lookup has missed it."""
+        kind = before.type if after.type == "none" else after.type
+        is_filled = before.type == "none" and key in self._looked_up
+        is_cache = kind == "string" and (before.expires or after.expires or is_filled)
+        template = Change(Store(database.protocol), kind, Action.INSERT, is_dispensable=is_cache)
+        return changes_between(before.table, after.table, template)
+
+    @contextmanager
+    def _reading(self, database: Database) -> Iterator[KeyValueClient]:
+        try:
+            with closing(KeyValueClient(database)) as server:
+                yield server
+        except READ_ERRORS as error:
+            self.problems.add(f"{database.protocol} could not be read ({type(error).__name__})")

@@ -1,0 +1,87 @@
+"""Lets one coroutine serve synchronous and asynchronous clients, and puts hooks on their classes."""
+
+import asyncio
+import functools
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import ContextVar
+from typing import Any, TypeVar
+
+from cutheal.errors import CuthealError
+
+__tracebackhide__ = True
+
+T = TypeVar("T")
+Method = Callable[..., Any]
+Perform = Callable[[], Awaitable[Any]]
+"""Makes the call that a hook has intercepted."""
+
+_IS_BLOCKING: ContextVar[bool] = ContextVar("cutheal_is_blocking", default=False)
+
+
+class LoopUnavailable(CuthealError):
+    """A connection's event loop is closed, or is blocked by the caller."""
+
+
+def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that makes only synchronous calls, in this thread and without an event loop."""
+    token = _IS_BLOCKING.set(True)
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        result: T = stop.value
+        return result
+    finally:
+        _IS_BLOCKING.reset(token)
+    coroutine.close()
+    raise LoopUnavailable
+
+
+def as_awaitable(function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[[], Awaitable[T]]:
+    """Return a synchronous call in the form of `Perform`."""
+
+    async def perform() -> T:
+        token = _IS_BLOCKING.set(False)  # The call may run an event loop of its own.
+        try:
+            return function(*args, **kwargs)
+        finally:
+            _IS_BLOCKING.reset(token)
+
+    return perform
+
+
+async def run_in_loop(loop: asyncio.AbstractEventLoop, start: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    """Run a coroutine in the loop to which its connection belongs, wherever the caller is.
+
+    Raises:
+        LoopUnavailable: That is not possible now.
+
+    """
+    current_loop = asyncio._get_running_loop()  # noqa: SLF001 - the public function raises without a loop
+    if current_loop is loop and not _IS_BLOCKING.get():
+        return await start()
+    if current_loop is not loop and loop.is_running():
+        return asyncio.run_coroutine_threadsafe(start(), loop).result()
+    if current_loop is not None or loop.is_closed():
+        raise LoopUnavailable
+    return loop.run_until_complete(start())
+
+
+def hook(owner: object, name: str, wrap: Callable[[Method], Method]) -> None:
+    """Replace a function of a class or a module, unless this version of the library lacks it."""
+    original = getattr(owner, name, None)
+    if inspect.isfunction(original) or inspect.isbuiltin(original):
+        setattr(owner, name, functools.wraps(original)(wrap(original)))
+
+
+def after_init(owner: type, callback: Callable[[Any], None]) -> None:
+    """Pass each new instance of a class to a function."""
+
+    def wrap(original: Method) -> Method:
+        def initialize(instance: object, /, *args: Any, **kwargs: Any) -> None:
+            original(instance, *args, **kwargs)
+            callback(instance)
+
+        return initialize
+
+    hook(owner, "__init__", wrap)

@@ -1,0 +1,174 @@
+"""Injects faults into Django's database connections, and hides the transaction of a `TestCase` from them.
+
+While an operation runs, the connection is in the state that it has in production. Django's own `atomic` and
+`on_commit` therefore run unchanged, and only the calls that would reach the driver are replaced.
+"""
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from types import ModuleType
+from typing import Any
+
+from cutheal.harness.sweep import messages
+from cutheal.harness.sweep.effects.tables import Row
+from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking
+from cutheal.harness.sweep.in_process.databases import Databases
+from cutheal.harness.sweep.in_process.drivers import DRIVERS
+from cutheal.harness.sweep.in_process.reporter import Reporter
+from cutheal.harness.sweep.in_process.side_connections import fetch_all
+from cutheal.harness.sweep.in_process.sql_connections import (
+    ConnectionSetup,
+    HeldConnection,
+    SqlConnection,
+    SqliteConnection,
+    Statement,
+)
+
+__tracebackhide__ = True
+
+_HELD = "_cutheal_held"
+_SQLITE = "_cutheal_sqlite"
+"""The attributes of Django's `DatabaseWrapper` that have our side of its connection."""
+
+
+class DjangoHooks:
+    """The hooks in `django.db`."""
+
+    def __init__(self, reporter: Reporter, databases: Databases) -> None:
+        self._reporter = reporter
+        self._databases = databases
+
+    def hook_cursors(self, module: ModuleType) -> None:
+        """Intercept statements, in `django.db.backends.utils`."""
+
+        def wrap(original: Method) -> Method:
+            def execute(cursor: Any, sql: object, parameters: object, *context: object) -> Any:
+                perform = partial(original, cursor, sql, parameters, *context)
+                connection = self._connection_of(cursor.db)
+                if connection is None:
+                    with self._reporter.inside_client():
+                        return perform()
+                cursor.db.validate_no_broken_transaction()
+                statement = Statement(str(sql), as_awaitable(perform), parameters, cursor.cursor)
+                with cursor.db.wrap_database_errors:
+                    return run_blocking(connection.execute(statement, autocommits=cursor.db.autocommit))
+
+            return execute
+
+        hook(module.CursorWrapper, "_execute", wrap)
+        hook(module.CursorWrapper, "_executemany", wrap)
+
+    def hook_commits(self, module: ModuleType) -> None:
+        """Intercept commits, in `django.db.backends.base.base`."""
+
+        def wrap(original: Method) -> Method:
+            def commit(database: Any) -> None:
+                connection = self._connection_of(database)
+                if connection is None:
+                    original(database)
+                    return
+                is_real = isinstance(connection, SqliteConnection)
+                with database.wrap_database_errors:
+                    run_blocking(connection.commit(*[as_awaitable(original, database)] * is_real))
+
+            return commit
+
+        hook(module.BaseDatabaseWrapper, "_commit", wrap)
+
+    def _connection_of(self, database: Any) -> SqlConnection | None:
+        attributes = vars(database)
+        held: HeldConnection | None = attributes.get(_HELD)
+        if held is not None or not self._reporter.is_recording or database.vendor != "sqlite":
+            return held
+        raw = database.connection
+        if raw is not None and attributes.get(_SQLITE, (None,))[0] is not raw:
+            attributes[_SQLITE] = raw, SqliteConnection(self._setup(database), lambda: raw.in_transaction)
+        # In a test's transaction that is not hidden, a fault would not act as it does in production.
+        is_usable = raw is not None and not any(map(_is_from_test_case, attributes.get("atomic_blocks", ())))
+        return attributes[_SQLITE][1] if is_usable else None
+
+    def _setup(self, database: Any) -> ConnectionSetup:
+        raw, settings = database.connection, database.settings_dict
+
+        async def query(sql: str) -> Sequence[Row]:
+            return fetch_all(raw, sql)
+
+        address = f"{settings['HOST'] or 'localhost'}:{settings['PORT']}".rstrip(":")
+        if database.vendor == "sqlite":
+            address = database.alias
+        driver = DRIVERS[_driver_name(database)]
+        return ConnectionSetup(self._reporter, self._databases, driver, address, query, str(settings["NAME"]))
+
+    @contextmanager
+    def hiding_test_transactions(self) -> Iterator[None]:
+        """Make this thread's connections look as if no transaction were open."""
+        command = self._reporter.command
+        with ExitStack() as stack:
+            if self._reporter.is_in_request or not command.defers_commit_hooks:
+                for database in _open_databases():
+                    is_ours = database.vendor == "sqlite" or not command.uses_sockets
+                    if database.in_atomic_block and is_ours and _driver_name(database) in DRIVERS:
+                        stack.enter_context(self._hiding(database))
+            yield
+
+    @contextmanager
+    def _hiding(self, database: Any) -> Iterator[None]:
+        raw, test_hooks = database.connection, database.run_on_commit
+        held = HeldConnection(self._setup(database), notices_reconnects=True)
+        replaced = {
+            _HELD: held,
+            "connection": raw,
+            "autocommit": True,
+            "in_atomic_block": False,
+            "commit_on_exit": True,
+            "closed_in_transaction": False,
+            "needs_rollback": False,
+            "savepoint_ids": [],
+            "atomic_blocks": [],
+            "run_on_commit": [],
+            "_set_autocommit": lambda _autocommit: None,
+            "_start_transaction_under_autocommit": lambda: None,
+            "_rollback": lambda: run_blocking(held.rollback()),
+            "_close": lambda: run_blocking(held.rollback()),
+            "get_new_connection": lambda _settings: raw,
+            "init_connection_state": lambda: None,
+        }
+        if self._reporter.command.defers_commit_hooks:
+            replaced["on_commit"] = partial(self._defer_hook, test_hooks, set(database.savepoint_ids))
+        attributes = vars(database)
+        saved = {name: attributes[name] for name in replaced if name in attributes}
+        attributes.update(replaced)
+        self._reporter.note(messages.TransactionHidden())
+        try:
+            yield
+        finally:
+            for name in replaced:
+                attributes.pop(name, None)
+            attributes.update(saved)
+
+    def _defer_hook(
+        self, hooks: list[object], savepoints: set[str], function: Method, robust: bool = False
+    ) -> None:
+        """Queue a hook behind the test's transaction, where `captureOnCommitCallbacks` expects it."""
+        has_robust_hooks = sys.modules["django"].VERSION >= (4, 2)
+        hooks.append((savepoints, function, robust) if has_robust_hooks else (savepoints, function))
+        self._reporter.note(messages.TransactionHidden(has_deferred_hook=True))
+
+
+def _open_databases() -> list[Any]:
+    """Return this thread's connections, without creating any."""
+    handler = getattr(sys.modules.get("django.db"), "connections", None)
+    aliases = vars(handler).get("settings", ()) if handler is not None else ()
+    databases = [getattr(handler._connections, alias, None) for alias in aliases]  # type: ignore[union-attr]  # noqa: SLF001
+    return [database for database in databases if database is not None and database.connection is not None]
+
+
+def _driver_name(database: Any) -> str:
+    name: str = getattr(database, "Database", ModuleType("")).__name__
+    return name.partition(".")[0]
+
+
+def _is_from_test_case(block: object) -> bool:
+    return bool(getattr(block, "_from_testcase", False))

@@ -1,0 +1,186 @@
+"""Marks where the body of a test and each request to its web application begin and end."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from threading import active_count, current_thread, main_thread
+
+import msgspec
+
+from cutheal.harness.sweep import messages
+from cutheal.harness.sweep.in_process.calling import run_blocking
+from cutheal.harness.sweep.in_process.databases import Databases, Observation
+from cutheal.harness.sweep.in_process.reporter import Reporter
+from cutheal.harness.sweep.in_process.responses import ResponseParts
+from cutheal.harness.sweep.messages import BODY, Phase
+
+__tracebackhide__ = True
+
+# A test may replace these functions.
+_fork, _waitpid, _exit = os.fork, os.waitpid, os._exit
+
+
+@dataclass
+class WebRequest:
+    """A request that an application is handling.
+
+    Attributes:
+        number: Its position in the test, or None if it is not an operation.
+        has_views: Whether it has entered a framework whose views have hooks.
+        has_route: Whether its name is a route, and not a guess from its path.
+
+    """
+
+    number: int | None
+    method: str = ""
+    response: ResponseParts = field(default_factory=ResponseParts)
+    phase: Phase = Phase.VIEW
+    has_views: bool = False
+    has_route: bool = False
+    has_overlap: bool = False
+    observation: Observation | None = None
+    resources: ExitStack = field(default_factory=ExitStack)
+
+
+CURRENT_REQUEST: ContextVar[WebRequest | None] = ContextVar("cutheal_current_request", default=None)
+"""Tells the inner layers of an application from a second request that overlaps with the first."""
+
+
+class Operations:
+    """The operations of the current run.
+
+    Args:
+        reporter: The channel to the sweep.
+        databases: Reads the effects.
+        in_production_state: Returns a context in which the application does not see the test's transaction.
+
+    """
+
+    def __init__(
+        self,
+        reporter: Reporter,
+        databases: Databases,
+        in_production_state: Callable[[], AbstractContextManager[None]],
+    ) -> None:
+        self._reporter = reporter
+        self._databases = databases
+        self._in_production_state = in_production_state
+        self._body_resources = ExitStack()
+        self._body_observation: Observation | None = None
+        self._request: WebRequest | None = None
+        self._requests = 0
+        self._is_fork = False
+
+    @property
+    def is_watching(self) -> bool:
+        """Whether the sweep needs the details of responses."""
+        return self._reporter.command.watch is not None
+
+    def start_run(self, command: messages.RunTest) -> None:
+        """Prepare for the next test."""
+        self._reporter.command = command
+        self._request, self._requests, self._reporter.is_in_request = None, 0, False
+
+    @contextmanager
+    def body(self) -> Iterator[None]:
+        """Mark the body of the test."""
+        if active_count() == 1:  # A fork has none of the other threads, which the body may need.
+            self._offer_forks(BODY)
+        has_failed = True
+        self._begin_body()
+        try:
+            yield
+            has_failed = False
+        finally:
+            self._end_body(has_failed=has_failed)
+            if self._is_fork:
+                self._end_fork(has_failed=has_failed)
+
+    @contextmanager
+    def outside_of_body(self) -> Iterator[None]:
+        """Mark a fixture that the test requests while it runs."""
+        was_in_body = self._reporter.is_in_body
+        if was_in_body:
+            self._end_body(has_failed=False)
+        try:
+            yield
+        finally:
+            if was_in_body:
+                self._begin_body()
+
+    def _begin_body(self) -> None:
+        self._reporter.epoch += 1
+        self._reporter.set_in_body(is_running=True)
+        self._body_resources.enter_context(self._in_production_state())
+        self._body_observation = run_blocking(self._databases.begin(BODY))
+
+    def _end_body(self, *, has_failed: bool) -> None:
+        with self._body_resources:
+            run_blocking(self._databases.end(self._body_observation, has_failed=has_failed))
+        self._reporter.epoch += 1
+        self._reporter.set_in_body(is_running=False)
+
+    def is_new_request(self) -> bool:
+        """Return whether a call of an application is the outermost one, in the body of a test."""
+        return self._reporter.is_recording and CURRENT_REQUEST.get() is None
+
+    async def begin_request(self, method: str, names: tuple[str, ...], *, can_fork: bool) -> WebRequest:
+        """Mark the start of a request. The caller makes it the `CURRENT_REQUEST`."""
+        reporter, number = self._reporter, self._requests + 1
+        if can_fork and self._request is None and current_thread() is main_thread():
+            self._offer_forks(number)
+        if reporter.send(messages.RequestStarted(number, names)).is_ignored:
+            return WebRequest(None)
+        if self._request is not None:
+            self._request.has_overlap = True
+            return WebRequest(None)
+        request = self._request = WebRequest(number, method)
+        self._requests, reporter.is_in_request = number, True
+        reporter.epoch += 1
+        request.resources.enter_context(self._in_production_state())
+        request.observation = await self._databases.begin(number)
+        return request
+
+    async def change_phase(self, phase: Phase, route: str | None = None) -> None:
+        """Mark that the current request enters another part of the application."""
+        request = CURRENT_REQUEST.get()
+        if request is None or request is not self._request:
+            return
+        if request.observation is not None and phase is not Phase.BEFORE_VIEW:
+            await request.observation.report()
+        name = f"{request.method} {route}" if route and not request.has_route else None
+        request.phase, request.has_route = phase, request.has_route or route is not None
+        self._reporter.send(messages.PhaseChanged(phase, name))
+
+    async def end_request(self, request: WebRequest) -> None:
+        """Mark the end of a request, whether the application has returned or raised."""
+        if request is not self._request:
+            return
+        response = request.response.summarize()
+        has_failed = response.status >= 400
+        with request.resources:
+            await self._databases.end(request.observation, has_failed=has_failed)
+        self._request, self._reporter.is_in_request = None, False
+        self._reporter.epoch += 1
+        self._reporter.send(messages.RequestFinished(None if request.has_overlap else response))
+        if self._is_fork and request.observation is not None:
+            self._end_fork(has_failed=False)
+
+    def _offer_forks(self, number: int) -> None:
+        """Run the operation in as many forks as the sweep asks for. This returns in each, and at last here."""
+        reporter = self._reporter
+        if self._is_fork or reporter.command.fork_at != number:
+            return
+        while isinstance(response := reporter.exchange(messages.ForkPoint()), messages.Fork):
+            if (pid := _fork()) == 0:
+                self._is_fork = True
+                reporter.adopt_fork(msgspec.structs.replace(reporter.command, has_fault=response.has_fault))
+                return
+            _waitpid(pid, 0)
+        reporter.command = msgspec.structs.replace(reporter.command, watch=None, fork_at=None)
+
+    def _end_fork(self, *, has_failed: bool) -> None:
+        self._reporter.say_last(messages.RunFinished("failed" if has_failed else "passed"))
+        _exit(0)

@@ -1,0 +1,185 @@
+"""Tells the views of Django, Flask, Starlette, FastAPI and Litestar from their middleware, and names routes.
+
+Routers are the project's code and can raise anything. A request is then named after its path.
+"""
+
+import re
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from inspect import iscoroutinefunction
+from types import ModuleType
+from typing import Any
+
+from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking
+from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations
+from cutheal.harness.sweep.in_process.web_applications import names_of
+from cutheal.harness.sweep.messages import Phase
+
+__tracebackhide__ = True
+
+Around = Callable[..., Any]
+"""A coroutine function that gets a call in the form of `Perform`, followed by the call's arguments."""
+
+
+def _around(owner: object, name: str, around: Around) -> None:
+    """Put a hook on a method, whether it is a coroutine function or not."""
+
+    def wrap(original: Method) -> Method:
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            return await around(partial(original, *args, **kwargs), *args)
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            return run_blocking(around(as_awaitable(original, *args, **kwargs), *args))
+
+        return call_async if iscoroutinefunction(original) else call
+
+    hook(owner, name, wrap)
+
+
+class FrameworkHooks:
+    """The hooks in the web frameworks."""
+
+    def __init__(self, operations: Operations) -> None:
+        self._operations = operations
+
+    async def _enter_framework(self, find_route: Callable[[], str | None]) -> None:
+        request = CURRENT_REQUEST.get()
+        if request is None or request.number is None or request.has_views:
+            return
+        request.has_views, route = True, None
+        with suppress(Exception):
+            route = find_route()
+        await self._operations.change_phase(Phase.BEFORE_VIEW, route)
+
+    async def _run_view(self, perform: Method, *_args: object, route: str | None = None) -> Any:
+        request = CURRENT_REQUEST.get()
+        if request is None or request.phase is not Phase.BEFORE_VIEW:  # A view may call another application.
+            return await perform()
+        await self._operations.change_phase(Phase.VIEW, route)
+        try:
+            return await perform()
+        finally:
+            await self._operations.change_phase(Phase.AFTER_VIEW)
+
+    async def _run_background_task(self, perform: Method, *_args: object) -> Any:
+        request = CURRENT_REQUEST.get()
+        if request is None or request.phase is Phase.BACKGROUND:
+            return await perform()
+        earlier_phase = request.phase
+        await self._operations.change_phase(Phase.BACKGROUND)
+        try:
+            return await perform()
+        finally:
+            await self._operations.change_phase(earlier_phase)
+
+    def hook_django(self, module: ModuleType) -> None:
+        """Hook `django.core.handlers.base`. Django's test client is not a WSGI application."""
+        _around(module.BaseHandler, "get_response", partial(self._get_django_response, can_fork=True))
+        _around(module.BaseHandler, "get_response_async", partial(self._get_django_response, can_fork=False))
+        _around(module.BaseHandler, "_get_response", self._run_view)
+        _around(module.BaseHandler, "_get_response_async", self._run_view)
+
+    async def _get_django_response(
+        self, perform: Method, _handler: object, request: Any, *, can_fork: bool
+    ) -> Any:
+        if not self._operations.is_new_request():
+            return await self._run_django(perform, request)
+        names = names_of(request.method, request.path_info)
+        operation = await self._operations.begin_request(request.method, names, can_fork=can_fork)
+        token = CURRENT_REQUEST.set(operation)
+        try:
+            response = await self._run_django(perform, request)
+            operation.response.start(response.status_code, response.items())
+            if self._operations.is_watching and not response.streaming:
+                operation.response.add_body(response.content)
+            return response
+        finally:
+            CURRENT_REQUEST.reset(token)
+            await self._operations.end_request(operation)
+
+    async def _run_django(self, perform: Method, request: Any) -> Any:
+        await self._enter_framework(partial(_django_route, request.path_info))
+        response = await perform()
+        queued = getattr(getattr(request, "_messages", None), "_queued_messages", ())
+        self._note_flashed(" ".join(message.level_tag for message in queued))
+        return response
+
+    def hook_flask(self, module: ModuleType) -> None:
+        """Hook `flask.app`."""
+
+        async def enter(perform: Method, application: Any, environ: dict[str, Any], *_args: object) -> Any:
+            await self._enter_framework(partial(_flask_route, application, environ))
+            return await perform()
+
+        async def note_flashes(perform: Method, *_args: object) -> Any:
+            # Reading the session through its own methods would add a Vary header.
+            session = sys.modules["flask"].session._get_current_object()  # noqa: SLF001
+            self._note_flashed(repr(dict.get(session, "_flashes")) if isinstance(session, dict) else "")
+            return await perform()
+
+        _around(module.Flask, "wsgi_app", enter)
+        _around(module.Flask, "dispatch_request", self._run_view)
+        _around(module.Flask, "process_response", note_flashes)
+
+    def _note_flashed(self, text: str) -> None:
+        if (request := CURRENT_REQUEST.get()) is not None:
+            request.response.flashed = text
+
+    def hook_asgi_framework(self, application_type: type) -> None:
+        """Hook the application class of Starlette or Litestar."""
+
+        async def enter(
+            perform: Method, application: object = None, scope: Any = None, *_args: object
+        ) -> Any:
+            await self._enter_framework(partial(_starlette_route, application, scope))
+            return await perform()
+
+        _around(application_type, "__call__", enter)
+
+    def hook_asgi_route(self, route_type: type) -> None:
+        """Hook the class whose method `handle` runs a view."""
+
+        async def handle(perform: Method, _route: object, scope: Any = None, *_args: object) -> Any:
+            return await self._run_view(perform, route=_route_from_parameters(scope) if scope else None)
+
+        if "handle" in vars(route_type):
+            _around(route_type, "handle", handle)
+
+    def hook_background_tasks(self, module: ModuleType) -> None:
+        """Hook the tasks that Starlette and Litestar run after the response."""
+        _around(module.BackgroundTask, "__call__", self._run_background_task)
+        _around(module.BackgroundTasks, "__call__", self._run_background_task)
+
+
+def _django_route(path: str) -> str:
+    route = sys.modules["django.urls"].resolve(path).route
+    return "/" + re.sub(r"\(\?P(<\w+>)[^)]*\)", r"\1", route).strip("^$")
+
+
+def _flask_route(application: Any, environ: dict[str, Any]) -> str:
+    rule, _ = application.url_map.bind_to_environ(environ).match(return_rule=True)
+    return str(rule.rule)
+
+
+def _starlette_route(application: Any, scope: dict[str, Any]) -> str | None:
+    """Return the route if the application has it directly, and not in a router that it includes."""
+    for route in application.routes:
+        if scope["method"] in (getattr(route, "methods", None) or ()) and route.path_regex.match(
+            scope["path"]
+        ):
+            return str(route.path)
+    return None
+
+
+def _route_from_parameters(scope: dict[str, Any]) -> str | None:
+    """Put the name of each parameter in the place of its value. Routers disagree on where they keep prefixes."""
+    route, position = scope["path"] + "/", 0
+    for name, value in scope.get("path_params", {}).items():
+        position = route.find(f"/{value}/", position)
+        if position < 0:
+            return None
+        route = f"{route[:position]}/{{{name}}}{route[position + len(str(value)) + 1 :]}"
+        position += 1
+    return str(route[:-1])

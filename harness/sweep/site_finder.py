@@ -1,0 +1,128 @@
+"""Decides which requests of a run share a call site, and so get one fault between them.
+
+The same line of a shared helper can be handled well by one endpoint and badly by another, so a site in a view
+belongs to its endpoint. To make up for that, SQL reads whose errors take the same path are one site.
+"""
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+
+from cutheal.harness.sweep.call_sites import (
+    SITE_KEY_LENGTH,
+    Location,
+    call_site,
+    is_preparation,
+    is_sent_by_test,
+    project_callers,
+    server_of,
+    stable_key,
+)
+from cutheal.harness.sweep.error_handlers import guards_at
+from cutheal.harness.sweep.messages import BODY, Phase
+from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.sweep.results import CallSite
+from cutheal.harness.sweep.runs import Operation, SentRequest
+
+
+@dataclass(frozen=True)
+class _Origin:
+    """What is the same for all requests with one stack and one label.
+
+    Attributes:
+        callers: Identifies all of the project's frames.
+        guards: Identifies the `try` and `with` blocks around them.
+
+    """
+
+    site: CallSite
+    callers: str
+    guards: str
+    entry_point: str
+
+
+@dataclass
+class _Progress:
+    """How far an operation has got. `writes` has the places that have sent one."""
+
+    writes: set[str] = field(default_factory=set)
+    has_uncommitted_write: bool = False
+
+
+class SiteFinder:
+    """Gives each request its call site. It keeps what it has learned about stacks from run to run."""
+
+    def __init__(self) -> None:
+        self._origins: dict[object, _Origin | None] = {}
+        self._progress: dict[Operation, _Progress] = defaultdict(_Progress)
+
+    def start_run(self) -> None:
+        """Forget the operations of the last run."""
+        self._progress.clear()
+
+    def assign(self, request: SentRequest) -> None:
+        """Set the site and the keys of the next request, unless it gets no faults."""
+        record, operation = request.record, request.operation
+        is_in_body = operation.number == BODY
+        key = (id(request.stack), record.label, request.effect, record.connection.server, is_in_body)
+        if key not in self._origins:
+            self._origins[key] = _origin_of(request)
+        if (origin := self._origins[key]) is None:
+            return
+        base = origin.site
+        parts = self._identity(request, origin)
+        site_key = stable_key(base.server.protocol, *parts, length=SITE_KEY_LENGTH) if parts else base.key
+        request.site = CallSite(site_key, base.server, base.label, base.frames, operation.endpoint)
+        request.place_key = base.key
+        request.fault_key = (
+            site_key if is_in_body else stable_key(site_key, operation.number, length=SITE_KEY_LENGTH)
+        )
+
+    def _identity(self, request: SentRequest, origin: _Origin) -> tuple[object, ...]:
+        """Return what identifies a request's site, or nothing if that is only the place of its call."""
+        record, operation = request.record, request.operation
+        is_in_body = operation.number == BODY
+        if not is_in_body and request.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW):
+            return ()
+        progress = self._progress[operation]
+        is_sql = record.protocol in SQL_PROTOCOLS
+        is_write = progress.has_uncommitted_write if request.is_commit and is_sql else request.may_change_data
+        if is_sql:
+            progress.has_uncommitted_write = not request.is_commit and (
+                progress.has_uncommitted_write or is_write
+            )
+        if is_sql and not is_write and origin.entry_point and is_in_body:
+            return "read", origin.entry_point, origin.guards, bool(progress.writes)
+        if is_sql and not is_write and not is_in_body:
+            return "read", operation.endpoint, request.phase, origin.guards, len(progress.writes)
+        place = f"{origin.site.key} {origin.callers}"
+        # A fault at the first write of a loop leaves nothing behind, and one at the second does.
+        is_repeated = is_write and place in progress.writes
+        if is_write:
+            progress.writes.add(place)
+        return () if is_in_body else (operation.endpoint, place, is_repeated)
+
+
+def _origin_of(request: SentRequest) -> _Origin | None:
+    record, stack = request.record, request.stack
+    is_in_body = request.operation.number == BODY
+    if request.effect <= CommandEffect.HANDSHAKE or (is_in_body and is_sent_by_test(stack)):
+        return None
+    if is_preparation(stack, record.commands, is_in_body=is_in_body):
+        return None
+    site = call_site(server_of(record.protocol, record.connection.server), record.label, stack)
+    callers = project_callers(stack)
+    return _Origin(
+        site,
+        callers=stable_key(*(caller.identity for caller in callers)),
+        guards=stable_key(*map(_guard_identity, filter(_is_guarded, callers))),
+        entry_point=f"{callers[-1].frame.path}::{callers[-1].frame.function}" if callers else "",
+    )
+
+
+def _is_guarded(location: Location) -> bool:
+    return bool(guards_at(location.filename, location.frame.line))
+
+
+def _guard_identity(location: Location) -> str:
+    frame = location.frame
+    return f"{frame.path}::{frame.function}::{guards_at(location.filename, frame.line)[0].position}"
