@@ -16,19 +16,54 @@ from tests.sweep.servers import running_redis
 pytestmark = [pytest.mark.slow, pytest.mark.takes_long]
 
 GUIDE = DOCS / "guides/sweep.md"
-MODULE, TEST, FIX, REGRESSION_TEST, RESET_HOOK = examples(GUIDE, "py")
+MODELS, VIEWS, TESTS, FIXED_VIEW, REGRESSION_TEST, STOCK, STOCK_TEST, FIXED_STOCK, RESET_HOOK = examples(
+    GUIDE, "py"
+)
+(INI,) = examples(GUIDE, "ini")
 SWEEP, ACCEPT, SWEEP_IN_CI = (commands.splitlines()[0] for commands in examples(GUIDE, "sh"))
 RUN_LIMIT_REAL_S = 300
 
+SETTINGS = """
+INSTALLED_APPS = ["shop"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
+DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
+ROOT_URLCONF = "mysite.urls"
+SECRET_KEY = "for tests"
+"""
+URLS = """
+from django.urls import path
+from shop.views import place_order
+
+urlpatterns = [path("orders", place_order)]
+"""
+DJANGO_CONFTEST = """
+import os, django, pytest
+from django.test import utils
+
+def pytest_addoption(parser):
+    parser.addini("DJANGO_SETTINGS_MODULE", "")
+
+def pytest_configure(config):
+    os.environ["DJANGO_SETTINGS_MODULE"] = config.getini("DJANGO_SETTINGS_MODULE")
+    django.setup()
+
+@pytest.fixture(scope="session", autouse=True)
+def database():
+    utils.setup_test_environment()
+    utils.setup_databases(verbosity=0, interactive=False)
+"""
+"""Does the work of pytest-django, which the test extra does not include."""
+
 
 class Reader:
-    """A reader of the guide, with a directory and a Redis server on a free port."""
+    """A reader of the guide, with a directory and the port that takes the place of Redis' default."""
 
-    def __init__(self, directory: Path, port: int) -> None:
+    def __init__(self, directory: Path, port: int = 6379) -> None:
         self.directory = directory
         self._port = port
 
     def save(self, name: str, code: str) -> None:
+        (self.directory / name).parent.mkdir(exist_ok=True)
         (self.directory / name).write_text(code.replace("6379", str(self._port)))
 
     def run(self, command: str, *, exit_code: int) -> str:
@@ -49,11 +84,30 @@ class Reader:
 
 
 @pytest.fixture
+def django_reader(tmp_path: Path) -> Reader:
+    pytest.importorskip("django")
+    files = {
+        "pytest.ini": INI,
+        "conftest.py": DJANGO_CONFTEST,
+        "mysite/settings.py": SETTINGS,
+        "mysite/urls.py": URLS,
+        "shop/__init__.py": "",
+        "shop/models.py": MODELS,
+        "shop/views.py": VIEWS,
+        "shop/tests.py": TESTS,
+    }
+    reader = Reader(tmp_path)
+    for name, code in files.items():
+        reader.save(name, code)
+    return reader
+
+
+@pytest.fixture
 def reader(tmp_path: Path) -> Iterator[Reader]:
     with running_redis() as port:
         reader = Reader(tmp_path, port)
-        reader.save("stock.py", MODULE)
-        reader.save("test_stock.py", TEST)
+        reader.save("stock.py", STOCK)
+        reader.save("test_stock.py", STOCK_TEST)
         yield reader
 
 
@@ -62,27 +116,45 @@ def stable_lines(output: str) -> list[str]:
     return re.sub(r"(?<= in )\d+(?= s$)|(?<=retry\.py:)\d+", "N", output, flags=re.MULTILINE).splitlines()
 
 
-def test_the_sweep_prints_what_the_pages_show_and_its_command_reproduces_the_bug(reader: Reader) -> None:
+def missing_lines(page: Path, heading: str, output: str) -> list[str]:
+    """Return the lines of a page's example of a finding that are not in the real output."""
+    (shown,) = [text for text in examples(page, "text") if heading in text]
+    return [line for line in stable_lines(shown) if line not in stable_lines(output)]
+
+
+def test_the_sweep_prints_what_the_pages_show_and_its_command_reproduces_the_bug(
+    django_reader: Reader,
+) -> None:
+    output = django_reader.run(SWEEP, exit_code=1)
+    for page in (GUIDE, ROOT / "README.md"):
+        assert missing_lines(page, "PARTIAL WRITE", output) == []
+    (reproduce,) = re.findall(r"reproduce: (.*)", output)
+    assert "OperationalError" in django_reader.run(reproduce, exit_code=1)
+
+
+def test_the_regression_test_fails_until_the_fix_and_then_the_sweep_passes(django_reader: Reader) -> None:
+    django_reader.save("shop/tests.py", TESTS + REGRESSION_TEST)
+    output = django_reader.run("pytest", exit_code=1)
+    assert "1 failed, 1 passed" in output
+    assert "partial write" in output.lower()
+    django_reader.save("shop/views.py", VIEWS + FIXED_VIEW)
+    assert "2 passed" in django_reader.run("pytest", exit_code=0)
+    django_reader.run(SWEEP, exit_code=0)
+
+
+def test_the_unsafe_retry_is_reported_as_the_guide_shows_until_it_is_fixed(reader: Reader) -> None:
     output = reader.run(SWEEP, exit_code=1)
-    for path in (GUIDE, ROOT / "README.md"):
-        (shown,) = [text for text in examples(path, "text") if "UNSAFE RETRY" in text]
-        assert [line for line in stable_lines(shown) if line not in stable_lines(output)] == []
+    assert missing_lines(GUIDE, "UNSAFE RETRY", output) == []
     (reproduce,) = re.findall(r"reproduce: (.*)", output)
     assert "assert 2 == 1" in reader.run(reproduce, exit_code=1)
-
-
-def test_the_regression_test_fails_until_the_fix_and_then_the_sweep_passes(reader: Reader) -> None:
-    reader.save("test_stock.py", TEST + REGRESSION_TEST)
-    assert "1 failed, 1 passed" in reader.run("pytest", exit_code=1)
-    reader.save("stock.py", MODULE + FIX)
-    assert "2 passed" in reader.run("pytest", exit_code=0)
+    reader.save("stock.py", STOCK + FIXED_STOCK)
     reader.save("conftest.py", RESET_HOOK)
     reader.run(SWEEP, exit_code=0)
 
 
 def test_an_accepted_finding_survives_an_edit_and_no_report_has_request_data(reader: Reader) -> None:
     reader.run(ACCEPT, exit_code=0)
-    reader.save("stock.py", f"# Every line moves.\n{MODULE}")
+    reader.save("stock.py", f"# Every line moves.\n{STOCK}")
     output = reader.run(f"{SWEEP_IN_CI} -v", exit_code=0)
     names = ("cutheal-accepted.toml", "sweep.xml", "sweep.json", "sweep.html")
     for text in (output, *((reader.directory / name).read_text() for name in names)):
