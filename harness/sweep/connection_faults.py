@@ -1,4 +1,4 @@
-"""The faults that concern a whole connection: closing the idle ones, and ending the silence of a half-open one."""
+"""The faults of whole connections: closing the idle ones, and ending the silence of a half-open one."""
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.sweep.fault_selector import FaultSelector

@@ -79,7 +79,7 @@ def inject_resets(inject: Callable[[FaultKind], Run], after_each: Callable[[Run]
         return Evidence()
     evidence = Evidence([lost_request], after_each(lost_request))
     # The client cannot tell the two faults apart. If it gave up, it would do the same again.
-    if lost_request.faulted.may_change_data and not _has_given_up(lost_request):
+    if lost_request.faulted.may_be_unsafe_to_repeat and not _has_given_up(lost_request):
         lost_reply = inject(FaultKind.LOSE_REPLY)
         evidence.runs.insert(0, lost_reply)
         evidence.suspects += [
@@ -95,7 +95,7 @@ def _has_given_up(run: Run) -> bool:
     if operation.number == BODY or operation.response is None:
         return run.has_failed and not any(request.site for request in run.after_fault)
     later = [request for request in run.after_fault if request.operation is operation]
-    return operation.response.status >= 500 and not any(request.may_change_data for request in later)
+    return operation.response.status >= 500 and not any(request.may_be_unsafe_to_repeat for request in later)
 
 
 class SiteExperiments:
@@ -132,9 +132,9 @@ class SiteExperiments:
         """The last runs without a fault."""
         return self._test.controls
 
-    def try_resets(self) -> None:
-        """Lose the request, and then its reply."""
-        self._confirm(self._reset_evidence)
+    def try_resets(self, seen_in_forks: Sequence[Suspect] = ()) -> None:
+        """Lose the request, and then its reply. What a fork has shown needs to appear only once more."""
+        self._confirm(self._reset_evidence, seen_in_forks)
 
     def try_silence(self) -> None:
         """Leave the connection half-open, and deliver the reply late if the client keeps the connection."""
@@ -167,12 +167,13 @@ class SiteExperiments:
         request = control.first_with(self._candidate.fault_key)
         return request.record.connection.server if request else self._candidate.site.server.address
 
-    def _confirm(self, experiment: Callable[[Run], Evidence]) -> None:
+    def _confirm(self, experiment: Callable[[Run], Evidence], seen_before: Sequence[Suspect] = ()) -> None:
         evidence = experiment(self._test.control(may_be_old=True))
         suspects = self._new(evidence.all_suspects(self._test.controls, self._housekeeping))
         try:
             suspects = standing = self._new(evidence.checked(self._test, self._housekeeping))
-            for _ in range(CONFIRMATIONS):
+            is_repetition = all(any(_agree(suspect, old) for old in seen_before) for suspect in suspects)
+            for _ in range(0 if is_repetition else CONFIRMATIONS):
                 repeated = (
                     experiment(self._test.control()).checked(self._test, self._housekeeping)
                     if standing

@@ -11,6 +11,7 @@ from rich.console import Console
 from cutheal.clock import monotonic
 from cutheal.harness.sweep.call_sites import Project
 from cutheal.harness.sweep.checks.blind_spots import blind_spots
+from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.experiments import SiteExperiments
 from cutheal.harness.sweep.findings import FindingList, FindingWriter
 from cutheal.harness.sweep.plan import Candidate, Occasion, Plan, PlannedSite
@@ -144,7 +145,7 @@ class FaultPhase:
             if result and not result.needs_assertions and all(map(self.findings.is_known, result.suspects)):
                 self._note_status(site, site.candidates[0], SiteStatus.TRIED, result.faults)
             else:
-                self._try_site(worker, site)
+                self._try_site(worker, site, result.suspects if result else ())
 
     def _fork_points(self, occasion: Occasion) -> list[int]:
         if self._settings.is_deep or occasion in self._unforkable:  # Recovery shows only in a whole process.
@@ -173,9 +174,9 @@ class FaultPhase:
                 return screened
         return {}
 
-    def _try_site(self, worker: Worker, planned: PlannedSite) -> None:
+    def _try_site(self, worker: Worker, planned: PlannedSite, suspects: Sequence[Suspect]) -> None:
         for candidate in planned.candidates:
-            if not self._has_time() or self._try_with(worker, planned, candidate):
+            if not self._has_time() or self._try_with(worker, planned, candidate, suspects):
                 return
 
     def _try_first_use(self, worker: Worker, planned: PlannedSite) -> None:
@@ -183,16 +184,22 @@ class FaultPhase:
             self._try_with(worker, planned, planned.candidates[0], needs_new_process=True)
 
     def _try_with(
-        self, worker: Worker, planned: PlannedSite, candidate: Candidate, *, needs_new_process: bool = False
+        self,
+        worker: Worker,
+        planned: PlannedSite,
+        candidate: Candidate,
+        suspects: Sequence[Suspect] = (),
+        *,
+        needs_new_process: bool = False,
     ) -> bool:
-        """Try a call site with one test, and return whether a fault fired."""
+        """Try a call site with one test, and return whether a fault fired. `suspects` are from forks."""
         status = SiteStatus.NOT_REACHED
         with self._experiments(
             worker, planned, candidate, needs_new_process=needs_new_process
         ) as experiments:
             outcome = experiments.outcome
             try:
-                experiments.try_resets()
+                experiments.try_resets(suspects)
                 if outcome.faults and self._wants_silence(planned):
                     with suppress(NotRepeatable):
                         experiments.try_silence()

@@ -207,7 +207,7 @@ def _earlier_keys(suspect: Suspect) -> set[str]:
 
 
 def _cause_of(suspect: Suspect, site: CallSite) -> tuple[Frame | None, str, str | None]:
-    """Return a finding's cause as a frame, as a name that all findings with that cause share, and in words."""
+    """Return a finding's cause as a frame, as a name that its other findings share, and in words."""
     family = _family(suspect)
     cause = suspect.cause.frame if suspect.cause else next(iter(site.frames), None)
     if family in (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY):

@@ -87,7 +87,7 @@ class BodyChanged(msgspec.Struct, frozen=True, tag=True):
 
 
 class Phase(StrEnum):
-    """The part of an application that is handling a request. In an unknown framework, all of it is the view."""
+    """The part of an application that has a request. In an unknown framework, all of it is the view."""
 
     BEFORE_VIEW = "before view"
     VIEW = "view"

@@ -1,4 +1,4 @@
-"""Collects the call sites of the reference run, and chooses a test for each and the order in which to try it."""
+"""Collects the call sites of the reference run, and chooses a test and a turn for each."""
 
 import math
 from collections import Counter, defaultdict

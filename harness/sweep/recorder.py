@@ -130,7 +130,7 @@ class Recorder:
     # ---- operations ----
 
     def _start_request(self, event: messages.RequestStarted) -> bool:
-        """Return False if the project's code is the caller, so that the application stands in for a service."""
+        """Return False if the project is the caller, so that the application stands in for a service."""
         if any(_awaits_server(request) for request in self.run.requests[-AWAITED_REQUESTS_MAX:]):
             return False
         if self._web_request is None:

@@ -232,7 +232,7 @@ class FindingGroup(msgspec.Struct, frozen=True):
     Attributes:
         key: Identifies the cause. It survives unrelated edits.
         kind: The most serious kind among the findings.
-        cause: The frame that has to change, which may be in a library. If that is unknown, it is the call site.
+        cause: The frame that has to change, which may be in a library, or else the call site.
         findings: At least one, with the best example first.
         summary: The cause in words, if it is not in one function.
 

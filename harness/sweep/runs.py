@@ -71,7 +71,7 @@ class Operation:
 
 
 def _identity_of_message(protocol: WireProtocol, command: Command) -> object:
-    """Return a value that is equal for two messages of which a server applies only one, or None for others."""
+    """Return a value that is equal for messages of which a server applies only one, or None for others."""
     if protocol is WireProtocol.REDIS and command.verb in _MESSAGE_VERBS:
         return object()
     if protocol is not WireProtocol.HTTP or command.effect is not CommandEffect.WRITE:
@@ -121,6 +121,18 @@ class SentRequest:
     def may_change_data(self) -> bool:
         """Whether it can matter to the server if it is executed."""
         return self.effect > CommandEffect.READ or self.is_commit
+
+    @property
+    def called_functions(self) -> tuple[bytes, ...]:
+        """The functions that it calls, if it is a query to an SQL server. Only their effect shows a write."""
+        if self.record.protocol not in (WireProtocol.POSTGRESQL, WireProtocol.MYSQL):
+            return ()
+        return tuple(name for command in self.record.commands for name in command.arguments)
+
+    @property
+    def may_be_unsafe_to_repeat(self) -> bool:
+        """Whether it is worth finding out what a lost reply does."""
+        return self.may_change_data or bool(self.called_functions)
 
 
 @dataclass(eq=False)

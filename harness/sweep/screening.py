@@ -41,7 +41,7 @@ def screen(
     housekeeping: Collection[str],
     has_time: Callable[[], bool],
 ) -> dict[PlannedSite, Screened]:
-    """Return what the faults do at each site that a fork reaches, or nothing if the forks affect each other."""
+    """Return what the faults do at each site that a fork reaches, or nothing if forks affect each other."""
     first_control = forks.control()
     screened = {}
     for planned in sites:

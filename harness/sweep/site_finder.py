@@ -91,9 +91,16 @@ class SiteFinder:
                 progress.has_uncommitted_write or is_write
             )
         if is_sql and not is_write and origin.entry_point and is_in_body:
-            return "read", origin.entry_point, origin.guards, bool(progress.writes)
+            return "read", origin.entry_point, origin.guards, bool(progress.writes), *request.called_functions
         if is_sql and not is_write and not is_in_body:
-            return "read", operation.endpoint, request.phase, origin.guards, len(progress.writes)
+            return (
+                "read",
+                operation.endpoint,
+                request.phase,
+                origin.guards,
+                len(progress.writes),
+                *request.called_functions,
+            )
         place = f"{origin.site.key} {origin.callers}"
         # A fault at the first write of a loop leaves nothing behind, and one at the second does.
         is_repeated = is_write and place in progress.writes

@@ -111,7 +111,7 @@ class _Check:
         return Suspect(FindingKind.DUPLICATE_WRITE, self.run, explanation, repeat, retrier, self.control)
 
     def _leftover(self, comparison: Comparison) -> Effect:
-        """A test that deletes what it has created has no effect at all, and a duplicate is all that remains."""
+        """A test that deletes what it has created has no effect, so a duplicate is all that remains."""
         if self.operation.number != BODY or not self.run.has_passed:
             return Effect()
         usual_labels = _labels(self.control.writes())
@@ -197,8 +197,9 @@ class _Check:
             return None
         cause = catching_frame(self.faulted)
         caught = f", and {place_of(cause)} caught the error" if cause else ""
+        not_done = describe(missing, has_happened=False)
         explanation = (
-            f"{self.control.endpoint} responded with {response.status} as usual, but {describe(missing, has_happened=False)}",
+            f"{self.control.endpoint} responded with {response.status} as usual, but {not_done}",
             f"{describe_fault(self.run)}{caught}",
         )
         return self._suspect(FindingKind.LOST_WRITE, explanation, cause)

@@ -66,7 +66,8 @@ def fails_open(
     if not ((was_denied and is_accepted) or (new_writes and has_other_response)):
         return None
     explanation = (
-        f"{describe_fault(run)}, and {control.endpoint} responded with {response.status} instead of {usual.status}",
+        f"{describe_fault(run)}, and {control.endpoint} responded with {response.status} "
+        f"instead of {usual.status}",
         "it accepted a request that it refuses without the fault" + (f": {new_writes}" if new_writes else ""),
     )
     return Suspect(

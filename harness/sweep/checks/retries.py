@@ -71,7 +71,7 @@ def find_repeated_write(run: Run, control: Operation) -> SentRequest | None:
     earlier = [
         request
         for request in operation.requests[: position + 1]
-        if request.site and request.may_change_data and request.record.is_delivered
+        if request.site and request.may_be_unsafe_to_repeat and request.record.is_delivered
     ]
     places, digests = (
         {request.place_key for request in earlier},
@@ -98,7 +98,8 @@ def _statement(request: SentRequest) -> str:
 
 
 def _count_labels(operation: Operation) -> Counter[str]:
-    return Counter(_statement(request) for request in operation.writes() if request.record.is_delivered)
+    delivered = (request for request in operation.requests if request.record.is_delivered)
+    return Counter(_statement(request) for request in delivered if request.may_be_unsafe_to_repeat)
 
 
 def describe_retry(run: Run, repeat: SentRequest, retrier: Location | None) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 
 import msgspec
 
@@ -9,6 +10,8 @@ from cutheal.harness.sweep.call_sites import Location, Owner, project_callers
 from cutheal.harness.sweep.error_handlers import guards_at
 from cutheal.harness.sweep.results import FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+
+_VIEW_CALLERS = ("BaseHandler._get_response", "Flask.full_dispatch_request", "run_endpoint_function")
 
 FAULT_PHRASES = {
     FaultKind.LOSE_REQUEST: "was lost",
@@ -72,10 +75,16 @@ def enclosing_frame(requests: Sequence[SentRequest]) -> Location | None:
     """Return the project's innermost invocation that sent all of these requests, at the first of them."""
     first, *others = requests
     shared = set(first.record.call_ids).intersection(*(other.record.call_ids for other in others)) - {0}
-    frames = zip(first.stack, first.record.call_ids, strict=False)
+    in_view = takewhile(lambda location: not _calls_view(location), first.stack)
+    frames = zip(in_view, first.record.call_ids, strict=False)
     return next(
         (frame for frame, call_id in frames if call_id in shared and frame.owner is Owner.PROJECT), None
     )
+
+
+def _calls_view(location: Location) -> bool:
+    """Whatever lies beyond this frame is middleware."""
+    return location.owner is Owner.LIBRARY and location.frame.function in _VIEW_CALLERS
 
 
 def catching_frame(request: SentRequest) -> Location | None:

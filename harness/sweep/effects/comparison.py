@@ -9,7 +9,7 @@ from cutheal.harness.sweep.effects.changes import AMOUNT_SCALE, Action, Change, 
 
 PHRASES_MAX = 3
 
-_TYPE_NAMES = {"zset": "sorted set", "ReJSON-RL": "document"}
+_TYPE_NAMES = {"string": "key", "zset": "sorted set", "ReJSON-RL": "document"}
 
 
 @dataclass(frozen=True)
@@ -102,14 +102,16 @@ def _describe_count(change: Change, count: int, *, has_happened: bool) -> str:
     verb = f"{'was' if count == 1 else 'were'} {negation}"
     is_insert = change.action is Action.INSERT
     if change.store is Store.SQL:
-        return f"{pluralize(count, 'row')} {verb}{'inserted into' if is_insert else 'deleted from'} {change.target}"
+        what = "inserted into" if is_insert else "deleted from"
+        return f"{pluralize(count, 'row')} {verb}{what} {change.target}"
     if change.target == "string":
         return f"{pluralize(count, f'{change.store} key')} {verb}{'set' if is_insert else 'deleted'}"
-    return f"{pluralize(count, 'element')} {verb}{'added to' if is_insert else 'removed from'} {_key_phrase(change)}"
+    what = "added to" if is_insert else "removed from"
+    return f"{pluralize(count, 'element')} {verb}{what} {_key_phrase(change)}"
 
 
 def _key_phrase(change: Change) -> str:
-    return f"a {change.store} {'key' if change.target == 'string' else _TYPE_NAMES.get(change.target, change.target)}"
+    return f"a {change.store} {_TYPE_NAMES.get(change.target, change.target)}"
 
 
 def _join(phrases: Iterable[str], separator: str) -> str:

@@ -31,7 +31,8 @@ _COLUMNS = {
         SELECT n.nspname::text, t.relname::text, c.attname::text, c.atttypid::regtype::text,
             EXISTS (SELECT FROM pg_index i
                 WHERE i.indrelid = t.oid AND i.indisprimary AND c.attnum = ANY (i.indkey))::int
-        FROM pg_class t JOIN pg_namespace n ON n.oid = t.relnamespace JOIN pg_attribute c ON c.attrelid = t.oid
+        FROM pg_class t JOIN pg_namespace n ON n.oid = t.relnamespace
+            JOIN pg_attribute c ON c.attrelid = t.oid
         WHERE t.relkind IN ('r', 'p') AND NOT t.relispartition AND t.relpersistence <> 't'
             AND n.nspname NOT IN ('pg_catalog', 'information_schema') AND c.attnum > 0 AND NOT c.attisdropped
             AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(t.oid, 'SELECT')

@@ -48,8 +48,8 @@ class Command(NamedTuple):
         target: The table of an SQL statement, or an HTTP path with `{id}` in place of each identifier.
         digest: Equal for two commands with the same verb and arguments. HTTP headers and the names of
             prepared statements do not count. Digests are comparable only within one process.
-        arguments: The first arguments of a Redis command, the key of a memcached command, or the
-            idempotency key of an HTTP request. They may be secret, so no report contains them.
+        arguments: The first arguments of a Redis command, the key of a memcached command, the functions that
+            an SQL query calls, or the idempotency key of an HTTP request. No report contains them.
     """
 
     verb: str
@@ -57,6 +57,10 @@ class Command(NamedTuple):
     effect: CommandEffect
     digest: bytes
     arguments: tuple[bytes, ...] = ()
+
+    def __repr__(self) -> str:
+        """Leave out the arguments, so that a traceback with local variables cannot show a password."""
+        return f"Command({self.verb!r}, {self.target!r}, {self.effect!r}, {self.digest!r})"
 
     @property
     def label(self) -> str:

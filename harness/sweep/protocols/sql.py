@@ -44,6 +44,11 @@ _PURE_FUNCTIONS = frozenset(
     )
 )
 
+_ANY_CALL = re.compile(r"\b([a-z_]\w*)\(")
+_KEYWORDS_BEFORE_PARENTHESES = frozenset(
+    ("in", "any", "all", "and", "or", "not", "as", "over", "filter", "values")
+)
+
 _VERBS_BY_EFFECT = {
     CommandEffect.CONTROL: """
         BEGIN START COMMIT END ROLLBACK ABORT SAVEPOINT RELEASE SET RESET DISCARD PREPARE DEALLOCATE USE LOCK
@@ -70,7 +75,10 @@ def sql_commands(sql: bytes, digest: bytes, *, is_mysql: bool) -> list[Command]:
         verb, table, effect = _classify(statement)
         if is_cut_off and index == len(statements) - 1:
             effect = max(effect, CommandEffect.UNKNOWN)  # Further statements may follow.
-        commands.append(Command(verb, table, effect, new_hasher(b"%d:%b" % (index, digest)).digest()))
+        functions = _called_functions(statement) if effect is CommandEffect.READ else ()
+        commands.append(
+            Command(verb, table, effect, new_hasher(b"%d:%b" % (index, digest)).digest(), functions)
+        )
     return commands or [Command("EMPTY", None, CommandEffect.CONTROL, digest)]
 
 
@@ -82,6 +90,12 @@ def with_parameters(statement: Command, parameters_digest: bytes) -> Command:
 def preparation_of(statement: Command) -> Command:
     """Return the command that only prepares a statement."""
     return Command("PREPARE", statement.target, CommandEffect.CONTROL, statement.digest)
+
+
+def _called_functions(statement: str) -> tuple[bytes, ...]:
+    """Return the functions in a query that the project may have defined, and that may therefore write."""
+    names = set(_ANY_CALL.findall(statement)) - _PURE_FUNCTIONS - _KEYWORDS_BEFORE_PARENTHESES
+    return tuple(name.encode() for name in sorted(names))
 
 
 def _classify(statement: str) -> tuple[str, str | None, CommandEffect]:
