@@ -11,6 +11,7 @@ projects that treat warnings as errors.
 - `result_fields` has the old field names of checker results.
 - `interfaces` has the old commands and routes, and `error_names` the names of exceptions in JSON.
 - `names` has the old names that `cutheal` itself exports.
+- `sweep_keys` has the keys that a sweep's call sites and findings had in release 0.8.
 - `programs` has `ForeignProgram`, and `own_host` the old name of `netns=`.
 """
 
