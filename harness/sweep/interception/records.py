@@ -81,7 +81,7 @@ class ConnectionRecord:
     opened_ns: int
     protocol: WireProtocol = WireProtocol.UNKNOWN
     first_protocol: WireProtocol | None = None
-    handshake: dict[str, tuple[bytes, ...]] = field(default_factory=dict)
+    handshake: dict[str, tuple[bytes, ...]] = field(default_factory=dict, repr=False)
     is_idle: bool = True
     is_in_transaction: bool = False
 

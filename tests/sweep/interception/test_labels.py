@@ -4,6 +4,7 @@ import tracemalloc
 
 import pytest
 
+from cutheal.harness.sweep.effects.key_value_stores import RedisCommands
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import RequestFault
 from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
@@ -58,20 +59,33 @@ def test_redis(clients, redis_port, version):
     """
     requests = clients.requests_of(source, PORT=redis_port, VERSION=version)
     assert [summary(request) for request in requests if request.label != "UNWATCH"] == [
-        "HSET: idempotent_write",
-        "HGETALL: read",
-        "LPOP: non_idempotent_write empty",
-        "MULTI+INCRBY+EXPIRE+EXEC: non_idempotent_write",
-        "GET+ZADD: non_idempotent_write",
+        "HSET: unknown",
+        "HGETALL: unknown",
+        "LPOP: unknown empty",
+        "MULTI+INCRBY+EXPIRE+EXEC: unknown",
+        "GET+ZADD: unknown",
         "EVALSHA: unknown error",
         "WATCH: control",
-        "DEL: idempotent_write",
-        "MULTI+INCRBY+EXEC: non_idempotent_write empty",
+        "DEL: unknown",
+        "MULTI+INCRBY+EXEC: unknown empty",
         "SUBSCRIBE: control",
-        "PUBLISH: non_idempotent_write",
+        "PUBLISH: unknown",
         "PING: control",
     ]
     assert [server.protocol for server in clients.interceptor.servers()] == [WireProtocol.REDIS]
+
+
+def test_the_redis_server_says_which_commands_write(clients, redis_port):
+    source = """
+        import redis
+        client = redis.Redis(port=PORT)
+        client.hgetall("hash")
+        client.lpop("missing")
+        client.pipeline().get("n").incr("n").execute()
+        client.eval("return 1", 0)
+    """
+    effects = map(RedisCommands().effect_of, clients.requests_of(source, PORT=redis_port))
+    assert [effect.name.lower() for effect in effects] == ["read", "write", "write", "unknown"]
 
 
 def test_postgresql_with_psycopg(clients, postgresql_url):
@@ -92,8 +106,8 @@ def test_postgresql_with_psycopg(clients, postgresql_url):
     """
     assert list(map(summary, clients.requests_of(source, URL=postgresql_url))) == [
         "BEGIN: control in_transaction",
-        "CREATE+INSERT stock: non_idempotent_write in_transaction",
-        "UPDATE stock: non_idempotent_write empty in_transaction",
+        "CREATE+INSERT stock: write in_transaction",
+        "UPDATE stock: write empty in_transaction",
         "COMMIT: control",
         "BEGIN: control in_transaction",
         "SELECT: read error in_transaction",
@@ -123,7 +137,7 @@ def test_postgresql_with_asyncpg_which_prepares_without_a_sync(clients, postgres
     assert list(map(summary, requests)) == [
         "PREPARE missing: control error",
         "PREPARE visits: control",
-        "INSERT visits: non_idempotent_write",
+        "INSERT visits: write",
     ]
     first, second, third = (command.digest for command in requests[-1].commands)
     assert first == third != second
@@ -164,11 +178,11 @@ def test_mysql(clients, mariadb_port):
     """
     requests = clients.requests_of(source, PORT=mariadb_port)
     assert [summary(request) for request in requests if request.label != "SET"] == [
-        "CREATE: idempotent_write",
+        "CREATE: write",
         "BEGIN: control in_transaction",
-        "INSERT stock: non_idempotent_write in_transaction",
+        "INSERT stock: write in_transaction",
         "SELECT stock: read in_transaction",
-        "DELETE stock: idempotent_write empty in_transaction",
+        "DELETE stock: write empty in_transaction",
         "COMMIT: control",
         "SELECT missing: read error",
         "PING: control",
@@ -215,8 +229,8 @@ def test_http(clients, api):
     """
     requests = clients.requests_of(source, PORT=api.server_port)
     assert list(map(summary, requests)) == [
-        *["POST /orders/{id}/items?key: non_idempotent_write"] * 3,
-        "POST /orders: idempotent_write",
+        *["POST /orders/{id}/items?key: write"] * 3,
+        "POST /orders: write",
         "HEAD /: read",
         "GET /missing: read error",
         "GET /chunked: read",
@@ -225,6 +239,7 @@ def test_http(clients, api):
     assert [request.reply.status for request in requests[-3:]] == [404, 200, 200]
     first, retry, other = (request.commands[0].digest for request in requests[:3])
     assert first == retry != other
+    assert [request.commands[0].arguments for request in requests[2:4]] == [(), (b"a",)]
 
 
 def test_memcached_text_protocol(clients, memcached_port):
@@ -241,9 +256,9 @@ def test_memcached_text_protocol(clients, memcached_port):
         client.raw_command("mg n v", end_tokens="2\\r\\n")
     """
     assert list(map(summary, clients.requests_of(source, PORT=memcached_port))) == [
-        "SET: idempotent_write one-way",
-        "SET: idempotent_write",
-        "INCR: non_idempotent_write",
+        "SET: write one-way",
+        "SET: write",
+        "INCR: write",
         "GET: read",
         "GET: read empty",
         "STATS: read",
@@ -262,10 +277,10 @@ def test_memcached_binary_protocol(clients, memcached_port):
             client.recv(100)
     """
     requests = clients.requests_of(source, PORT=memcached_port)
-    assert list(map(summary, requests)) == ["GET+NOOP: read", "DELETE: idempotent_write empty"]
+    assert list(map(summary, requests)) == ["GET+NOOP: read", "DELETE: write empty"]
 
 
-def test_passwords_and_payloads_are_in_no_record_and_previews_redact_passwords(tmp_path, redis_port):
+def test_no_record_prints_passwords_or_payloads_and_previews_redact_passwords(tmp_path, redis_port):
     source = """
         import contextlib, redis
         with contextlib.suppress(redis.RedisError):
