@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.fixtures.sweep import web_clients
 from cutheal.harness.sweep.call_sites import Owner, Project, call_site, fault_at, parse_fault_id
+from cutheal.harness.sweep.in_process import django_orm
 from cutheal.harness.sweep.results import CallSite, FaultKind, Server
 
 REDIS = Server("Redis", "127.0.0.1:6379")
@@ -17,7 +17,7 @@ def site_at(root: Path, source: str, line: int, server: Server = REDIS, label: s
     path = root / "stock.py"
     path.write_text(source)
     linecache.clearcache()
-    return call_site(server, label, [Project(root).locate(str(path), line, "reserve")], None)
+    return call_site(server, label, [Project(root).locate(str(path), line, "reserve")])
 
 
 def test_a_key_depends_neither_on_line_numbers_nor_on_the_port(tmp_path: Path) -> None:
@@ -38,7 +38,7 @@ def test_equal_lines_and_different_requests_are_different_sites(tmp_path: Path) 
 @pytest.mark.parametrize("kind", FaultKind)
 def test_a_fault_id_holds_its_site_and_kind(tmp_path: Path, kind: FaultKind) -> None:
     site = site_at(tmp_path, SOURCE, 2)
-    assert parse_fault_id(fault_at(site, kind).id) == (site.key, kind)
+    assert parse_fault_id(fault_at(site.key, kind).id) == (site.key, kind)
 
 
 @pytest.mark.parametrize(
@@ -67,12 +67,9 @@ def test_a_site_without_project_frames_is_in_the_code_that_calls_the_database_la
     session = "django/contrib/sessions/backends/db.py"
     files = [
         *(f"/env/site-packages/{name}" for name in libraries),
-        web_clients.__file__,
+        django_orm.__file__,
         f"/env/site-packages/{session}",
     ]
     stack = [Project(tmp_path).locate(file, 1, "save") for file in files]
-    sites = [
-        call_site(Server("PostgreSQL", "db"), "SAVEPOINT", stack, route) for route in ("GET /a", "GET /b")
-    ]
-    assert [frame.path for frame in sites[0].frames] == [session]
-    assert sites[0].key == sites[1].key
+    site = call_site(Server("PostgreSQL", "db"), "SAVEPOINT", stack)
+    assert [frame.path for frame in site.frames] == [session]

@@ -195,6 +195,66 @@ def test_sites_beyond_the_time_budget_are_listed_as_untried(shop: SampleProject)
     assert (set(run.statuses), run.report["fault_runs"], run.exit_code) == ({"out_of_time"}, 0, 3)
 
 
+CALLS_THROUGH_PAGES = """
+from shop import pages
+def test_a(): pages.show_item()
+def test_b(): stock.correct_lock("a")
+def test_c(): stock.correct_replace_cart("a")
+"""
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["--cutheal-sweep-only=shop/pages.py", "--cutheal-sweep-only=correct_lock"],
+        ["--cutheal-sweep-only=./shop/pages.py\ncorrect_lock\n"],
+    ],
+    ids=["repeated", "lines"],
+)
+def test_only_selects_the_sites_that_have_any_of_its_texts_in_any_frame(
+    shop: SampleProject, arguments: list[str]
+) -> None:
+    shop.write("shop/pages.py", "from shop import stock\ndef show_item(): stock.correct_count_view('a')")
+    write_tests(shop, CALLS_THROUGH_PAGES)
+    run = shop.sweep(OWN, *arguments)
+    assert functions_of_sites(run.report) == {"correct_count_view", "correct_lock"}
+    # The file is further out on the stack than the frames that identify the site.
+    assert "shop/pages.py" not in {
+        frame["path"] for site in run.report["sites"] for frame in site["site"]["frames"]
+    }
+
+
+READS_ONLY = "def test_a(): assert orders.correct_login() == 200\n"
+
+
+@pytest.mark.parametrize(
+    ("other_test", "is_complete"),
+    [
+        ("", True),
+        ("def test_b(): assert False", False),
+        ("def test_b(): stock.correct_count_view('a')", False),
+        (
+            "def test_b():\n    if not os.path.exists('done'): orders.buggy_login()\n"
+            "    pathlib.Path('done').touch()",
+            False,
+        ),
+    ],
+    ids=["all checked", "test left out", "write without a response", "site not tried"],
+)
+def test_a_strict_sweep_is_inconclusive_if_anything_is_unchecked(
+    shop: SampleProject, other_test: str, is_complete: bool
+) -> None:
+    write_tests(shop, f"from shop import orders\n{READS_ONLY}{other_test}")
+    run = shop.sweep(OWN, "--cutheal-sweep-strict")
+    assert (run.findings, run.report["is_complete"]) == ([], is_complete)
+    assert run.exit_code == (0 if is_complete else 3)
+
+
+def test_a_strict_sweep_with_a_new_finding_fails_as_any_other(shop: SampleProject) -> None:
+    run = shop.sweep("checks/stock_checks.py::test_buggy_lock", "--cutheal-sweep-strict")
+    assert (run.report["is_complete"], run.exit_code) == (False, 1)
+
+
 def test_accepted_findings_survive_edits_to_other_lines(shop: SampleProject) -> None:
     arguments = ["checks/stock_checks.py", "--cutheal-sweep-only=buggy_lock"]
     before = shop.sweep(*arguments, "--cutheal-sweep-accept").finding_in("test_buggy_lock")

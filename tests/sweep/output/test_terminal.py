@@ -9,7 +9,16 @@ from rich.console import Console
 
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
-from cutheal.harness.sweep.results import FindingKind, Server, ServerTraffic, SiteStatus
+from cutheal.harness.sweep.results import (
+    BlindSpot,
+    Finding,
+    FindingKind,
+    Frame,
+    OperationResult,
+    Server,
+    ServerTraffic,
+    SiteStatus,
+)
 from tests.sweep.output.samples import UNTRUSTED, finding, full_sweep, published, sweep, untried
 
 
@@ -49,12 +58,37 @@ def test_findings_with_one_cause_are_one_report_and_verbose_lists_them_all() -> 
     assert all(f"--cutheal-fault={member.fault.id}\n" in verbose for member in findings)
 
 
-def test_partial_writes_are_grouped_under_their_endpoint_and_not_under_a_retry() -> None:
-    findings = [finding(name, kind=FindingKind.PARTIAL_WRITE) for name in ("order", "bill")]
-    in_endpoint = [replace(member, site=replace(member.site, endpoint="POST /orders")) for member in findings]
-    output = published(sweep(in_endpoint)).output
-    assert output.count("POST /orders") == 1
+def partial_write(function: str) -> Finding:
+    member = finding(function, kind=FindingKind.PARTIAL_WRITE)
+    site = replace(member.site, endpoint=f"POST /{function}")
+    return replace(member, site=site, cause=Frame("shop/views.py", 7, f"{function}_view"))
+
+
+def test_a_finding_in_an_endpoint_is_headed_by_the_function_that_has_to_change() -> None:
+    lines = published(sweep([partial_write("order")])).output.splitlines()
+    (heading,) = [line for line in lines if "POST /order" in line]
+    assert "shop/views.py:7 in order_view" in heading
+    assert any("shop/stock.py:60 in order (EXEC)" in line for line in lines)
+
+
+def test_a_cause_that_is_in_no_single_function_is_stated_once_instead_of_a_frame() -> None:
+    result = sweep([partial_write("order"), partial_write("bill")])
+    output = published(replace(result, groups=(replace(result.groups[0], summary="no transactions"),))).output
+    assert [output.count(text) for text in ("no transactions", "POST /order", "POST /bill")] == [1, 1, 1]
     assert "retry.py" not in output
+
+
+def test_operations_that_a_check_could_not_look_at_are_counted_and_listed_with_the_reason() -> None:
+    spot = BlindSpot((FindingKind.LOST_WRITE,), "its server is unreadable")
+    operations = (
+        OperationResult("POST /checked"),
+        OperationResult("POST /blind", blind_spots=(spot,)),
+        OperationResult("POST /late", untried_sites=1),
+    )
+    output = published(sweep([finding("reserve")], operations=operations)).output
+    assert f"lost write: {spot.reason}\n  POST /blind\n" in output
+    assert "POST /checked" not in output
+    assert "1 of 3 operations" in output.splitlines()[-1]
 
 
 def test_verbose_output_points_out_the_faulted_request_and_its_repeat() -> None:

@@ -128,7 +128,7 @@ def test_identifiers_and_secrets_are_removed_from_paths(target, template):
 @pytest.mark.parametrize(
     ("request_line", "label", "effect"),
     [
-        ("POST /bucket?uploads", "POST /bucket?uploads", CommandEffect.NON_IDEMPOTENT_WRITE),
+        ("POST /bucket?uploads", "POST /bucket?uploads", CommandEffect.WRITE),
         ("POST /bucket?uploadId=7&s3cr3t", "POST /bucket?uploadId", CommandEffect.UNKNOWN),
         ("POST /bucket?delete", "POST /bucket?delete", CommandEffect.UNKNOWN),
         ("POST /index/_search?size=1", "POST /index/_search?size", CommandEffect.UNKNOWN),

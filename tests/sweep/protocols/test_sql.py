@@ -12,16 +12,16 @@ POSTGRESQL = {
     "SELECT nextval('ids')": "SELECT nextval(): unknown",
     "SELECT 'from secret'": "SELECT: read",
     "SELECT $x$ from secret; $x$, E'\\' from secret'": "SELECT: read",
-    "INSERT INTO a VALUES ('on conflict')": "INSERT a: non_idempotent_write",
-    "INSERT INTO a VALUES (1) ON CONFLICT DO NOTHING": "INSERT a: idempotent_write",
-    "INSERT INTO a VALUES (1) ON CONFLICT (k) DO UPDATE SET n = excluded.n + 1": "INSERT a: idempotent_write",
-    "INSERT INTO a VALUES (1) ON CONFLICT (id) DO UPDATE SET n = a.n + 1": "INSERT a: non_idempotent_write",
-    "UPDATE a SET n = $1 WHERE id = $2": "UPDATE a: idempotent_write",
-    'UPDATE "a" SET "n" = ("a"."n" - 1) WHERE id = 1 AND n > 0': "UPDATE a: non_idempotent_write",
-    "UPDATE a SET n = 1 + n": "UPDATE a: non_idempotent_write",
-    "UPDATE a SET version = version + 1 WHERE id = 1 AND version = 4": "UPDATE a: unknown",
-    "WITH old AS (SELECT 1 FROM b FOR UPDATE) DELETE FROM a": "DELETE a: idempotent_write",
-    "WITH new AS (INSERT INTO a VALUES (1) RETURNING id) SELECT 1": "INSERT a: non_idempotent_write",
+    "INSERT INTO a VALUES ('on conflict')": "INSERT a: write",
+    "INSERT INTO a VALUES (1) ON CONFLICT DO NOTHING": "INSERT a: write",
+    "INSERT INTO a VALUES (1) ON CONFLICT (k) DO UPDATE SET n = excluded.n + 1": "INSERT a: write",
+    "INSERT INTO a VALUES (1) ON CONFLICT (id) DO UPDATE SET n = a.n + 1": "INSERT a: write",
+    "UPDATE a SET n = $1 WHERE id = $2": "UPDATE a: write",
+    'UPDATE "a" SET "n" = ("a"."n" - 1) WHERE id = 1 AND n > 0': "UPDATE a: write",
+    "UPDATE a SET n = 1 + n": "UPDATE a: write",
+    "UPDATE a SET version = version + 1 WHERE id = 1 AND version = 4": "UPDATE a: write",
+    "WITH old AS (SELECT 1 FROM b FOR UPDATE) DELETE FROM a": "DELETE a: write",
+    "WITH new AS (INSERT INTO a VALUES (1) RETURNING id) SELECT 1": "INSERT a: write",
     "START TRANSACTION; END;": "BEGIN: control, COMMIT: control",
     "ROLLBACK TO SAVEPOINT a": "ROLLBACK TO: control",
     "CALL pay(1)": "CALL: unknown",
@@ -29,9 +29,9 @@ POSTGRESQL = {
 }
 MYSQL = {
     'SELECT "from secret" # from secret': "SELECT: read",
-    "INSERT `a` VALUES ('\\'; DROP TABLE a')": "INSERT a: non_idempotent_write",
-    "INSERT IGNORE INTO a VALUES (1)": "INSERT a: idempotent_write",
-    "INSERT INTO a SET n = 1 ON DUPLICATE KEY UPDATE n = n + 1": "INSERT a: non_idempotent_write",
+    "INSERT `a` VALUES ('\\'; DROP TABLE a')": "INSERT a: write",
+    "INSERT IGNORE INTO a VALUES (1)": "INSERT a: write",
+    "INSERT INTO a SET n = 1 ON DUPLICATE KEY UPDATE n = n + 1": "INSERT a: write",
 }
 
 
@@ -41,7 +41,14 @@ def test_statement_is_classified(sql, expected):
     assert ", ".join(f"{command.label}: {command.effect.name.lower()}" for command in commands) == expected
 
 
-def test_insert_whose_end_was_not_kept_has_an_unknown_effect():
-    sql = b"INSERT INTO a VALUES ('" + b"from secret; " * SQL_BYTES_KEPT
+@pytest.mark.parametrize(
+    ("start", "label", "effect"),
+    [
+        (b"INSERT INTO a VALUES ('", "INSERT a", CommandEffect.WRITE),
+        (b"SELECT n FROM a WHERE n IN ('", "SELECT a", CommandEffect.UNKNOWN),
+    ],
+)
+def test_statement_whose_end_was_not_kept_may_write(start, label, effect):
+    sql = start + b"from secret; " * SQL_BYTES_KEPT
     (command,) = sql_commands(sql[:SQL_BYTES_KEPT], b"", is_mysql=False)
-    assert (command.label, command.effect) == ("INSERT a", CommandEffect.UNKNOWN)
+    assert (command.label, command.effect) == (label, effect)
