@@ -65,7 +65,7 @@ BENCHES: Mapping[str, tuple[str, Callable[[BenchRun], None], int]] = {
     ),
     "speed": ("failover time under time dilation, against normal speed", speed, 3),
     "suite": ("a suite of tests with -n, against -n 0", suite, 3),
-    "sweep": ("the reference run and the fault runs of --cutheal-sweep, against plain pytest", sweep, 5),
+    "sweep": ("--cutheal-sweep as a whole and in its parts, against plain pytest", sweep, 5),
     "verify": ("a steady cluster's verify with many instances, against one with few", verify, 10),
     "whole": ("whole tests, boot to teardown, against the protocol's own timers", whole, PAIRS),
 }

@@ -1,4 +1,4 @@
-"""Measures what `pytest --cutheal-sweep` costs, on generated projects that use redis-py.
+"""Measures what `pytest --cutheal-sweep` costs, on generated projects that use Django or redis-py.
 
 A Redis command on loopback is about the cheapest request that a test can make, so the proxy's share is larger
 here than with a database or an HTTP API.
@@ -19,13 +19,16 @@ from typing import Any, NamedTuple
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.waits import ConditionNotMet
+from cutheal.harness.commands.bench import sweep_application
 from cutheal.harness.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair
 from cutheal.harness.commands.bench.plugin_overhead import plain_environment, write_minimal_config
 from cutheal.harness.commands.output import print_diagnostic
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.processes import linux
 from cutheal.harness.processes.ports import Reservations
 from cutheal.harness.processes.waiting import START_REAL_S, wait_for
 
+APPLICATION_TESTS = (100, 1000)
 TESTS = 200
 REQUESTS_PER_TEST = 50
 CALL_SITES = 40
@@ -77,9 +80,28 @@ class _Sweep(NamedTuple):
 
 
 def sweep(run: BenchRun) -> None:
+    """Measure whole sweeps of a web application, and the costs of the proxy."""
+    if not linux.LINUX:
+        print_diagnostic("bench sweep is skipped: it needs Linux")
+        return
+    _measure_application(run)
+    _measure_proxy(run)
+
+
+def _measure_application(run: BenchRun) -> None:
+    if find_spec("django") is None:
+        print_diagnostic("bench sweep skips its web application: it needs `pip install django`")
+        return
+    for tests in (run.sizes.tests,) if run.sizes.tests else APPLICATION_TESTS:
+        project = _write_application(run.directory, tests)
+        name = f"whole sweep of a Django application, {pluralize(tests, 'test')} / plain pytest"
+        run.compare_all([BenchCase(name, "s", Goal.ratio_at_most(2))], partial(_take_whole_pair, project))
+
+
+def _measure_proxy(run: BenchRun) -> None:
     """Measure the reference run, the supervisor's memory, and the CPU time of each later run."""
-    if not linux.LINUX or shutil.which("redis-server") is None or find_spec("redis") is None:
-        print_diagnostic("bench sweep is skipped: it needs Linux, redis-server and `pip install redis`")
+    if shutil.which("redis-server") is None or find_spec("redis") is None:
+        print_diagnostic("bench sweep skips the proxy: it needs redis-server and `pip install redis`")
         return
     tests = run.sizes.tests or TESTS
     requests = f"{tests * REQUESTS_PER_TEST:,} requests"
@@ -100,6 +122,10 @@ def sweep(run: BenchRun) -> None:
         run.compare_all([case], partial(_take_run_pair, short))
 
 
+def _take_whole_pair(project: Path) -> list[SamplePair]:
+    return [(_run_sweep(project).usage.real_s, _run_pytest(project).real_s)]
+
+
 def _take_reference_pairs(small: Path, large: Path) -> list[SamplePair]:
     with_small, plain = _run_sweep(small, ONE_CALL_SITE), _run_pytest(small)
     with_large = _run_sweep(large, ONE_CALL_SITE)
@@ -116,6 +142,16 @@ def _take_run_pair(project: Path) -> list[SamplePair]:
     whole, shortest, plain = _run_sweep(project), _run_sweep(project, ONE_CALL_SITE), _run_pytest(project)
     run_cpu_s = (whole.usage.cpu_s - shortest.usage.cpu_s) / (whole.runs - shortest.runs)
     return [(run_cpu_s * 1000, plain.tests_cpu_s / CALL_SITES * 1000)]
+
+
+def _write_application(parent: Path, tests: int) -> Path:
+    project = parent / f"sweep-application-{tests}"
+    project.mkdir()
+    write_minimal_config(project)
+    sweep_application.write_application(project, tests)
+    (project / "conftest.py").write_text(_CONFTEST + sweep_application.CONFTEST)
+    _run_pytest(project, "-k", "test_0")  # This fills the bytecode caches.
+    return project
 
 
 def _write_project(parent: Path, port: int, name: str, tests: int, requests: int, value_bytes: int) -> Path:

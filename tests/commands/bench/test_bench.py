@@ -5,6 +5,7 @@ import os
 import shutil
 import sys
 from collections.abc import Mapping
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -65,7 +66,7 @@ def test_every_benchmark_runs_and_reports_a_baseline(
     assert document["bench"] == "all"
     assert document["machine"]["cores"] == os.cpu_count()
     has_servers = shutil.which("etcd") or shutil.which("redis-benchmark")  # `speed` needs one of them
-    skipped = {"speed": not has_servers, "sweep": not shutil.which("redis-server")}
+    skipped = {"speed": not has_servers, "sweep": not (shutil.which("redis-server") or find_spec("django"))}
     assert {case["bench"] for case in document["cases"]} == {
         name for name in BENCHES if not skipped.get(name)
     }
