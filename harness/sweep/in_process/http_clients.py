@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
+from traceback import walk_tb
 from types import ModuleType
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
@@ -66,12 +67,13 @@ class HttpHooks:
         try:
             with self._reporter.hiding(WireProtocol.HTTP):
                 response = await perform()
-        except Exception:
+        except Exception as error:
             # Many mocks give each response only once, but a server would respond to the retry too.
             if key not in self._lost_responses:
                 self._reporter.complete(call, Reply(is_error=True))
                 raise
             response = self._lost_responses.pop(key)
+            _withdraw_unexpected_request(error)
         status = getattr(response, "status_code", None) or getattr(response, "status", None)
         status = status if isinstance(status, int) else None
         self._reporter.complete(call, Reply(is_error=(status or 0) >= 400, status=status))
@@ -166,6 +168,16 @@ class HttpHooks:
             if described.method in _IDEMPOTENT_METHODS and getattr(session, "_retry_connection", False):
                 return await self._send(described, perform)  # aiohttp repeats these once.
             raise module.ClientOSError(*_RESET) from None
+
+
+def _withdraw_unexpected_request(error: Exception) -> None:
+    """pytest-httpx remembers the request for which it has raised this error, and would fail the teardown."""
+    for frame, _line in walk_tb(error.__traceback__):
+        if frame.f_globals.get("__package__") == "pytest_httpx" and (
+            unexpected := getattr(frame.f_locals.get("self"), "_requests_not_matched", None)
+        ):
+            unexpected.pop()
+            return
 
 
 def _shadow(instance: object, name: str, send: Method) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from functools import partial
 from itertools import count
 from types import ModuleType, TracebackType
-from typing import Any
+from typing import Any, Self
 
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.effects.tables import Row
@@ -80,6 +80,11 @@ class PostgresqlHooks:
                 held = self._held_connection(connection, is_idle=is_idle)
                 if held is None:
                     return await perform()
+                if held.is_broken and query.startswith(("RELEASE SAVEPOINT", "ROLLBACK TO")):
+                    # asyncpg cannot end a block on a closed connection. Its error replaces the block's own.
+                    rollback = Statement(f"ROLLBACK TO {savepoint_name(query)}", perform)
+                    await held.execute(rollback, autocommits=True)
+                    raise module.InterfaceError("the underlying connection is closed")
                 return await _execute(held, Statement(query, perform, args), autocommits=True)
 
             return execute
@@ -154,17 +159,20 @@ class _TransactionBlock:
         self._rollback_type = module.Rollback
         self._held = held
 
-    async def __aenter__(self) -> "_TransactionBlock":
+    async def __aenter__(self) -> Self:
         await self._send("SAVEPOINT")
         return self
 
     async def __aexit__(
         self, _type: object, error: BaseException | None, _trace: TracebackType | None
     ) -> bool:
+        if self._held.is_broken:  # psycopg leaves the block silently, although nothing is committed.
+            await self._send("ROLLBACK TO SAVEPOINT")
+            return False
         await self._send("ROLLBACK TO SAVEPOINT" if error or self.force_rollback else "RELEASE SAVEPOINT")
         return isinstance(error, self._rollback_type) and getattr(error, "transaction", None) in (None, self)
 
-    def __enter__(self) -> "_TransactionBlock":
+    def __enter__(self) -> Self:
         return run_blocking(self.__aenter__())
 
     def __exit__(self, error_type: object, error: BaseException | None, trace: TracebackType | None) -> bool:
@@ -183,7 +191,7 @@ def _sql_text(query: Any, cursor: object) -> str:
 
 
 async def _libpq_query(pgconn: Any, sql: str) -> Sequence[Row]:
-    """Run a statement synchronously, whichever kind of connection it is, and without beginning a transaction."""
+    """Run a statement synchronously on either kind of connection, without beginning a transaction."""
     result = pgconn.exec_(sql.encode())
     if result.status == _FAILED_RESULT:
         raise sys.modules["psycopg.errors"].error_from_result(result)

@@ -94,7 +94,7 @@ class SqlConnection(Source):
     async def identity(self) -> Hashable:
         """Return a value that is equal for two sources of the same database."""
         if self.protocol is WireProtocol.SQLITE and not await self._file():
-            return self._setup.identity or self
+            return self if self._setup.identity is None else self._setup.identity
         return await super().identity()
 
     async def _file(self) -> str:
@@ -236,6 +236,12 @@ class HeldConnection(SqlConnection):
     def is_readable(self) -> bool:
         """Whether the connection shows only what the application has committed."""
         return not (self.is_in_transaction and self._has_pending_writes)
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether the connection has been reset, and the application has not yet replaced it."""
+        self._follow_epoch()
+        return self._is_broken
 
     def add_outermost_savepoint(self, name: str) -> None:
         """Note that the last savepoint stands for a whole transaction of the application."""
