@@ -81,7 +81,7 @@ def inject_resets(inject: Callable[[FaultKind], Run], after_each: Callable[[Run]
     # The client cannot tell the two faults apart. If it gave up, it would do the same again.
     if lost_request.faulted.may_be_unsafe_to_repeat and not _has_given_up(lost_request):
         lost_reply = inject(FaultKind.LOSE_REPLY)
-        evidence.runs.insert(0, lost_reply)
+        evidence.runs.append(lost_reply)
         evidence.suspects += [
             *filter(None, [unsafe_retry(lost_request, lost_reply)]),
             *after_each(lost_reply),

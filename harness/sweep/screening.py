@@ -51,7 +51,7 @@ def screen(
         evidence = inject_resets(partial(_inject, forks, key), lambda _run: [])
         is_contained = all(request.is_forkable for run in evidence.runs for request in run.requests)
         if evidence.runs and is_contained:
-            faults = tuple(run.fault for run in reversed(evidence.runs) if run.fault and run.faulted)
+            faults = tuple(run.fault for run in evidence.runs if run.fault and run.faulted)
             suspects = evidence.checked(forks, housekeeping)
             screened[planned] = Screened(faults, suspects, _needs_assertions(evidence, first_control))
     forks.add_control()
@@ -63,7 +63,7 @@ def _inject(forks: ForkedOperation, key: str, kind: FaultKind) -> Run:
 
 
 def _needs_assertions(evidence: Evidence, control_run: Run) -> bool:
-    lost_request = evidence.runs[-1]
+    lost_request = evidence.runs[0]
     assert lost_request.faulted is not None
     operation = lost_request.faulted.operation
     if len(evidence.runs) == 1 or operation.number == BODY:

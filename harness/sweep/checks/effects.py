@@ -187,8 +187,8 @@ class _Check:
         return self.operation.requests.index(self.faulted)
 
     def _missing(self) -> Effect:
-        """Other values in the same rows are a lost update only if the database is what has failed."""
-        if self.faulted.record.protocol in SQL_PROTOCOLS:
+        """Other values in the same rows are a lost update only after a database's fault, and no excess."""
+        if self.faulted.record.protocol in SQL_PROTOCOLS and not self._own.excess:
             return self._own.missing
         return select(self._own.missing, lambda change: change.is_countable)
 

@@ -4,7 +4,8 @@ import asyncio
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from contextvars import ContextVar
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar, copy_context
 from typing import Any, TypeVar
 
 from cutheal.errors import CuthealError
@@ -50,21 +51,31 @@ def as_awaitable(function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Ca
     return perform
 
 
-async def run_in_loop(loop: asyncio.AbstractEventLoop, start: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    """Run a coroutine in the loop to which its connection belongs, wherever the caller is.
+async def run_in_loop(
+    loop: asyncio.AbstractEventLoop | None, start: Callable[[], Coroutine[Any, Any, T]]
+) -> T:
+    """Run a coroutine in the loop to which its connection belongs, or in any loop if that is None.
 
     Raises:
         LoopUnavailable: That is not possible now.
 
     """
     current_loop = asyncio._get_running_loop()  # noqa: SLF001 - the public function raises without a loop
-    if current_loop is loop and not _IS_BLOCKING.get():
+    if current_loop is not None and loop in (None, current_loop) and not _IS_BLOCKING.get():
         return await start()
+    if loop is None:
+        return run_in_thread(start)
     if current_loop is not loop and loop.is_running():
         return asyncio.run_coroutine_threadsafe(start(), loop).result()
     if current_loop is not None or loop.is_closed():
         raise LoopUnavailable
     return loop.run_until_complete(start())
+
+
+def run_in_thread(start: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    """Run a coroutine in a new loop in another thread, because the caller may be blocking the project's."""
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(copy_context().run, asyncio.run, start()).result()
 
 
 def hook(owner: object, name: str, wrap: Callable[[Method], Method]) -> None:

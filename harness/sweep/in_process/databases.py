@@ -78,7 +78,8 @@ class Observation:
         if source in self._seen:
             return
         self._seen.add(source)
-        followed, identity = _Followed(source, TableReader(source.protocol, self._usual_writes)), source
+        followed = _Followed(source, TableReader(source.protocol, self._usual_writes))
+        identity: Hashable = source
         try:
             with self._reporter.hiding(source.protocol):
                 identity = await source.identity()

@@ -169,7 +169,7 @@ class Operations:
             self._end_fork(has_failed=False)
 
     def _offer_forks(self, number: int) -> None:
-        """Run the operation in as many forks as the sweep asks for. This returns in each, and at last here."""
+        """Fork as often as the sweep asks. This returns in each fork, and at last in the worker."""
         reporter = self._reporter
         if self._is_fork or reporter.command.fork_at != number:
             return

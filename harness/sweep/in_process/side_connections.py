@@ -3,12 +3,9 @@
 The connection is closed after each reading, so that it never keeps a test from dropping its database.
 """
 
-import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from contextvars import copy_context
 from functools import partial
 from types import ModuleType
 from typing import Any, TypeVar
@@ -16,7 +13,7 @@ from urllib.parse import quote
 
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.effects.tables import Row
-from cutheal.harness.sweep.in_process.calling import Method, after_init, hook, run_blocking
+from cutheal.harness.sweep.in_process.calling import Method, after_init, hook, run_blocking, run_in_thread
 from cutheal.harness.sweep.in_process.databases import Databases, Source
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.protocols.commands import WireProtocol
@@ -65,8 +62,6 @@ class _AsyncpgSource(Source):
         self._connect = connect
 
     async def read(self, reading: Callable[[Query], Awaitable[T]]) -> T:
-        """The caller may be blocking the project's event loop, so this runs a loop in another thread."""
-
         async def connect_and_read() -> T:
             connection = await self._connect()
             try:
@@ -75,8 +70,7 @@ class _AsyncpgSource(Source):
             finally:
                 await connection.close()
 
-        with ThreadPoolExecutor(1) as thread:
-            return thread.submit(copy_context().run, asyncio.run, connect_and_read()).result()
+        return run_in_thread(connect_and_read)
 
 
 def sqlite_file_source(path: str) -> Source:

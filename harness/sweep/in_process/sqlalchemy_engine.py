@@ -61,6 +61,7 @@ class SqlalchemyHooks:
         self._held: WeakKeyDictionary[Any, _TestTransaction] = WeakKeyDictionary()
         self._dialects: WeakSet[Any] = WeakSet()
         self._injected_error: BaseException | None = None
+        self._detached_savepoint: Any = None
 
     def hook_connections(self, module: ModuleType) -> None:
         """Intercept statements and commits, in `sqlalchemy.engine.base`."""
@@ -70,6 +71,7 @@ class SqlalchemyHooks:
         hook(module.Connection, "_begin_impl", self._wrap_begin)
         hook(module.Connection, "_commit_impl", self._wrap_commit)
         hook(module.Connection, "_handle_dbapi_exception", self._wrap_error_handling)
+        hook(module.NestedTransaction, "_deactivate_from_connection", self._wrap_deactivation)
 
     def hook_sessions(self, module: ModuleType) -> None:
         """Learn how each session joins its connection, in `sqlalchemy.orm.session`."""
@@ -179,7 +181,21 @@ class SqlalchemyHooks:
         except Exception as error:
             if error is not faulted.last_error:
                 raise
+            if sql.startswith("RELEASE") and connection.in_nested_transaction():
+                self._detach_savepoint(connection)
             raise self._as_dbapi_error(connection, error) from None
+
+    def _detach_savepoint(self, connection: Any) -> None:
+        """Closing a session ends a commit that has failed, but leaves such a savepoint in everyone's way."""
+        self._detached_savepoint = connection._nested_transaction
+        connection._nested_transaction = self._detached_savepoint._previous_nested
+
+    def _wrap_deactivation(self, original: Method) -> Method:
+        def deactivate(savepoint: object, *args: Any, **kwargs: Any) -> None:
+            if savepoint is not self._detached_savepoint:
+                original(savepoint, *args, **kwargs)
+
+        return deactivate
 
     def _as_dbapi_error(self, connection: Any, error: Exception) -> Exception:
         """SQLAlchemy's adapter for asyncpg translates the exceptions of that driver."""
@@ -217,7 +233,7 @@ class SqlalchemyHooks:
         if driver.protocol is WireProtocol.SQLITE:
             address = "default"
         raw = connection.connection.dbapi_connection
-        query = _query_function(raw, is_async=getattr(connection.dialect, "is_async", False))
+        query = _query_function(raw, connection.dialect)
         return ConnectionSetup(self._reporter, self._databases, driver, address, query, id(raw))
 
 
@@ -240,12 +256,13 @@ def _pending_rollback_error() -> Exception:
     return error_type("Can't reconnect until invalid transaction is rolled back.")
 
 
-def _query_function(raw: Any, *, is_async: bool) -> Query:
+def _query_function(raw: Any, dialect: Any) -> Query:
     """The adapter of an asynchronous driver looks synchronous, but only inside SQLAlchemy's greenlets."""
-    loop = asyncio._get_running_loop() if is_async else None
+    # aiosqlite works in a thread, so its connection can outlive the loop of one test.
+    loop = None if dialect.driver == "aiosqlite" else asyncio._get_running_loop()
 
     async def query(sql: str) -> Sequence[Row]:
-        if loop is None or sys.modules["greenlet"].getcurrent().parent is not None:
+        if not dialect.is_async or sys.modules["greenlet"].getcurrent().parent is not None:
             return fetch_all(raw, sql)
         spawn = sys.modules["sqlalchemy.util"].greenlet_spawn
         rows: Sequence[Row] = await run_in_loop(loop, partial(spawn, fetch_all, raw, sql))

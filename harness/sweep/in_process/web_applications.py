@@ -34,7 +34,7 @@ class ApplicationHooks:
         self._operations = operations
 
     def hook_module(self, module: ModuleType) -> None:
-        """Wrap the applications that a module defines: functions, and classes whose instances are callable."""
+        """Wrap the applications that a module defines: functions, and classes with `__call__`."""
         for name, value in list(vars(module).items()):
             if type(value) is FunctionType:
                 if value.__module__ == module.__name__ and (
@@ -110,7 +110,7 @@ class ApplicationHooks:
         if request.number is None or (request.response.status and not self._operations.is_watching):
             return chunks
         remaining = iter(chunks)
-        first = list(islice(remaining, 1))
+        first: list[Any] = list(islice(remaining, 1))  # A faulty application may yield anything.
         request.response.add_body(b"".join(chunk for chunk in first if isinstance(chunk, bytes)))
         return _Chunks(chain(first, remaining), chunks)
 

@@ -174,7 +174,7 @@ def _starlette_route(application: Any, scope: dict[str, Any]) -> str | None:
 
 
 def _route_from_parameters(scope: dict[str, Any]) -> str | None:
-    """Put the name of each parameter in the place of its value. Routers disagree on where they keep prefixes."""
+    """Put the name of each parameter in the place of its value. Routers keep prefixes in many places."""
     route, position = scope["path"] + "/", 0
     for name, value in scope.get("path_params", {}).items():
         position = route.find(f"/{value}/", position)

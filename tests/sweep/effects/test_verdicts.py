@@ -1,0 +1,105 @@
+"""Whether a retry is safe is decided by what the server holds, whatever the request looks like."""
+
+import pytest
+
+from tests.sweep.sample_project import PytestRun, SampleProject
+
+pytestmark = pytest.mark.takes_long
+
+SQL = """
+import os, psycopg2
+
+def connect():
+    connection = psycopg2.connect(host="127.0.0.1", port=os.environ["SHOP_POSTGRESQL_PORT"], user="postgres")
+    connection.autocommit = True
+    return connection
+
+def retried(*statements):
+    for _ in range(2):
+        connection = connect()
+        try:
+            for statement in statements:
+                connection.cursor().execute(statement)
+            return
+        except psycopg2.Error:
+            continue
+        finally:
+            connection.close()
+
+def buggy_coalesce(): retried("UPDATE own.stock SET n = coalesce(n, 0) + 1")
+def buggy_upsert(): retried("INSERT INTO own.events (body) VALUES ('x') ON CONFLICT DO NOTHING")
+def buggy_pop(): retried("DELETE FROM own.jobs WHERE id = (SELECT min(id) FROM own.jobs)")
+def buggy_function(): retried("SELECT n, own.charge() FROM own.stock")
+def correct_merge(): retried("UPDATE own.stock SET tags = tags || jsonb_build_object('a', 1)")
+def correct_rebuild():
+    retried("DROP TABLE IF EXISTS own.report", "CREATE TABLE own.report (n int)", "INSERT INTO own.report VALUES (1)")
+
+def prepare():
+    connection = connect()
+    connection.cursor().execute('''
+        DROP SCHEMA IF EXISTS own CASCADE; CREATE SCHEMA own;
+        CREATE TABLE own.stock AS SELECT 10 AS n, '{}'::jsonb AS tags;
+        CREATE TABLE own.jobs AS SELECT generate_series(1, 5) AS id;
+        CREATE TABLE own.events (id serial PRIMARY KEY, body text);
+        CREATE FUNCTION own.charge() RETURNS int LANGUAGE sql
+            AS 'INSERT INTO own.events (body) VALUES (NULL) RETURNING id';
+    ''')
+    connection.close()
+"""
+
+REDIS = """
+from shop.clients import retrying, store
+
+def buggy_trim(): retrying(lambda: store.ltrim("jobs", 2, -1))
+def buggy_group_read(): retrying(lambda: store.xreadgroup("group", "worker", {"stream": ">"}, count=1))
+def buggy_script(): retrying(lambda: store.eval("return redis.call('incr', 'made' .. 'up')", 0))
+def buggy_consumed():
+    retrying(lambda: store.rpush("mail", "hello"))
+def correct_recent(): retrying(lambda: store.pipeline().lrem("seen", 0, "a").lpush("seen", "a").execute())
+def correct_window(): retrying(lambda: store.pipeline().setex("window", 60, 0).incr("window").execute())
+
+def prepare():
+    for _ in range(6):
+        store.rpush("jobs", "job")
+        store.xadd("stream", {"a": 1})
+    store.xgroup_create("stream", "group", 0)
+"""
+
+TESTS = """
+import pytest
+from shop import own
+from shop.clients import store
+
+@pytest.fixture(autouse=True)
+def data(_empty_store): own.prepare()
+
+@pytest.mark.parametrize("name", [name for name in vars(own) if name.startswith(("buggy_", "correct_"))])
+def test_call(name):
+    getattr(own, name)()
+    store.delete("mail")
+"""
+
+
+def sweep(shop: SampleProject, source: str) -> PytestRun:
+    shop.write("shop/own.py", source)
+    shop.write("checks/own_checks.py", TESTS)
+    return shop.sweep("checks/own_checks.py")
+
+
+def kinds_by_function(run: PytestRun) -> dict[str, str]:
+    return {finding["test"].partition("[")[2].rstrip("]"): finding["kind"] for finding in run.findings}
+
+
+def test_sql_retries_are_reported_only_if_the_tables_differ(sql_shop: SampleProject) -> None:
+    pytest.importorskip("psycopg2")
+    run = sweep(sql_shop, SQL)
+    buggy = ("buggy_coalesce", "buggy_upsert", "buggy_pop", "buggy_function")
+    assert kinds_by_function(run) == dict.fromkeys(buggy, "duplicate_write")
+    assert set(run.statuses) == {"tried"}
+
+
+def test_redis_retries_are_reported_only_if_the_keys_differ(shop: SampleProject) -> None:
+    run = sweep(shop, REDIS)
+    buggy = ("buggy_trim", "buggy_group_read", "buggy_script", "buggy_consumed")
+    assert kinds_by_function(run) == dict.fromkeys(buggy, "duplicate_write")
+    assert set(run.statuses) == {"tried"}
