@@ -36,7 +36,8 @@ _KEY_KINDS = {FindingKind.DUPLICATE_WRITE: FindingKind.UNSAFE_RETRY}
 """Whether a test notices a duplicate depends on the test. It is the same bug, and keeps the same key."""
 
 _NO_TRANSACTIONS = (
-    "no view of this application runs in one transaction; wrap them all, as Django's ATOMIC_REQUESTS does"
+    "no view of this application runs in one transaction; "
+    "commit once for each request (Django: ATOMIC_REQUESTS)"
 )
 _SHARED_ERROR_HANDLER = "no view catches the error, so one of the application's error handlers does"
 

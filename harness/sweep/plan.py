@@ -277,4 +277,6 @@ def _urgency(request: SentRequest, *, has_written: bool) -> int:
     is_in_body = request.operation.number == BODY
     if request.effect > CommandEffect.READ or (request.is_commit and has_written):
         return 1 if is_in_body else 0
+    if is_refusal(request.operation) and catching_frame(request):  # This is how a check fails open.
+        return 0
     return 2 if has_written or catching_frame(request) else 3 + is_in_body

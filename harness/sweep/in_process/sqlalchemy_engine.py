@@ -167,7 +167,7 @@ class SqlalchemyHooks:
     def _execute(self, original: Method, cursor: Any, sql: str, *args: Any, **kwargs: Any) -> None:
         perform = partial(original, cursor, sql, *args, **kwargs)
         context = kwargs.get("context", args[-1] if args else None)
-        connection = getattr(context, "root_connection", None)
+        connection: Any = getattr(context, "root_connection", None)
         faulted = self._connection_of(connection) if connection is not None else None
         if faulted is None:
             with self._reporter.inside_client():

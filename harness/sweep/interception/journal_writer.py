@@ -60,7 +60,7 @@ def open_inherited(path: str) -> int:
 
 
 def _suspended_greenlet_frames() -> Iterator[FrameType]:
-    """Yield the frame that is waiting for this greenlet, if it is one in which SQLAlchemy runs a coroutine."""
+    """Yield the frame that is waiting for this greenlet, if it is one of SQLAlchemy's."""
     greenlet = sys.modules.get("greenlet")
     current = greenlet.getcurrent() if greenlet and hasattr(greenlet, "getcurrent") else None
     if current is not None and type(current).__name__ == "_AsyncIoGreenlet":

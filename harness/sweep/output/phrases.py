@@ -11,6 +11,7 @@ from cutheal.harness.sweep.results import (
     CallSite,
     Finding,
     FindingGroup,
+    FindingKind,
     RequestOutcome,
     RequestRecord,
     ServerTraffic,
@@ -81,7 +82,9 @@ def subject(finding: Finding) -> str:
     site = finding.site
     if site.endpoint is None:
         return str(site)
-    frames = (frame for frame in (finding.cause, *site.frames) if frame is not None and frame.in_project)
+    # The site of a partial write is only the write that did not happen, and not what has to change.
+    site_frames = () if finding.kind is FindingKind.PARTIAL_WRITE else site.frames
+    frames = (frame for frame in (finding.cause, *site_frames) if frame is not None and frame.in_project)
     frame = next(frames, finding.cause)
     return f"{frame} ({site.endpoint})" if frame else site.endpoint
 

@@ -12,7 +12,8 @@ from cutheal.harness.sweep.in_process.side_connections import fetch_all
 from cutheal.harness.sweep.protocols.commands import WireProtocol
 
 MILLION_ROWS = """
-    INSERT INTO stock WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000000)
+    INSERT INTO stock
+    WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000000)
     SELECT n, 0, NULL FROM numbers
 """
 

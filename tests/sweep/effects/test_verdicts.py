@@ -32,7 +32,8 @@ def buggy_pop(): retried("DELETE FROM own.jobs WHERE id = (SELECT min(id) FROM o
 def buggy_function(): retried("SELECT n, own.charge() FROM own.stock")
 def correct_merge(): retried("UPDATE own.stock SET tags = tags || jsonb_build_object('a', 1)")
 def correct_rebuild():
-    retried("DROP TABLE IF EXISTS own.report", "CREATE TABLE own.report (n int)", "INSERT INTO own.report VALUES (1)")
+    retried("DROP TABLE IF EXISTS own.sums", "CREATE TABLE own.sums (n int)",
+        "INSERT INTO own.sums VALUES (1)")
 
 def prepare():
     connection = connect()
