@@ -6,11 +6,14 @@ commits from the text of the requests, so this module offers a key for every pla
 
 from collections.abc import Iterator
 
-from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, call_site, stable_key
+from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, Location, Owner, call_site, stable_key
 from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.sweep.results import Frame
 from cutheal.harness.sweep.runs import SentRequest
 
 _LABELS_IN_TEST_TRANSACTION = ("SAVEPOINT", "RELEASE")
+_DRIVER = Location(Frame("psycopg/connection.py", 0, "", in_project=False), Owner.LIBRARY, "", "")
+"""On the socket, a stack began in the driver, which decided the site of a request that a framework made."""
 
 
 def released_site_keys(request: SentRequest) -> set[str]:
@@ -23,6 +26,8 @@ def released_place_keys(request: SentRequest) -> Iterator[str]:
     if request.site is None or request.place_key is None:
         return
     yield request.place_key
+    if request.is_in_process and request.has_socket:
+        yield call_site(request.site.server, request.record.label, (_DRIVER, *request.stack)).key
     if request.record.protocol in SQL_PROTOCOLS:
         prepared = f"PREPARE {request.record.label.partition(' ')[2]}".rstrip()
         for label in _LABELS_IN_TEST_TRANSACTION if request.is_commit else (prepared,):

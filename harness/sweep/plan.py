@@ -275,7 +275,8 @@ def _occasion_of(run: Run, operation: Operation) -> Occasion:
 def _urgency(request: SentRequest, *, has_written: bool) -> int:
     """Writes come first, and then the reads whose error the project may mishandle."""
     is_in_body = request.operation.number == BODY
-    if request.effect > CommandEffect.READ or (request.is_commit and has_written):
+    is_write = request.effect > CommandEffect.READ or (request.is_commit and has_written)
+    if is_write and not request.operation.has_safe_method:  # What a GET request writes is housekeeping.
         return 1 if is_in_body else 0
     if is_refusal(request.operation) and catching_frame(request):  # This is how a check fails open.
         return 0

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from cutheal.harness.sweep.call_sites import Location, statement_of
 from cutheal.harness.sweep.checks.suspects import FAULT_PHRASES, Suspect, place_of, shared_frame
 from cutheal.harness.sweep.messages import BODY
+from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS
 from cutheal.harness.sweep.results import FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
@@ -77,20 +78,24 @@ def find_repeated_write(run: Run, control: Operation) -> SentRequest | None:
         {request.place_key for request in earlier},
         {request.record.digest for request in earlier},
     )
-    # A view may repeat a write from its `except` block, with a new ID or timestamp.
+    # A view may repeat a write from its `except` block, or update the row that its first attempt inserted.
     is_any_place = operation.number != BODY and faulted.record.is_delivered
-    labels = {request.record.label for request in earlier if is_any_place}
+    targets = {_target(request) for request in earlier if is_any_place}
     surplus = _count_labels(operation) - _count_labels(control)
     repeats = [
         request
         for request in operation.requests[position + 1 :]
         if request.site
         and _statement(request) in surplus
-        and (
-            request.place_key in places or request.record.digest in digests or request.record.label in labels
-        )
+        and (request.place_key in places or request.record.digest in digests or _target(request) in targets)
     ]
     return next((request for request in repeats if shared_frame(faulted, request)), next(iter(repeats), None))
+
+
+def _target(request: SentRequest) -> str:
+    """Return the table of an SQL statement, or else the whole label."""
+    record = request.record
+    return record.label.rpartition(" ")[2] if record.protocol in SQL_PROTOCOLS else record.label
 
 
 def _statement(request: SentRequest) -> str:

@@ -25,6 +25,7 @@ from cutheal.harness.sweep.in_process.sql_connections import (
     SqliteConnection,
     Statement,
 )
+from cutheal.harness.sweep.protocols.commands import WireProtocol
 
 __tracebackhide__ = True
 
@@ -99,7 +100,32 @@ class DjangoHooks:
         if database.vendor == "sqlite":
             address = database.alias
         driver = DRIVERS[_driver_name(database)]
-        return ConnectionSetup(self._reporter, self._databases, driver, address, query, str(settings["NAME"]))
+        return ConnectionSetup(
+            self._reporter,
+            self._databases,
+            driver,
+            address,
+            query,
+            str(settings["NAME"]),
+            _can_share(database),
+        )
+
+    @contextmanager
+    def undoing_fork(self) -> Iterator[None]:
+        """Roll back what a fork does in the test's transaction, over the connection that it inherits."""
+        shared = [
+            database.connection
+            for database in _open_databases()
+            if (database.in_atomic_block or _HELD in vars(database)) and _can_share(database)
+        ]
+        self._execute_on(shared, "SAVEPOINT cutheal_fork")
+        yield
+        self._execute_on(shared, "ROLLBACK TO SAVEPOINT cutheal_fork; RELEASE SAVEPOINT cutheal_fork")
+
+    def _execute_on(self, connections: Sequence[object], sql: str) -> None:
+        with self._reporter.hiding(WireProtocol.POSTGRESQL):
+            for connection in connections:
+                fetch_all(connection, sql)
 
     @contextmanager
     def hiding_test_transactions(self) -> Iterator[None]:
@@ -163,6 +189,14 @@ def _open_databases() -> list[Any]:
     aliases = vars(handler).get("settings", ()) if handler is not None else ()
     databases = [getattr(handler._connections, alias, None) for alias in aliases]  # type: ignore[union-attr]  # noqa: SLF001
     return [database for database in databases if database is not None and database.connection is not None]
+
+
+def _can_share(database: Any) -> bool:
+    """TLS and prepared statements keep state in the client, which a fork cannot give back to the worker."""
+    raw = database.connection
+    if database.vendor != "postgresql" or getattr(raw, "prepare_threshold", None) is not None:
+        return False
+    return not getattr(raw, "pgconn", raw.info).ssl_in_use
 
 
 def _driver_name(database: Any) -> str:

@@ -25,7 +25,7 @@ def install(reporter: Reporter) -> tuple[Operations, ImportWatcher]:
     """Hook what has been imported so far, and whatever is imported later."""
     databases = Databases(reporter)
     django = DjangoHooks(reporter, databases)
-    operations = Operations(reporter, databases, django.hiding_test_transactions)
+    operations = Operations(reporter, databases, django.hiding_test_transactions, django.undoing_fork)
     applications = ApplicationHooks(operations)
     hooks = [
         ("django.db.backends.utils", django.hook_cursors),

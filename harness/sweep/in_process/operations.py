@@ -55,6 +55,7 @@ class Operations:
         reporter: The channel to the sweep.
         databases: Reads the effects.
         in_production_state: Returns a context in which the application does not see the test's transaction.
+        undoing_fork: Returns a context that undoes what a fork does on a server.
 
     """
 
@@ -63,10 +64,12 @@ class Operations:
         reporter: Reporter,
         databases: Databases,
         in_production_state: Callable[[], AbstractContextManager[None]],
+        undoing_fork: Callable[[], AbstractContextManager[None]],
     ) -> None:
         self._reporter = reporter
         self._databases = databases
         self._in_production_state = in_production_state
+        self._undoing_fork = undoing_fork
         self._body_resources = ExitStack()
         self._body_observation: Observation | None = None
         self._request: WebRequest | None = None
@@ -174,11 +177,16 @@ class Operations:
         if self._is_fork or reporter.command.fork_at != number:
             return
         while isinstance(response := reporter.exchange(messages.ForkPoint()), messages.Fork):
-            if (pid := _fork()) == 0:
-                self._is_fork = True
-                reporter.adopt_fork(msgspec.structs.replace(reporter.command, has_fault=response.has_fault))
-                return
-            _waitpid(pid, 0)
+            with ExitStack() as undo:
+                undo.enter_context(self._undoing_fork())
+                if (pid := _fork()) == 0:
+                    undo.pop_all()  # Only the worker undoes it.
+                    self._is_fork = True
+                    reporter.adopt_fork(
+                        msgspec.structs.replace(reporter.command, has_fault=response.has_fault)
+                    )
+                    return
+                _waitpid(pid, 0)
         reporter.command = msgspec.structs.replace(reporter.command, watch=None, fork_at=None)
 
     def _end_fork(self, *, has_failed: bool) -> None:

@@ -39,6 +39,7 @@ class ConnectionSetup(NamedTuple):
     Attributes:
         query: Runs a statement directly on the connection.
         identity: Tells in-memory databases apart, because they have no file name.
+        is_forkable: For a connection to a server, whether a fork can use it, and be undone afterwards.
 
     """
 
@@ -48,6 +49,7 @@ class ConnectionSetup(NamedTuple):
     address: str
     query: Query
     identity: Hashable | None = None
+    is_forkable: bool = False
 
 
 @lru_cache(maxsize=2048)
@@ -132,7 +134,9 @@ class SqlConnection(Source):
     async def _destination(self) -> Destination:
         if self.protocol is WireProtocol.SQLITE:
             return Destination(self.protocol, self._setup.address, is_forkable=not await self._file())
-        return Destination(self.protocol, self._setup.address, has_socket=True)
+        return Destination(
+            self.protocol, self._setup.address, has_socket=True, is_forkable=self._setup.is_forkable
+        )
 
     def _reset_error(self) -> Exception:
         self.last_error = self._setup.driver.reset_error()
