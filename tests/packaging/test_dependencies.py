@@ -6,6 +6,7 @@ import pytest
 
 from cutheal.dependencies import OLDEST
 from tests.lowest import lower_bounds
+from tests.mock_plugins import WITHOUT_MOCK_PLUGINS
 
 TESTS = """
 import socket
@@ -20,6 +21,11 @@ def test_link(link):
 
 def test_cluster(cluster): pass
 """
+
+
+@pytest.fixture(autouse=True)
+def _without_mock_plugins(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTEST_ADDOPTS", WITHOUT_MOCK_PLUGINS)
 
 
 def break_packages(pytester: pytest.Pytester, *packages: str) -> None:

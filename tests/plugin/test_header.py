@@ -7,6 +7,7 @@ import pytest
 from cutheal.fixtures.header import NODE_COVERAGE_HINT
 from cutheal.harness.loopback import exempt_loopback_from_proxy
 from tests.commands.installing.conftest import script
+from tests.mock_plugins import WITHOUT_MOCK_PLUGINS
 from tests.plugin.conftest import InnerRun
 
 SCRIPT = "#!/bin/sh\necho toxiproxy-server version 9.8.7\n"
@@ -195,8 +196,11 @@ for look in sys.argv[1:]:
 """
 
 
-def test_pytest_listings_document_the_plugin_and_start_nothing(inner: InnerRun) -> None:
+def test_pytest_listings_document_the_plugin_and_start_nothing(
+    inner: InnerRun, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """They import nothing heavy and create no directory."""
+    monkeypatch.setenv("PYTEST_ADDOPTS", WITHOUT_MOCK_PLUGINS)
     inner.pytester.makeconftest(TELL_MODULES.format(heavy=HEAVY))
     inner.prepare(test="def test_a(cluster): pass")
     result = inner.pytester.run(sys.executable, "-c", LOOK_AROUND, *LOOKS)  # which has imported nothing yet
