@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from cutheal.dependencies import OLDEST
+from cutheal.dependencies import OLDEST, SWEEP
 from tests.lowest import lower_bounds
 from tests.mock_plugins import WITHOUT_MOCK_PLUGINS
 
@@ -20,6 +20,24 @@ def test_link(link):
             client.send(b"x")
 
 def test_cluster(cluster): pass
+"""
+
+CLIENT = """
+import socket
+
+def notify(address):
+    with socket.create_connection(address) as connection:
+        connection.sendall(b"x")
+"""
+
+CLIENT_TEST = """
+import socket, client
+
+def test_notify():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client.notify(listener.getsockname())
+        with listener.accept()[0] as connection:
+            connection.recv(1)
 """
 
 
@@ -47,6 +65,12 @@ def test_link_works_while_the_packages_of_clusters_are_broken(pytester: pytest.P
     result = pytester.runpytest_subprocess()
     result.assert_outcomes(passed=2, errors=1)
     result.stdout.fnmatch_lines(["cutheal * httptools * 0.0.1 *"])
+
+
+def test_a_sweep_works_while_the_packages_of_clusters_are_broken(pytester: pytest.Pytester) -> None:
+    break_packages(pytester, *OLDEST.keys() - {*SWEEP, "pytest-xdist"})
+    pytester.makepyfile(client=CLIENT, test_client=CLIENT_TEST)
+    assert pytester.runpytest_subprocess("--cutheal-sweep").ret == pytest.ExitCode.OK
 
 
 def test_a_sweep_names_the_package_that_is_too_old(pytester: pytest.Pytester) -> None:
