@@ -6,8 +6,8 @@ commits from the text of the requests, so this module offers a key for every pla
 
 from collections.abc import Iterator
 
+from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, Location, Owner, call_site, stable_key
-from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.results import Frame
 from cutheal.harness.sweep.runs import SentRequest
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
+from cutheal.harness.protocols.commands import Command, WireProtocol
 from cutheal.harness.sweep.interception.records import Stack
-from cutheal.harness.sweep.protocols.commands import Command, WireProtocol
 from cutheal.harness.sweep.results import CallSite, Fault, FaultKind, Frame, Server
 
 SITE_DEPTH = 2

@@ -11,8 +11,8 @@ from typing import Generic, Literal, TypeVar
 
 import msgspec
 
+from cutheal.harness.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.effects.changes import Change
-from cutheal.harness.sweep.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.results import FaultKind
 
 WORKER_VARIABLE = "CUTHEAL_SWEEP_WORKER"

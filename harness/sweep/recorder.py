@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from cutheal.clock import monotonic, monotonic_ns
+from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.protocols.exchange import Exchange
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Owner, Project
 from cutheal.harness.sweep.connection_faults import ConnectionFaults
@@ -15,8 +17,6 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request, RequestFault
 from cutheal.harness.sweep.messages import BODY, Phase
-from cutheal.harness.sweep.protocols.commands import WireProtocol
-from cutheal.harness.sweep.protocols.exchange import Exchange
 from cutheal.harness.sweep.results import RESETS, FaultKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.site_finder import SiteFinder

@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Literal
 
+from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.sweep.call_sites import Location
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.interception.records import Request
 from cutheal.harness.sweep.messages import BODY, Failure, Outcome, Phase, Response
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.sweep.results import CallSite, FaultKind
 
 SAFE_METHODS = ("GET ", "HEAD ", "OPTIONS ")

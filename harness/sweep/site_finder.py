@@ -7,6 +7,7 @@ belongs to its endpoint. To make up for that, SQL reads whose errors take the sa
 from collections import defaultdict
 from dataclasses import dataclass, field
 
+from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import (
     SITE_KEY_LENGTH,
     Location,
@@ -19,7 +20,6 @@ from cutheal.harness.sweep.call_sites import (
 )
 from cutheal.harness.sweep.error_handlers import guards_at
 from cutheal.harness.sweep.messages import BODY, Phase
-from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.results import CallSite
 from cutheal.harness.sweep.runs import Operation, SentRequest
 

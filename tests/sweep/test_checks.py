@@ -2,11 +2,11 @@
 
 import pytest
 
+from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.protocols.sql import sql_commands
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
 from cutheal.harness.sweep.messages import Phase, Response
-from cutheal.harness.sweep.protocols.commands import WireProtocol
-from cutheal.harness.sweep.protocols.sql import sql_commands
 from cutheal.harness.sweep.results import FaultKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 

@@ -1,9 +1,9 @@
 """Says which checks cannot look at an operation, so that "no findings" never stands for that."""
 
+from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.checks.effects import is_session_write
 from cutheal.harness.sweep.effects.changes import Store
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.results import EFFECT_CHECKS, STATUS_CHECKS, BlindSpot, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 

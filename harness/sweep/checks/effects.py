@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import Location
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.checks.retries import describe_retry, find_repeated_write
@@ -23,7 +24,6 @@ from cutheal.harness.sweep.checks.suspects import (
 from cutheal.harness.sweep.effects.changes import Action, Effect, Store
 from cutheal.harness.sweep.effects.comparison import Comparison, compare, describe, describe_excess, select
 from cutheal.harness.sweep.messages import BODY, Phase, Response
-from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.results import FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Sequence
 
+from cutheal.harness.protocols.commands import CommandEffect
 from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, describe_fault
 from cutheal.harness.sweep.messages import Phase, Response
-from cutheal.harness.sweep.protocols.commands import CommandEffect
 from cutheal.harness.sweep.results import FindingKind
 from cutheal.harness.sweep.runs import Operation, Run
 

@@ -3,10 +3,10 @@
 from collections import Counter
 from collections.abc import Sequence
 
+from cutheal.harness.protocols.commands import SQL_PROTOCOLS
 from cutheal.harness.sweep.call_sites import Location, statement_of
 from cutheal.harness.sweep.checks.suspects import FAULT_PHRASES, Suspect, place_of, shared_frame
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.protocols.commands import SQL_PROTOCOLS
 from cutheal.harness.sweep.results import FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 

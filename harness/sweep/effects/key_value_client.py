@@ -6,9 +6,9 @@ from io import BufferedReader
 from typing import Any, NamedTuple, Self
 
 from cutheal.errors import CuthealError
+from cutheal.harness.protocols.commands import WireProtocol
 from cutheal.harness.sweep.effects.tables import Row, Table, parse_number
 from cutheal.harness.sweep.interception.records import ConnectionRecord
-from cutheal.harness.sweep.protocols.commands import WireProtocol
 
 TIMEOUT_REAL_S = 2.0
 ELEMENTS_MAX = 1000

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 from weakref import WeakSet
 
+from cutheal.harness.protocols.commands import WireProtocol
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.effects.changes import Effect
 from cutheal.harness.sweep.effects.sql_tables import Query, TableReader
 from cutheal.harness.sweep.in_process.reporter import Reporter
-from cutheal.harness.sweep.protocols.commands import WireProtocol
 
 T = TypeVar("T")
 

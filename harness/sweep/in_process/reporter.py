@@ -10,10 +10,10 @@ from itertools import count
 from typing import NamedTuple
 
 from cutheal.clock import monotonic_ns
+from cutheal.harness.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Project, project_callers
 from cutheal.harness.sweep.interception.hooks import capture_stack, set_scope
-from cutheal.harness.sweep.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.results import FaultKind
 
 PREVIEW_CHARS_MAX = 200

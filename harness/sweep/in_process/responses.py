@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from cutheal.harness.protocols.http1 import path_template
 from cutheal.harness.sweep.messages import Response
-from cutheal.harness.sweep.protocols.http1 import path_template
 
 BODY_BYTES_MAX = 512 * 1024
 

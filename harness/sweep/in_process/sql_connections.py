@@ -6,15 +6,15 @@ from functools import lru_cache
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
+from cutheal.harness.protocols.commands import Command, CommandEffect, Reply, WireProtocol
+from cutheal.harness.protocols.exchange import new_hasher
+from cutheal.harness.protocols.sql import SQL_BYTES_KEPT, sql_commands, with_parameters
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.in_process.calling import Perform
 from cutheal.harness.sweep.in_process.databases import Databases, Source
 from cutheal.harness.sweep.in_process.drivers import Driver
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter
 from cutheal.harness.sweep.in_process.side_connections import sqlite_file_source
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, Reply, WireProtocol
-from cutheal.harness.sweep.protocols.exchange import new_hasher
-from cutheal.harness.sweep.protocols.sql import SQL_BYTES_KEPT, sql_commands, with_parameters
 from cutheal.harness.sweep.results import FaultKind
 
 __tracebackhide__ = True

@@ -13,6 +13,7 @@ from types import ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
+from cutheal.harness.protocols.commands import WireProtocol
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.effects.tables import Row
 from cutheal.harness.sweep.in_process.calling import (
@@ -34,7 +35,6 @@ from cutheal.harness.sweep.in_process.sql_connections import (
     SqliteConnection,
     Statement,
 )
-from cutheal.harness.sweep.protocols.commands import WireProtocol
 
 # ruff: noqa: SLF001 - SQLAlchemy's events cannot replace a commit, or tell which savepoint a session has
 

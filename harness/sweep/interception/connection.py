@@ -14,6 +14,9 @@ from random import Random
 from cutheal.clock import monotonic_ns
 from cutheal.harness.forwarding.event_loop import CHUNK_BYTES, READ, EventLoop
 from cutheal.harness.forwarding.preview import preview
+from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.protocols.conversation import Conversation
+from cutheal.harness.protocols.exchange import Exchange
 from cutheal.harness.server_link.proxy.closing import LingeringClose
 from cutheal.harness.server_link.proxy.commands import Message
 from cutheal.harness.server_link.proxy.pipe import End
@@ -29,9 +32,6 @@ from cutheal.harness.sweep.interception.records import (
 from cutheal.harness.sweep.interception.redirector import Redirection
 from cutheal.harness.sweep.interception.reply_fault import ReplyFault, reply_s_max
 from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
-from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
-from cutheal.harness.sweep.protocols.conversation import Conversation
-from cutheal.harness.sweep.protocols.exchange import Exchange
 
 HELD_BYTES_MAX = 32 * 1024 * 1024
 STALLED_REQUEST_S = 1.0

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 from cutheal.harness.faults.effects import Effect, EffectKind
 from cutheal.harness.forwarding.event_loop import EventLoop
+from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.server_link.proxy.relay import Relay
 from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
-from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
 
 _REPLY_S_MAX = 10.0
 _REPLY_S_MAX_BY_PROTOCOL = {WireProtocol.HTTP: 1.0, WireProtocol.TLS: 0.1, WireProtocol.UNKNOWN: 0.1}

@@ -7,9 +7,9 @@ from itertools import count
 from pathlib import Path
 
 from cutheal.harness.processes.waiting import START_REAL_S
+from cutheal.harness.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import FaultChooser, Request, RequestFault
-from cutheal.harness.sweep.protocols.commands import CommandEffect
 
 PRELUDE = """\
 import os, socket, sys

@@ -4,10 +4,10 @@ import tracemalloc
 
 import pytest
 
+from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.effects.key_value_stores import RedisCommands
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import RequestFault
-from cutheal.harness.sweep.protocols.commands import CommandEffect, WireProtocol
 from tests.doubles.mysql_server import MISSING, mariadb_server, running_mariadb
 from tests.sweep.interception.clients import Clients, once
 

@@ -1,9 +1,9 @@
 """Parses RESP2 and RESP3, the protocol of Redis and Valkey."""
 
-from cutheal.harness.sweep.protocols.byte_stream import Hasher, Reading
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.protocols.exchange import new_hasher
-from cutheal.harness.sweep.protocols.parser import MessageParser
+from cutheal.harness.protocols.byte_stream import Hasher, Reading
+from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
+from cutheal.harness.protocols.exchange import new_hasher
+from cutheal.harness.protocols.parser import MessageParser
 
 _WORDS_KEPT = 32
 _WORD_BYTES_KEPT = 1024

@@ -3,10 +3,10 @@
 import re
 import struct
 
-from cutheal.harness.sweep.protocols.byte_stream import Reading
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.protocols.exchange import new_hasher
-from cutheal.harness.sweep.protocols.parser import MessageParser
+from cutheal.harness.protocols.byte_stream import Reading
+from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
+from cutheal.harness.protocols.exchange import new_hasher
+from cutheal.harness.protocols.parser import MessageParser
 
 _VERBS_BY_EFFECT = {
     CommandEffect.GOODBYE: "QUIT",

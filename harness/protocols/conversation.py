@@ -3,20 +3,20 @@
 import re
 
 from cutheal.harness.forwarding.tls_handshake import starts_tls
-from cutheal.harness.sweep.protocols.commands import WireProtocol
-from cutheal.harness.sweep.protocols.exchange import Exchange
-from cutheal.harness.sweep.protocols.http1 import HttpParser, starts_http
-from cutheal.harness.sweep.protocols.memcached import (
+from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.protocols.exchange import Exchange
+from cutheal.harness.protocols.http1 import HttpParser, starts_http
+from cutheal.harness.protocols.memcached import (
     MemcachedBinaryParser,
     MemcachedTextParser,
     starts_memcached_binary,
     starts_memcached_text,
 )
-from cutheal.harness.sweep.protocols.mysql import MysqlParser, starts_mysql
-from cutheal.harness.sweep.protocols.parser import Parser
-from cutheal.harness.sweep.protocols.postgresql import PostgresqlParser, starts_postgresql
-from cutheal.harness.sweep.protocols.resp import RespParser
-from cutheal.harness.sweep.protocols.turns import TurnParser
+from cutheal.harness.protocols.mysql import MysqlParser, starts_mysql
+from cutheal.harness.protocols.parser import Parser
+from cutheal.harness.protocols.postgresql import PostgresqlParser, starts_postgresql
+from cutheal.harness.protocols.resp import RespParser
+from cutheal.harness.protocols.turns import TurnParser
 
 _RESP_COMMAND = re.compile(rb"\*\d+\r\n\$\d+\r\n")
 _PARSERS_BY_FIRST_REQUEST = (

@@ -6,10 +6,10 @@ httptools is not used because its response parser cannot be told that a response
 import re
 from typing import NamedTuple
 
-from cutheal.harness.sweep.protocols.byte_stream import ByteStream, Hasher, Reading
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.protocols.exchange import new_hasher
-from cutheal.harness.sweep.protocols.parser import MessageParser
+from cutheal.harness.protocols.byte_stream import ByteStream, Hasher, Reading
+from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
+from cutheal.harness.protocols.exchange import new_hasher
+from cutheal.harness.protocols.parser import MessageParser
 
 PATH_SEGMENTS_MAX = 8
 QUERY_NAMES_MAX = 3

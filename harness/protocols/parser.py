@@ -4,9 +4,9 @@ from abc import ABC, abstractmethod
 from collections import deque
 from typing import Generic, TypeVar
 
-from cutheal.harness.sweep.protocols.byte_stream import ByteStream, Reading
-from cutheal.harness.sweep.protocols.commands import WireProtocol
-from cutheal.harness.sweep.protocols.exchange import Exchange
+from cutheal.harness.protocols.byte_stream import ByteStream, Reading
+from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.protocols.exchange import Exchange
 
 Expectation = TypeVar("Expectation")
 

@@ -2,11 +2,11 @@
 
 from enum import Enum, auto
 
-from cutheal.harness.sweep.protocols.byte_stream import ByteStream, Hasher, Reading
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, Reply, WireProtocol
-from cutheal.harness.sweep.protocols.exchange import new_hasher
-from cutheal.harness.sweep.protocols.parser import MessageParser
-from cutheal.harness.sweep.protocols.sql import SQL_BYTES_KEPT, preparation_of, sql_commands, with_parameters
+from cutheal.harness.protocols.byte_stream import ByteStream, Hasher, Reading
+from cutheal.harness.protocols.commands import Command, CommandEffect, Reply, WireProtocol
+from cutheal.harness.protocols.exchange import new_hasher
+from cutheal.harness.protocols.parser import MessageParser
+from cutheal.harness.protocols.sql import SQL_BYTES_KEPT, preparation_of, sql_commands, with_parameters
 
 _PACKET_BYTES_MAX = 0xFFFFFF
 _PROTOCOL_VERSION = 10

@@ -1,9 +1,9 @@
 """Splits TLS and unknown protocols by turn: a request is what the client sends until the server responds."""
 
 from cutheal.harness.forwarding.tls_handshake import TlsHandshake
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.protocols.exchange import Exchange, new_hasher
-from cutheal.harness.sweep.protocols.parser import Parser
+from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
+from cutheal.harness.protocols.exchange import Exchange, new_hasher
+from cutheal.harness.protocols.parser import Parser
 
 _TLS_ALERT = 21
 _TLS_1_3_ALERT_HEADER = b"\x17\x03\x03\x00\x13"

@@ -3,8 +3,8 @@
 import hashlib
 import os
 
-from cutheal.harness.sweep.protocols.byte_stream import Hasher
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect, Reply
+from cutheal.harness.protocols.byte_stream import Hasher
+from cutheal.harness.protocols.commands import Command, CommandEffect, Reply
 
 COMMANDS_MAX = 100
 LABELS_MAX = 12

@@ -6,8 +6,8 @@ this module does not understand has an unknown effect.
 
 import re
 
-from cutheal.harness.sweep.protocols.commands import Command, CommandEffect
-from cutheal.harness.sweep.protocols.exchange import new_hasher
+from cutheal.harness.protocols.commands import Command, CommandEffect
+from cutheal.harness.protocols.exchange import new_hasher
 
 SQL_BYTES_KEPT = 64 * 1024
 
