@@ -21,15 +21,32 @@ def new_hasher(start: bytes = b"") -> Hasher:
 
 
 class Exchange:
-    """One request and its reply, as far as they have been parsed."""
+    """One request and its reply, as far as they have been parsed.
 
-    __slots__ = ("_hasher", "_labels", "commands", "effect", "expects_reply", "owed_replies", "reply")
+    Attributes:
+        is_executing: It has a command that does more than to prepare or release an SQL statement.
+        prepared_sql: The text of the prepared statements that it executes. No report contains it.
+    """
+
+    __slots__ = (
+        "_hasher",
+        "_labels",
+        "commands",
+        "effect",
+        "expects_reply",
+        "is_executing",
+        "owed_replies",
+        "prepared_sql",
+        "reply",
+    )
 
     def __init__(self) -> None:
         self.commands: list[Command] = []
         self.effect = CommandEffect.GOODBYE
         self.expects_reply = False
+        self.is_executing = False
         self.owed_replies = 0
+        self.prepared_sql: set[bytes] = set()
         self.reply = Reply()
         self._labels: dict[str, None] = {}
         self._hasher = _SALTED_HASH.copy()
@@ -44,8 +61,9 @@ class Exchange:
         """A digest of all commands."""
         return self._hasher.digest()
 
-    def add(self, command: Command) -> None:
+    def add(self, command: Command, *, is_executing: bool = True) -> None:
         """Add the next command."""
+        self.is_executing |= is_executing
         if len(self.commands) < COMMANDS_MAX:
             self.commands.append(command)
         if len(self._labels) < LABELS_MAX:

@@ -77,6 +77,11 @@ class HttpParser(MessageParser[str]):
         super().__init__()
         self._ends_at_close = False
 
+    @property
+    def needs_more_to_execute(self) -> bool:
+        """Whether the body is incomplete, and the server has not sent its final status all the same."""
+        return not self.is_request_complete and self._exchange.reply.status is None
+
     def end_replies(self) -> None:
         """Complete a response that has neither a length nor chunks."""
         if self._ends_at_close and self._owed:

@@ -6,7 +6,14 @@ from cutheal.harness.protocols.byte_stream import ByteStream, Hasher, Reading
 from cutheal.harness.protocols.commands import Command, CommandEffect, Reply, WireProtocol
 from cutheal.harness.protocols.exchange import new_hasher
 from cutheal.harness.protocols.parser import MessageParser
-from cutheal.harness.protocols.sql import SQL_BYTES_KEPT, preparation_of, sql_commands, with_parameters
+from cutheal.harness.protocols.sql import (
+    SQL_BYTES_KEPT,
+    UNKNOWN_STATEMENT,
+    Statement,
+    preparation_of,
+    sql_commands,
+    with_parameters,
+)
 
 _PACKET_BYTES_MAX = 0xFFFFFF
 _PROTOCOL_VERSION = 10
@@ -23,7 +30,7 @@ _LAST_PREPARED_ID = b"\xff\xff\xff\xff"
 """MariaDB's clients may use this statement ID before the server has assigned the real one."""
 
 _COM_QUERY, _COM_STMT_PREPARE, _COM_STMT_EXECUTE, _COM_STMT_CLOSE, _COM_STMT_BULK_EXECUTE = 3, 22, 23, 25, 250
-_UNKNOWN_STATEMENT = Command("EXECUTE", None, CommandEffect.UNKNOWN, b"")
+_COM_STMT_SEND_LONG_DATA, _COM_STMT_RESET = 24, 26
 
 
 class _Owed(Enum):
@@ -54,7 +61,7 @@ def starts_mysql(data: bytes) -> bool:
     return data[3:5] == bytes([0, _PROTOCOL_VERSION]) and _number(data[:3]) == len(data) - 4
 
 
-class MysqlParser(MessageParser[_Owed | Command]):
+class MysqlParser(MessageParser[_Owed | Statement]):
     """Follows a connection to MySQL. The reply to a PREPARE is remembered with the prepared statement."""
 
     protocol = WireProtocol.MYSQL
@@ -64,7 +71,7 @@ class MysqlParser(MessageParser[_Owed | Command]):
         self._capabilities = 0
         """The server's, and after the client's first packet, those that both sides have."""
         self._has_client_spoken = False
-        self._statements: dict[bytes, Command] = {}
+        self._statements: dict[bytes, Statement] = {}
 
     def _read_request(self) -> Reading[bool]:
         header = yield from self._requests.exactly(4)
@@ -100,17 +107,19 @@ class MysqlParser(MessageParser[_Owed | Command]):
                 self._exchange.add(command)
             self._expect(_Owed.RESULTS)
         elif code == _COM_STMT_PREPARE:
-            statement = self._statements[_LAST_PREPARED_ID] = sql_commands(body, digest, is_mysql=True)[0]
-            self._exchange.add(preparation_of(statement))
+            statement = Statement(sql_commands(body, digest, is_mysql=True)[0], body)
+            self._statements[_LAST_PREPARED_ID] = statement
+            self._exchange.add(preparation_of(statement.command), is_executing=False)
             self._expect(statement)
         elif code in (_COM_STMT_EXECUTE, _COM_STMT_BULK_EXECUTE):
-            self._exchange.add(
-                with_parameters(self._statements.get(statement_id, _UNKNOWN_STATEMENT), digest)
-            )
+            statement = self._statements.get(statement_id, UNKNOWN_STATEMENT)
+            self._exchange.add(with_parameters(statement.command, digest))
+            self._exchange.prepared_sql.add(statement.sql)
             self._expect(_Owed.RESULTS)
         elif code in _OTHER_COMMANDS:
             verb, effect, owed = _OTHER_COMMANDS[code]
-            self._exchange.add(Command(verb, None, effect, digest))
+            is_executing = code not in (_COM_STMT_SEND_LONG_DATA, _COM_STMT_CLOSE, _COM_STMT_RESET)
+            self._exchange.add(Command(verb, None, effect, digest), is_executing=is_executing)
             self._statements.pop(statement_id, None)
             if owed is not None:
                 self._expect(owed)
@@ -136,7 +145,7 @@ class MysqlParser(MessageParser[_Owed | Command]):
         exchange, owed = self._owed[0]
         if packet[0] == _ERROR:
             exchange.reply.is_error = True
-        elif isinstance(owed, Command):
+        elif isinstance(owed, Statement):
             yield from self._read_definitions(packet, owed)
         elif owed is _Owed.RESULTS:
             changes_rows = bool(exchange.commands) and exchange.commands[-1].verb in _ROW_CHANGING_VERBS
@@ -158,7 +167,7 @@ class MysqlParser(MessageParser[_Owed | Command]):
             if not head.startswith(_MARIADB_PROGRESS_REPORT):
                 return head, size_bytes
 
-    def _read_definitions(self, packet: bytes, statement: Command) -> Reading[None]:
+    def _read_definitions(self, packet: bytes, statement: Statement) -> Reading[None]:
         self._statements[packet[1:5]] = statement
         eof_packets = 0 if self._capabilities & _CLIENT_DEPRECATE_EOF else 1
         for definitions in (_number(packet[5:7]), _number(packet[7:9])):

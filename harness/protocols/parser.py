@@ -26,6 +26,14 @@ class Parser(ABC):
     next_protocol: WireProtocol | None = None
     """Set when the rest of the connection is TLS, or something else that this parser cannot follow."""
 
+    @property
+    def needs_more_to_execute(self) -> bool:
+        """Whether the client's latest commands would have no effect if the connection ended now.
+
+        Any reply at this point is an interim one. An open SQL transaction does not count.
+        """
+        return not self.is_request_complete
+
     @abstractmethod
     def feed_request(self, data: bytes, exchange: Exchange) -> bytes:
         """Add the client's next bytes to an exchange, and return any that must start a new one."""

@@ -1,12 +1,20 @@
 """Parses PostgreSQL's frontend/backend protocol, with simple and extended queries."""
 
+import re
 from enum import Enum, auto
 
 from cutheal.harness.protocols.byte_stream import Reading
 from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.protocols.exchange import new_hasher
 from cutheal.harness.protocols.parser import MessageParser
-from cutheal.harness.protocols.sql import SQL_BYTES_KEPT, preparation_of, sql_commands, with_parameters
+from cutheal.harness.protocols.sql import (
+    SQL_BYTES_KEPT,
+    UNKNOWN_STATEMENT,
+    Statement,
+    preparation_of,
+    sql_commands,
+    with_parameters,
+)
 
 _CANCEL_REQUEST, _SSL_REQUEST, _GSSENC_REQUEST = 80877102, 80877103, 80877104
 _PROTOCOL_MAJOR_VERSION = 3
@@ -14,7 +22,9 @@ _AUTHENTICATION_WITHOUT_RESPONSE = (0, 12)
 """AuthenticationOk and AuthenticationSASLFinal."""
 _STEP_COMPLETIONS = b"123TnCIs"
 """The messages that end the response to a Parse, Bind, Close, Describe or Execute."""
-_UNKNOWN_STATEMENT = Command("EXECUTE", None, CommandEffect.UNKNOWN, b"")
+_FETCH = Statement(Command("FETCH", None, CommandEffect.READ, b""), b"")
+"""Executing a portal again only fetches more of its rows."""
+_FROM_STDIN = re.compile(rb"\bfrom\s+stdin\b", re.IGNORECASE)
 
 
 class _Owed(Enum):
@@ -38,10 +48,17 @@ class PostgresqlParser(MessageParser[_Owed]):
     def __init__(self) -> None:
         super().__init__()
         self._has_started = False
-        self._statements: dict[bytes, Command] = {}
-        self._portals: dict[bytes, Command] = {}
+        self._statements: dict[bytes, Statement] = {}
+        self._portals: dict[bytes, Statement] = {}
         self._last_parsed: Command | None = None
         self._is_simple_query = False
+        self._is_sync_due = False
+        self._is_copy_data_due = False
+
+    @property
+    def needs_more_to_execute(self) -> bool:
+        """Whether a message, the data of a COPY, or the Sync that commits an Execute is still to come."""
+        return not self.is_request_complete or self._is_sync_due or self._is_copy_data_due
 
     def _read_request(self) -> Reading[bool]:
         if not self._has_started:
@@ -50,8 +67,9 @@ class PostgresqlParser(MessageParser[_Owed]):
         header = yield from self._requests.exactly(5)
         kind, size_bytes = header[:1], int.from_bytes(header[1:]) - 4
         if kind == b"Q":
-            for command in (yield from self._read_sql(size_bytes)):
-                self._exchange.add(command)
+            for statement in (yield from self._read_sql(size_bytes)):
+                self._execute(statement)
+            self._is_sync_due = False
             self._is_simple_query = True
             self._expect(_Owed.READY_FOR_QUERY)
             return True
@@ -74,33 +92,44 @@ class PostgresqlParser(MessageParser[_Owed]):
             self._has_started = True
             self._expect(_Owed.READY_FOR_QUERY)
 
-    def _read_sql(self, size_bytes: int) -> Reading[list[Command]]:
+    def _read_sql(self, size_bytes: int) -> Reading[list[Statement]]:
         hasher = new_hasher()
         body = yield from self._requests.payload(size_bytes, SQL_BYTES_KEPT, hasher)
-        return sql_commands(body.partition(b"\0")[0], hasher.digest(), is_mysql=False)
+        sql = body.partition(b"\0")[0]
+        return [Statement(command, sql) for command in sql_commands(sql, hasher.digest(), is_mysql=False)]
+
+    def _execute(self, statement: Statement) -> None:
+        self._exchange.add(statement.command)
+        if statement.command.verb == "COPY" and _FROM_STDIN.search(statement.sql):
+            self._is_copy_data_due = True
 
     def _read_extended_step(self, kind: bytes, size_bytes: int) -> Reading[None]:
         stream = self._requests
         name = yield from stream.until(b"\0")
         size_bytes -= len(name) + 1
         if kind == b"P":
-            self._last_parsed = self._statements[name] = (yield from self._read_sql(size_bytes))[0]
+            self._statements[name] = (yield from self._read_sql(size_bytes))[0]
+            self._last_parsed = self._statements[name].command
         elif kind == b"B":
             statement_name = yield from stream.until(b"\0")
             hasher = new_hasher()
             yield from stream.payload(size_bytes - len(statement_name) - 1, 0, hasher)
-            statement = self._statements.get(statement_name, _UNKNOWN_STATEMENT)
-            self._portals[name] = with_parameters(statement, hasher.digest())
+            command, sql = self._statements.get(statement_name, UNKNOWN_STATEMENT)
+            self._portals[name] = Statement(with_parameters(command, hasher.digest()), sql)
         else:
             yield from stream.payload(size_bytes)
             if kind == b"E":
-                # Executing a portal again only fetches more of its rows.
-                self._exchange.add(self._portals.pop(name, Command("FETCH", None, CommandEffect.READ, b"")))
+                portal = self._portals.pop(name, _FETCH)
+                self._execute(portal)
+                self._exchange.prepared_sql.add(portal.sql)
+                self._is_sync_due = True
             elif kind == b"C" and name.startswith(b"S"):
                 self._statements.pop(name[1:], None)
 
     def _note_other_message(self, kind: bytes) -> bool:
         """Return whether a request can end with this message."""
+        self._is_sync_due &= kind != b"S"
+        self._is_copy_data_due &= kind not in b"cf"
         if kind == b"d" or (kind in b"cf" and not self._is_simple_query):
             if not self._exchange.commands:
                 self._add("COPY DATA", CommandEffect.UNKNOWN)
@@ -116,7 +145,8 @@ class PostgresqlParser(MessageParser[_Owed]):
             raise ValueError("unknown PostgreSQL message")
         elif not self._exchange.commands:
             sync = Command("SYNC", None, CommandEffect.CONTROL, b"")
-            self._exchange.add(preparation_of(self._last_parsed) if self._last_parsed else sync)
+            command = preparation_of(self._last_parsed) if self._last_parsed else sync
+            self._exchange.add(command, is_executing=False)
         self._last_parsed = None
         if kind != b"H":
             self._expect(_Owed.READY_FOR_QUERY)
@@ -145,6 +175,7 @@ class PostgresqlParser(MessageParser[_Owed]):
         exchange, _ = self._owed[0]
         if kind == b"E":
             exchange.reply.is_error = True
+            self._is_copy_data_due = False
         elif kind == b"C":
             exchange.reply.is_empty = body.endswith(b" 0\0")
             self.is_subscribed |= body == b"LISTEN\0"

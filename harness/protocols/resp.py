@@ -18,6 +18,7 @@ _CONNECTION_VERBS = {
 }
 _EFFECTS = {verb: effect for effect, verbs in _CONNECTION_VERBS.items() for verb in verbs.split()}
 """The commands that concern the connection. Only the server knows which of the others write."""
+_TRANSACTION_VERBS = ("MULTI", "EXEC", "DISCARD", "RESET")
 _HAS_SUBCOMMAND = frozenset(
     ("ACL", "CLIENT", "CLUSTER", "CONFIG", "FUNCTION", "SCRIPT", "SENTINEL", "XGROUP", "XINFO")
 )
@@ -36,6 +37,12 @@ class RespParser(MessageParser[str]):
     """Follows a connection to Redis. Each owed reply is remembered with the verb of its command."""
 
     protocol = WireProtocol.REDIS
+    _is_queueing = False
+
+    @property
+    def needs_more_to_execute(self) -> bool:
+        """Whether a command is incomplete, or the client has sent MULTI but not EXEC."""
+        return not self.is_request_complete or self._is_queueing
 
     def _read_request(self) -> Reading[bool]:
         hasher = new_hasher()
@@ -51,6 +58,8 @@ class RespParser(MessageParser[str]):
             self.next_protocol = WireProtocol.UNKNOWN  # Replies no longer correspond to commands.
         elif verb.endswith("SUBSCRIBE"):
             self.is_subscribed = True
+        elif verb in _TRANSACTION_VERBS:
+            self._is_queueing = verb == "MULTI"
         return True
 
     def _read_words(self, hasher: Hasher) -> Reading[list[bytes]]:
@@ -75,7 +84,7 @@ class RespParser(MessageParser[str]):
         is_event = self.is_subscribed and header.startswith(b"*") and first_blob in _SUBSCRIPTION_EVENTS
         if (is_event or header.startswith(b">")) and _name(first_blob) != verb:
             return  # The server pushed this by itself.
-        if verb in ("MULTI", "EXEC", "DISCARD", "RESET"):
+        if verb in _TRANSACTION_VERBS:
             self.is_in_transaction = verb == "MULTI"
         exchange.reply.is_error |= header[0] in b"-!"
         exchange.reply.is_empty = header in _EMPTY_REPLIES

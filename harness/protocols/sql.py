@@ -5,6 +5,7 @@ this module does not understand has an unknown effect.
 """
 
 import re
+from typing import NamedTuple
 
 from cutheal.harness.protocols.commands import Command, CommandEffect
 from cutheal.harness.protocols.exchange import new_hasher
@@ -62,6 +63,16 @@ _VERBS_BY_EFFECT = {
 _EFFECTS = {verb: effect for effect, verbs in _VERBS_BY_EFFECT.items() for verb in verbs.split()}
 _SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
 _ROLLBACK_TO_SAVEPOINT = re.compile(r"\s*rollback\s+(?:\w+\s+)?to\b")
+
+
+class Statement(NamedTuple):
+    """A prepared statement, with the start of its text."""
+
+    command: Command
+    sql: bytes
+
+
+UNKNOWN_STATEMENT = Statement(Command("EXECUTE", None, CommandEffect.UNKNOWN, b""), b"")
 
 
 def sql_commands(sql: bytes, digest: bytes, *, is_mysql: bool) -> list[Command]:

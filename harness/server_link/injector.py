@@ -142,6 +142,8 @@ def _explain_no_hit(fault: LinkFault, rule: Rule, outcome: Outcome) -> str:
     requests = [preview(request) for request in outcome.first_requests]
     if outcome.matches:
         start += f", because only {outcome.matches:,} counted toward after="
+    elif outcome.uncounted_matches:
+        start += ", because what matched only prepared a statement, or was not sent to its end"
     elif any(map(is_tls, outcome.first_requests)):
         start += "; TLS hides the content, so select requests with times= and after= in cut()"
     elif rule.response is not None:

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from cutheal.harness.faults.cut import CutKind
+from cutheal.harness.faults.effects import Stream
 from cutheal.harness.server_link.proxy.commands import Message, Outcome, Rule
 
 LISTED_REQUESTS_MAX = 20
@@ -23,6 +24,7 @@ class ActiveRule:
     """The number of the newest connection at the time when the rule was turned on."""
     affected_traffic: bool | None = False
     matches: int = 0
+    uncounted_matches: int = 0
     hits: int = 0
     requests_seen: int = 0
     first_requests: list[Message] = field(default_factory=list)
@@ -31,6 +33,17 @@ class ActiveRule:
     def kind(self) -> CutKind:
         """The kind of cut."""
         return self.rule.cut.kind
+
+    @property
+    def acts_on_request(self) -> bool:
+        """Whether it does something to a request itself, and not only to the reply."""
+        streams = [effect.stream for effect in self.rule.effects]
+        return self.rule.response is not None or Stream.UPSTREAM in streams
+
+    @property
+    def is_spent(self) -> bool:
+        """Whether it has faulted as many requests as it was meant to."""
+        return self.rule.selector is not None and self.hits == self.rule.selector.times
 
     def record_impact(self, was_affected: bool | None) -> None:
         """Add an observation. One True settles the question, and None outweighs False."""
@@ -48,7 +61,8 @@ class ActiveRule:
         selector = self.rule.selector
         assert selector is not None
         self.matches += 1
-        if self.matches <= selector.after or self.hits == selector.times:
+        self.uncounted_matches -= 1
+        if self.matches <= selector.after or self.is_spent:
             return False
         self.hits += 1
         self.affected_traffic = True
@@ -59,6 +73,7 @@ class ActiveRule:
         return Outcome(
             affected_traffic=self.affected_traffic,
             matches=self.matches,
+            uncounted_matches=self.uncounted_matches,
             hits=self.hits,
             requests_seen=self.requests_seen,
             first_requests=tuple(self.first_requests),

@@ -54,7 +54,7 @@ class Fate(StrEnum):
 
 @dataclass(eq=False, slots=True)
 class Message:
-    """A request or a reply: the bytes that one side sent before the other side sent any.
+    """A turn of a request or a reply: the bytes that one side sent before the other side sent any.
 
     Times are CLOCK_MONOTONIC. `head` holds the first bytes, and is empty for dropped packets, which the
     proxy never receives.
@@ -75,13 +75,15 @@ class Outcome:
     Args:
         affected_traffic: whether it made a difference to any traffic; None if that cannot be determined.
         matches: how many requests its selector counted.
-        hits: how many of those were faulted.
+        uncounted_matches: how many more it matched, which only prepared a statement or were incomplete.
+        hits: how many requests were faulted.
         requests_seen: how many requests its selector examined.
         first_requests: the first of those.
     """
 
     affected_traffic: bool | None
     matches: int = 0
+    uncounted_matches: int = 0
     hits: int = 0
     requests_seen: int = 0
     first_requests: tuple[Message, ...] = ()

@@ -1,8 +1,4 @@
-"""One connection through a link: splits its bytes into requests and replies, and applies faults to them.
-
-The proxy knows no protocol. A request is everything that the client sends before the server sends anything,
-and a reply is the reverse.
-"""
+"""One connection through a link: records its requests and replies, and applies faults to them."""
 
 import socket
 from collections.abc import Callable
@@ -14,14 +10,14 @@ from cutheal.clock import monotonic_ns
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, EffectKind, Effects, Stream, combine_effects, on_stream
 from cutheal.harness.forwarding.event_loop import EventLoop
-from cutheal.harness.forwarding.tls_handshake import TlsHandshake, starts_tls
 from cutheal.harness.server_link.proxy.active_rule import ActiveRule
 from cutheal.harness.server_link.proxy.closing import LingeringClose
 from cutheal.harness.server_link.proxy.commands import Fate, Message, SocketAddress
+from cutheal.harness.server_link.proxy.held_request import CONTINUE, HeldRequest
 from cutheal.harness.server_link.proxy.packet_drop import PacketSilence, Silence
 from cutheal.harness.server_link.proxy.pipe import End, Pipe
 from cutheal.harness.server_link.proxy.relay import Relay, Side
-from cutheal.harness.server_link.proxy.request_matcher import HTTP_REQUEST, RequestMatcher
+from cutheal.harness.server_link.proxy.request_matcher import RequestMatcher
 from cutheal.harness.server_link.proxy.transcript import HEAD_BYTES, Transcript
 
 VANISHED_PEER_POLL_S = 0.02
@@ -63,12 +59,13 @@ class Connection:
     def __init__(self, link: LinkState, number: int, client: socket.socket) -> None:
         self._link = link
         self.number = number
-        self._relay = Relay(link.loop, client, link.server, link.random, self._on_data, self._on_end)
+        self._relay = Relay(
+            link.loop, client, link.server, link.random, self._on_data, self._on_end, self._on_eof
+        )
         self._sides = (self._relay.client, self._relay.server)
         self._message: Message | None = None
-        self._matcher: RequestMatcher | None = None
-        self._handshake: TlsHandshake | None = None
-        self._is_http: bool | None = None
+        self._matcher = RequestMatcher()
+        self._held: HeldRequest | None = None
         self._hit_by: list[ActiveRule] = []
         """The rules that selected the current request."""
         self.silenced_by: dict[ActiveRule, dict[Side, Silence]] = {}
@@ -102,6 +99,8 @@ class Connection:
         if self.is_silent or self not in self._link.connections:
             return
         self._update_effects()
+        if not self._matcher.may_intercept(self._link.request_rules):
+            self._release_request()
         if any(side.pipe.has_lost_data and not side.pipe.has(EffectKind.LOST) for side in self._sides):
             # The proxy has acknowledged the lost bytes, so TCP will not retransmit them.
             self._reset_client()
@@ -234,27 +233,28 @@ class Connection:
 
     # ---- requests and replies ----
 
-    def _on_data(self, sender: Side, data: memoryview) -> None:
+    def _on_data(self, sender: Side, data: memoryview) -> bool:
+        """Return whether the bytes are held, so that the relay must not forward them."""
         is_request = sender is self._relay.client
         message = self._message
         if message is None or message.is_request is not is_request:
             message = self._start_message(is_request, data)
         message.size_bytes += len(data)
-        if is_request and (self._link.request_rules or self._handshake):
-            self._match_request(message, data)
+        rules = self._link.request_rules
+        if rules or self._matcher.is_following:
+            examine = self._matcher.rules_hit_by_request if is_request else self._matcher.rules_hit_by_reply
+            self._start_faults(examine(data, rules), message)
         if not sender.pipe.is_clear and self in self._link.connections:
             self._apply_effects(sender.pipe, message)
+        if is_request and (rules or self._held) and self in self._link.connections:
+            return self._hold_if_undecided(data)
+        return False
 
     def _start_message(self, is_request: bool, data: memoryview) -> Message:
         self._message = Message(monotonic_ns(), self.number, is_request, bytes(data[:HEAD_BYTES]))
         self._link.transcript.add(self._message)
-        if is_request:
-            self._matcher = None
-            if self._is_http is None:
-                self._is_http = HTTP_REQUEST.match(data) is not None
-                self._handshake = TlsHandshake() if starts_tls(data) else None
-            if self._hit_by:
-                self._end_exchange()
+        if is_request and self._matcher.start_turn(self._message, self._link.request_rules) and self._hit_by:
+            self._end_exchange()
         return self._message
 
     def _end_exchange(self) -> None:
@@ -265,19 +265,11 @@ class Connection:
         ]
         self._update_effects()
 
-    def _match_request(self, request: Message, data: memoryview) -> None:
-        if self._handshake is not None:
-            data = data[self._handshake.consume(data) :]
-            if self._handshake.is_done:
-                self._handshake = None
-            if not data:
-                return
-        if self._matcher is None:
-            self._matcher = RequestMatcher(request, is_http=bool(self._is_http))
-        for rule in self._matcher.rules_hit_by(data, self._link.request_rules):
+    def _start_faults(self, rules: list[ActiveRule], message: Message) -> None:
+        for rule in rules:
             self._link.transcript.keep_surrounding_messages()
             if rule.rule.response is not None:
-                request.fate = Fate.INTERCEPTED
+                message.fate = Fate.INTERCEPTED
                 self._respond(rule.rule.response)
                 return
             self._hit_by.append(rule)
@@ -285,6 +277,29 @@ class Connection:
             if self._relay.server.pipe.has(EffectKind.LOST):
                 # The reply is lost even if it arrives only after the heal.
                 self._relay.server.pipe.has_lost_data = True
+
+    def _hold_if_undecided(self, data: memoryview) -> bool:
+        is_lost = self._relay.client.pipe.has(EffectKind.LOST)
+        if is_lost or not self._matcher.may_intercept(self._link.request_rules):
+            self._release_request()
+            return False
+        self._held = self._held or HeldRequest()
+        if self._held.add(data):
+            self._relay.forward(self._relay.server, CONTINUE)
+            self._link.loop.call_at(self._link.loop.now(), self.apply_rules)  # a fault may have queued it
+        if self._held.is_full:
+            self._matcher.stop_parsing()
+            self._release_request()
+        return True
+
+    def _release_request(self) -> None:
+        held, self._held = self._held, None
+        if held is not None:
+            self._relay.forward(self._relay.client, bytes(held.data))
+
+    def _on_eof(self, side: Side) -> None:
+        if side is self._relay.client:
+            self._release_request()
 
     def _apply_effects(self, pipe: Pipe, message: Message) -> None:
         stream = Stream.UPSTREAM if message.is_request else Stream.DOWNSTREAM
