@@ -7,6 +7,7 @@ import ipaddress
 import os
 import re
 import socket
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from urllib.parse import SplitResult, parse_qs, quote, unquote, urlsplit
@@ -44,7 +45,8 @@ DEFAULT_PORTS = {
 POSTGRESQL_SOCKET_PREFIX = ".s.PGSQL."
 
 _HOST_AND_PORT = re.compile(r"(?P<host>[\w.-]+|\[[\w:.%]+\]|[0-9a-fA-F:.]+):(?P<port>[0-9]{1,5})")
-_HOST_PARAMETER = re.compile(r"(?<=[?&]host=)[^&#]*")
+_POSTGRESQL_SCHEMES = ("postgres", "postgresql")
+_MYSQL_SCHEMES = ("mysql", "mariadb")
 _BAD_URL = (
     "link: expected a URL with one host and a numeric port; special characters in a password must be "
     "percent-encoded"
@@ -92,10 +94,15 @@ class ServerAddress:
             raise NoServer(f"link: cannot connect to {where}: {error}; start the server first") from None
 
     def loopback_ips(self) -> list[str]:
-        """Return the addresses of a host name that resolves to loopback only, and otherwise none."""
+        """Return the addresses of a loopback name that clients may keep using, and otherwise none."""
         if isinstance(self.endpoint, str):
             return []
         host, port = self.endpoint
+        is_mysql = (
+            _scheme(urlsplit(self.url)) in _MYSQL_SCHEMES if self.url else port == DEFAULT_PORTS["mysql"]
+        )
+        if is_mysql and host == "localhost":
+            return []  # to MySQL's C library, this name means the server's Unix socket, whatever the port
         ips = [str(info[4][0]) for info in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
         is_local_name = host not in ips and all(ipaddress.ip_address(ip).is_loopback for ip in ips)
         return list(dict.fromkeys(ips)) if is_local_name else []
@@ -105,11 +112,16 @@ class ServerAddress:
         if self.url is None or isinstance(link, str) is not isinstance(self.endpoint, str):
             return None
         parts = urlsplit(self.url)
+        parameters = _address_parameters(parts)
         if not isinstance(link, str):
             credentials, at, _ = parts.netloc.rpartition("@")
-            return self.url.replace(f"//{parts.netloc}", f"//{credentials}{at}{format_address(link)}", 1)
-        if _socket_directory(parts):
-            return _HOST_PARAMETER.sub(lambda _: quote(str(PurePosixPath(link).parent)), self.url, count=1)
+            url = self.url.replace(f"//{parts.netloc}", f"//{credentials}{at}{format_address(link)}", 1)
+            values = {"host": link[0], "hostaddr": link[0], "port": str(link[1])}
+            return _with_parameters(url, {name: values[name] for name in parameters})
+        if "unix_socket" in parameters:
+            return _with_parameters(self.url, {"unix_socket": link})
+        if "host" in parameters:
+            return _with_parameters(self.url, {"host": str(PurePosixPath(link).parent)})
         return self.url.replace(parts.netloc + parts.path, parts.netloc + quote(link), 1)
 
 
@@ -166,29 +178,46 @@ def _as_text(server: object) -> str:
 def _parse_url(url: str) -> ServerAddress:
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname, parts.port
+        parameters = _address_parameters(parts)
+        host = parameters.get("hostaddr") or parameters.get("host") or parts.hostname
+        port = int(parameters["port"]) if "port" in parameters else parts.port
     except ValueError:
-        raise ValueError(_BAD_URL) from None  # urllib's message quotes the part that it could not parse
-    if path := _unix_socket_path(parts):
-        return ServerAddress(path, url)
-    if not host or "," in parts.netloc.rpartition("@")[2]:
+        raise ValueError(_BAD_URL) from None  # its message quotes the part that could not be parsed
+    port = port or DEFAULT_PORTS.get(_scheme(parts))
+    if "unix_socket" in parameters:
+        return ServerAddress(parameters["unix_socket"], url)
+    if host and host.startswith("/") and _scheme(parts) in _POSTGRESQL_SCHEMES:
+        return ServerAddress(str(PurePosixPath(host, f"{POSTGRESQL_SOCKET_PREFIX}{port}")), url)
+    if not host and parts.path and not {"unix", "socket"}.isdisjoint(parts.scheme.split("+")):
+        return ServerAddress(unquote(parts.path), url)
+    if not host or "," in host + parts.netloc.rpartition("@")[2] or not 0 <= (port or 0) <= PORT_MAX:
         raise ValueError(_BAD_URL)
-    port = port or DEFAULT_PORTS.get(parts.scheme.partition("+")[0])
     if port is None:
         raise ValueError(f"link: expected a port in the URL, because {parts.scheme}:// has no default port")
     may_hold_password = "@" in parts.path + parts.query + parts.fragment
     return ServerAddress((host, port), url, may_hold_password)
 
 
-def _unix_socket_path(parts: SplitResult) -> str | None:
-    if directory := _socket_directory(parts):
-        port = parse_qs(parts.query).get("port", [parts.port or DEFAULT_PORTS["postgresql"]])[0]
-        return str(PurePosixPath(directory, f"{POSTGRESQL_SOCKET_PREFIX}{port}"))
-    is_unix = not {"unix", "socket"}.isdisjoint(parts.scheme.split("+"))
-    return unquote(parts.path) if is_unix and not parts.hostname else None
+def _scheme(parts: SplitResult) -> str:
+    return parts.scheme.partition("+")[0]
 
 
-def _socket_directory(parts: SplitResult) -> str | None:
-    """Return the directory in a libpq URL such as `postgresql:///shop?host=/run/postgresql`."""
-    host = parse_qs(parts.query).get("host", [""])[0]
-    return host if host.startswith("/") and parts.scheme.startswith("postgres") else None
+def _address_parameters(parts: SplitResult) -> dict[str, str]:
+    """Return the query parameters that database clients prefer to the URL's host and port.
+
+    A parameter that is repeated names several servers, and so does the comma that joins its values here.
+    """
+    names: tuple[str, ...] = ()
+    if _scheme(parts) in _POSTGRESQL_SCHEMES:
+        names = ("host", "hostaddr", "port")
+    elif _scheme(parts) in _MYSQL_SCHEMES:
+        names = ("host", "port", "unix_socket")
+    return {name: ",".join(values) for name, values in parse_qs(parts.query).items() if name in names}
+
+
+def _with_parameters(url: str, values: Mapping[str, str]) -> str:
+    """Replace the values of query parameters, and keep the spelling of all others."""
+    start, separator, query = url.partition("?")
+    for name, value in values.items():
+        query = re.sub(rf"(^|&){name}=[^&#]*", rf"\g<1>{name}={quote(value)}", query)
+    return start + separator + query

@@ -58,6 +58,31 @@ def test_a_url_keeps_everything_but_its_address(link, port, url):
     assert server.url == url.format(server.address)
 
 
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ("postgresql://127.0.0.1:1/shop?port={}&x=a%20b", "postgresql://127.0.0.1:{0}/shop?port={0}&x=a%20b"),
+        ("postgres://db/?host=127.0.0.1&port={}", "postgres://127.0.0.1:{0}/?host=127.0.0.1&port={0}"),
+        ("postgres:///?port={}&host=127.0.0.1", "postgres://127.0.0.1:{0}/?port={0}&host=127.0.0.1"),
+        ("postgres://db:{}/?hostaddr=127.0.0.1", "postgres://127.0.0.1:{0}/?hostaddr=127.0.0.1"),
+        ("mysql+mysqldb://root@localhost:{}/shop", "mysql+mysqldb://root@127.0.0.1:{0}/shop"),
+        ("mariadb://localhost/shop?port={}", "mariadb://127.0.0.1:{0}/shop?port={0}"),
+        ("http://127.0.0.1:{}/?host=db&port=1", "http://127.0.0.1:{0}/?host=db&port=1"),
+    ],
+)
+def test_no_part_of_a_database_url_leads_around_the_link(link, port, given, expected):
+    server = link(given.format(port))
+    assert server.server.endswith(f":{port}")
+    assert server.url == expected.format(server.port)
+
+
+def test_a_mysql_url_with_a_unix_socket_is_linked_by_another(link, directory):
+    with socket.create_server(str(directory / "my.sock"), family=socket.AF_UNIX):
+        server = link(f"mysql://root@localhost/shop?unix_socket={directory}/my.sock")
+    assert server.url == f"mysql://root@localhost/shop?unix_socket={server.address}"
+    assert server.address != server.server
+
+
 def test_a_link_that_was_not_given_a_url_has_none(link, port):
     with pytest.raises(ValueError, match=r"\.address"):
         _ = link(("127.0.0.1", port)).url
@@ -148,7 +173,17 @@ def test_a_server_that_is_not_there_is_refused(link, directory):
 
 
 @pytest.mark.parametrize(
-    "server", ["5432", "db:99999", "postgresql://a:1,b:2/shop", "shop://127.0.0.1", None]
+    "server",
+    [
+        "5432",
+        "db:99999",
+        "postgresql://a:1,b:2/shop",
+        "postgresql:///shop?host=a&host=b",
+        "postgresql://a/shop?port=1,2",
+        "mysql://a/shop?port=99999",
+        "shop://127.0.0.1",
+        None,
+    ],
 )
 def test_what_names_no_single_server_is_refused(link, server):
     with pytest.raises(ValueError, match="expected"):
