@@ -9,7 +9,7 @@ from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.faults.fault import ActiveCut
+from cutheal.harness.faults.fault import ActiveCut, ActiveFault
 from cutheal.harness.forwarding.preview import is_tls, preview
 from cutheal.harness.links.verification.matrix import FaultNotApplied
 from cutheal.harness.links.verification.targets import TargetNotAnswering
@@ -52,6 +52,9 @@ class FaultInjector:
         self._server = f"{server} ({link.name})" if link.name else server
         self._on_inject = on_inject
         self._active: dict[LinkFault, tuple[int, Rule]] = {}
+        self._undecided: dict[LinkFault, tuple[int, Rule]] = {}
+        """The healed faults that have only broken idle connections, which a client may use later."""
+        self._postponed_reports: dict[LinkFault, Callable[[ActiveFault], None]] = {}
         self._half_open_rules: set[int] = set()
 
     def inject(self, rule: Rule, summary: str) -> LinkFault:
@@ -74,8 +77,8 @@ class FaultInjector:
         return fault
 
     def count_traffic(self) -> None:
-        """Find out what the faults that are still active have affected so far."""
-        for fault, (rule_id, rule) in list(self._active.items()):
+        """Find out what the faults that are still active, or undecided, have affected so far."""
+        for fault, (rule_id, rule) in (self._active | self._undecided).items():
             if outcome := self.link.execute(commands.MeasureRule(self.link.id, rule_id)):
                 _record_outcome(fault, rule, outcome)
 
@@ -89,8 +92,13 @@ class FaultInjector:
         """Leave the link in working order for the next test."""
         try:
             self.heal_all()
+            self.count_traffic()
         finally:
-            self.link.execute(commands.ResetHalfOpen(self.link.id, frozenset(self._half_open_rules)))
+            rule_ids = self._half_open_rules.union(rule_id for rule_id, _ in self._undecided.values())
+            self.link.execute(commands.ForgetRules(self.link.id, frozenset(rule_ids)))
+        for fault, report in self._postponed_reports.items():
+            if fault.had_no_effect:
+                report(fault)
 
     def _check_server(self) -> None:
         """Refuse to cut the link to a server that is stuck, since the test would blame the cut for that."""
@@ -115,6 +123,10 @@ class FaultInjector:
         if outcome is None:
             return  # another thread has healed it, or the proxy was replaced
         _record_outcome(fault, rule, outcome)
+        if outcome.may_affect_later:
+            self._undecided[fault] = (rule_id, rule)
+            if fault.on_no_effect is not None:
+                self._postponed_reports[fault], fault.on_no_effect = fault.on_no_effect, None
         if rule.selector is not None and not outcome.hits:
             fault.on_no_effect = None  # this error says more
             raise FaultNotApplied.because(_explain_no_hit(fault, rule, outcome))

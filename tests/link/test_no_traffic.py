@@ -2,6 +2,7 @@
 
 import socket
 from contextlib import suppress
+from itertools import product
 
 import pytest
 
@@ -12,8 +13,10 @@ pytestmark = pytest.mark.usefixtures("needs_packet_drop")
 KINDS = ["blackhole", "drop", "half_open", "hold", "slow(10)", "lose_requests", "reset", "refuse"]
 
 
-@pytest.mark.parametrize("kind", [*KINDS[:-1], "lose_replies", "rate(1)"])
-@pytest.mark.parametrize("idle_client", ["waits", "closes", "aborts"])
+@pytest.mark.parametrize(
+    ("kind", "idle_client"),
+    [*product([*KINDS[:-2], "lose_replies", "rate(1)"], ["waits", "closes", "aborts"]), ("reset", "waits")],
+)
 def test_an_idle_connection_is_not_traffic(ends, kind, idle_client):
     client, server = ends.pair()
     for _ in range(20):  # from now on, the kernel delays its ACKs
@@ -24,6 +27,17 @@ def test_an_idle_connection_is_not_traffic(ends, kind, idle_client):
         else:
             client.close() if idle_client == "closes" else abort(client)
     assert fault.had_no_effect
+
+
+@pytest.mark.parametrize("kind", ["reset", "refuse"])
+@pytest.mark.parametrize("closes", [False, True])
+def test_disconnecting_a_client_that_waits_for_messages_is_an_effect(ends, kind, closes):
+    client, _ = ends.pair()
+    with ends.link.cut(kind) as fault:
+        assert client.recv(1) == b""
+        if closes:
+            client.close()
+    assert fault.had_no_effect is False
 
 
 def test_refusing_nobody_is_not_traffic(ends):
@@ -87,17 +101,32 @@ def test_left_active(server):
 def test_used(server):
     with server.cut("blackhole"):
         socket.create_connection((server.host, server.port)).close()
+
+@pytest.mark.parametrize(
+    "kind, later", [("reset", "sends"), ("reset", "reconnects"), ("half_open", "sends"), ("reset", "idles")]
+)
+def test_broken(server, kind, later):
+    with socket.create_connection((server.host, server.port)) as client:
+        with server.cut(kind):
+            pass
+        if later == "sends":
+            client.sendall(b"PING")
+    if later == "reconnects":
+        socket.create_connection((server.host, server.port)).close()
 """
 
 
 def test_the_summary_names_each_cut_that_affected_no_traffic(inner):
     result = inner(test=PROJECT)
-    result.assert_outcomes(passed=3)
-    result.stdout.fnmatch_lines(["*::test_bypassed: *(blackhole)", "*::test_left_active: *(hold)"])
-    result.stdout.no_fnmatch_line("*::test_used*")
+    result.assert_outcomes(passed=7)
+    result.stdout.fnmatch_lines(
+        ["*::test_bypassed: *(blackhole)", "*::test_left_active: *(hold)", "*-idles?: *(reset)"]
+    )
+    for name in ("test_used", "sends", "reconnects"):
+        result.stdout.no_fnmatch_line(f"*{name}*")
 
 
 def test_strict_mode_fails_a_test_whose_cut_affected_no_traffic(inner):
     result = inner("--cutheal-strict", test=PROJECT)
-    result.assert_outcomes(passed=2, failed=1, errors=1)
+    result.assert_outcomes(passed=6, failed=1, errors=2)
     result.stdout.fnmatch_lines(["E *FaultNotApplied: *(blackhole)*"])

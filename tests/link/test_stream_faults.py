@@ -199,3 +199,10 @@ def test_a_coroutine_that_hangs_does_not_outlast_the_wait(ends):
     with ends.link.cut(), pytest.raises(ConditionNotMet):
         ends.link.wait_until(read_greeting, b"", within_real_s=0.1)
     asyncio.run(in_an_async_test())
+
+
+def test_latency_delays_the_first_bytes_but_not_connecting(ends):
+    """The guide lists this among the differences from a real network."""
+    with ends.link.cut("slow(3600000)", direction="both"):
+        ends.connect().sendall(b"PING")
+        assert_silent(ends.accept())

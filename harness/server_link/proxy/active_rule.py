@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
+from cutheal.harness.server_link.proxy.closing import LingeringClose
 from cutheal.harness.server_link.proxy.commands import Message, Outcome, Rule
 
 LISTED_REQUESTS_MAX = 20
@@ -23,6 +24,9 @@ class ActiveRule:
     last_connection_before_cut: int = 0
     """The number of the newest connection at the time when the rule was turned on."""
     affected_traffic: bool | None = False
+    disconnected: list[LingeringClose] = field(default_factory=list)
+    """The idle clients whose connections it has closed. It has had an effect once one of them notices."""
+    has_left_half_open: bool = False
     matches: int = 0
     uncounted_matches: int = 0
     hits: int = 0
@@ -44,6 +48,11 @@ class ActiveRule:
     def is_spent(self) -> bool:
         """Whether it has faulted as many requests as it was meant to."""
         return self.rule.selector is not None and self.hits == self.rule.selector.times
+
+    @property
+    def may_affect_later(self) -> bool:
+        """Whether it has only broken idle connections, which a client may find out after the heal."""
+        return not self.affected_traffic and (self.has_left_half_open or bool(self.disconnected))
 
     def record_impact(self, was_affected: bool | None) -> None:
         """Add an observation. One True settles the question, and None outweighs False."""
@@ -72,6 +81,7 @@ class ActiveRule:
         """Return what the rule has done."""
         return Outcome(
             affected_traffic=self.affected_traffic,
+            may_affect_later=self.may_affect_later,
             matches=self.matches,
             uncounted_matches=self.uncounted_matches,
             hits=self.hits,

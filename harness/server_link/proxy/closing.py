@@ -5,6 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from cutheal.harness.forwarding.event_loop import READ, RESET_ON_CLOSE, EventLoop
+from cutheal.harness.server_link.proxy.sock_diag import find_socket
 
 
 def reset(loop: EventLoop, sock: socket.socket) -> None:
@@ -44,9 +45,26 @@ class LingeringClose:
             sock.shutdown(socket.SHUT_WR)
         loop.watch(sock, READ, lambda _events: self.read())
 
+    @property
+    def is_finished(self) -> bool:
+        """Whether the socket is closed, because the peer has closed or used its own."""
+        return self not in self._lingering
+
+    def has_peer_read_end(self) -> bool:
+        """Return whether a peer on this machine has read the FIN, but has not closed its socket."""
+        if self.is_finished or self._socket.family == socket.AF_UNIX:
+            return False
+        try:
+            peer = find_socket(
+                self._socket.family, self._socket.getpeername()[:2], self._socket.getsockname()[:2]
+            )
+        except OSError:
+            return False
+        return peer is not None and peer.has_read_end
+
     def read(self) -> None:
         """Discard what has arrived, and finish if the peer has closed."""
-        if self not in self._lingering:
+        if self.is_finished:
             return
         try:
             size_bytes = self._socket.recv_into(self._loop.chunk)

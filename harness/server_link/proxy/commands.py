@@ -74,6 +74,7 @@ class Outcome:
 
     Args:
         affected_traffic: whether it made a difference to any traffic; None if that cannot be determined.
+        may_affect_later: whether it has only broken idle connections. It can then be measured after its end.
         matches: how many requests its selector counted.
         uncounted_matches: how many more it matched, which only prepared a statement or were incomplete.
         hits: how many requests were faulted.
@@ -82,6 +83,7 @@ class Outcome:
     """
 
     affected_traffic: bool | None
+    may_affect_later: bool = False
     matches: int = 0
     uncounted_matches: int = 0
     hits: int = 0
@@ -143,8 +145,8 @@ class RemoveRule:
 
 
 @dataclass(frozen=True, slots=True)
-class ResetHalfOpen:
-    """Resets the connections that these rules have left half-open."""
+class ForgetRules:
+    """Stops measuring these removed rules, and resets the connections that they have left half-open."""
 
     link: int
     rule_ids: frozenset[int]
@@ -159,6 +161,6 @@ class ReadTranscript:
 
 
 LinkCommand = (
-    CloseLink | CountPendingConnects | AddRule | MeasureRule | RemoveRule | ResetHalfOpen | ReadTranscript
+    CloseLink | CountPendingConnects | AddRule | MeasureRule | RemoveRule | ForgetRules | ReadTranscript
 )
 Command = DescribeLimits | Listen | LinkCommand

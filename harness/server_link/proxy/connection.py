@@ -193,11 +193,11 @@ class Connection:
         """Reset both the client and the server."""
         self._close(End.RESET)
 
-    def close_gracefully(self, on_client_data: Callable[[], None] | None = None) -> None:
+    def close_gracefully(self, on_client_data: Callable[[], None] | None = None) -> LingeringClose:
         """Send a FIN to both ends. `on_client_data` is called if the client still uses the connection."""
         self._detach()
-        self._linger(self._relay.client, on_client_data)
         self._linger(self._relay.server)
+        return self._linger(self._relay.client, on_client_data)
 
     def _reset_client(self) -> None:
         """Reset the client. The server gets a FIN, so that it can finish a request that it has received."""
@@ -224,8 +224,8 @@ class Connection:
             else:
                 side.socket.close()
 
-    def _linger(self, side: Side, on_data: Callable[[], None] | None = None) -> None:
-        LingeringClose(self._link.loop, side.socket, self._link.lingering, on_data)
+    def _linger(self, side: Side, on_data: Callable[[], None] | None = None) -> LingeringClose:
+        return LingeringClose(self._link.loop, side.socket, self._link.lingering, on_data)
 
     def _detach(self) -> None:
         self._relay.stop()

@@ -63,8 +63,8 @@ class LinkProxy:
                 return link.measure_rule(command.rule_id)
             case commands.RemoveRule():
                 return link.remove_rule(command.rule_id)
-            case commands.ResetHalfOpen():
-                link.reset_half_open(command.rule_ids)
+            case commands.ForgetRules():
+                link.forget_rules(command.rule_ids)
             case commands.ReadTranscript():
                 return link.messages_since(command.since_ns)
             case _:

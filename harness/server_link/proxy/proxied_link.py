@@ -32,6 +32,8 @@ class ProxiedLink:
         self._state = LinkState(loop=loop, server=server, can_drop_packets=can_drop_packets)
         self._listeners = Listeners(loop, self._accept, can_drop_packets=can_drop_packets)
         self._rules: dict[int, ActiveRule] = {}
+        self._removed_rules: dict[int, ActiveRule] = {}
+        """Those that may still affect a client."""
         self._last_connection = 0
         self._syns_before: dict[ActiveRule, int] = {}
         self._refusal_watches: dict[ActiveRule, RefusalWatch] = {}
@@ -52,11 +54,10 @@ class ProxiedLink:
 
     def measure_rule(self, rule_id: int) -> Outcome | None:
         """Return what a rule has done so far, or None if there is no such rule."""
-        rule = self._rules.get(rule_id)
+        rule = self._rules.get(rule_id) or self._removed_rules.get(rule_id)
         if rule is None:
             return None
-        if rule.is_on:
-            self._measure(rule)
+        self._measure(rule)
         return rule.outcome()
 
     def remove_rule(self, rule_id: int) -> Outcome | None:
@@ -67,10 +68,14 @@ class ProxiedLink:
         if rule.is_on:
             self._turn_off(rule)
         del self._rules[rule_id]
+        if rule.may_affect_later:
+            self._removed_rules[rule_id] = rule
         return rule.outcome()
 
-    def reset_half_open(self, rule_ids: Collection[int]) -> None:
+    def forget_rules(self, rule_ids: Collection[int]) -> None:
         """Reset the connections that these rules left half-open, and those whose other end has vanished."""
+        for rule_id in rule_ids:
+            self._removed_rules.pop(rule_id, None)
         for connection in list(self._state.connections):
             is_orphan = connection.has_vanished_peer and not connection.silenced_by
             if is_orphan or any(rule.id in rule_ids for rule in connection.silenced_by):
@@ -125,13 +130,14 @@ class ProxiedLink:
             self._loop.call_at(self._loop.now() + duration_s, partial(self._toggle, rule))
 
     def _turn_on(self, rule: ActiveRule) -> None:
-        self._drain()
+        self._measure(rule)  # a client may have reconnected while a flapping link was up
         self._state.transcript.keep_surrounding_messages()
         rule.is_on = True
         rule.last_connection_before_cut = self._last_connection
         if rule.kind in DROPPING_KINDS:
             for connection in self._state.connections:
                 connection.silence(rule)
+                rule.has_left_half_open = rule.kind is CutKind.HALF_OPEN
         if rule.kind is CutKind.DROP:
             self._syns_before[rule] = self._listeners.dropped_syns()
         if rule.kind is CutKind.REFUSE and self._listeners.port is not None:
@@ -157,12 +163,21 @@ class ProxiedLink:
     def _measure(self, rule: ActiveRule) -> list[Message]:
         """Tell a rule about the traffic that never reaches the proxy, and return what it has dropped."""
         self._drain()
-        if rule.kind is CutKind.DROP:
+        if rule.disconnected and self._has_client_noticed(rule):
+            rule.record_impact(True)
+        if rule.is_on and rule.kind is CutKind.DROP:
             rule.record_impact(self._listeners.dropped_syns() > self._syns_before[rule])
-        if rule.kind is CutKind.REFUSE:
+        if rule.is_on and rule.kind is CutKind.REFUSE:
             watch = self._refusal_watches.get(rule)
             rule.record_impact(watch.has_refused() if watch else None)
         return self._collect_dropped_messages(rule)
+
+    def _has_client_noticed(self, rule: ActiveRule) -> bool:
+        """A close counts only during the cut, because every client closes its connection in the end."""
+        has_reconnected = self._last_connection > rule.last_connection_before_cut
+        return has_reconnected or any(
+            client.has_peer_read_end() or (rule.is_on and client.is_finished) for client in rule.disconnected
+        )
 
     def _collect_dropped_messages(self, rule: ActiveRule) -> list[Message]:
         connections = self._state.connections
@@ -193,7 +208,10 @@ class ProxiedLink:
         for connection in list(self._state.connections):
             closing = [rule for rule in closing_rules if connection.number <= rule.last_connection_before_cut]
             if closing and not connection.is_silent:
-                closing[0].record_impact(connection.is_busy)
-                connection.close_gracefully(on_client_data=partial(closing[0].record_impact, True))
+                rule = closing[0]
+                rule.record_impact(connection.is_busy)
+                client = connection.close_gracefully(on_client_data=partial(rule.record_impact, True))
+                if not rule.affected_traffic:
+                    rule.disconnected.append(client)
             else:
                 connection.apply_rules()

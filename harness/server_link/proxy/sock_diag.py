@@ -16,7 +16,7 @@ INET_DIAG_INFO = 2
 DESTROY_GROUPS = 0b101
 """The multicast groups SKNLGRP_INET_TCP_DESTROY and SKNLGRP_INET6_TCP_DESTROY."""
 
-TCP_FIN_WAIT1, TCP_LAST_ACK, TCP_LISTEN, TCP_CLOSING = 4, 9, 10, 11
+TCP_FIN_WAIT1, TCP_CLOSE_WAIT, TCP_LAST_ACK, TCP_LISTEN, TCP_CLOSING = 4, 8, 9, 10, 11
 ALL_STATES = NO_COOKIE = 0xFFFFFFFF
 REPLY_BYTES_MAX = 8192
 
@@ -26,8 +26,8 @@ _REQUEST_HEAD = struct.Struct("=BBxxI")
 _ENDPOINTS = struct.Struct("!HH16s16s")
 """The start of `struct inet_diag_sockid`: the local and remote port, then the local and remote address."""
 _INTERFACE_AND_COOKIE = struct.pack("=III", 0, NO_COOKIE, NO_COOKIE)
-_DIAG_MSG = struct.Struct("=xB2x48s8xI4xI")
-"""The fields of `struct inet_diag_msg` that are used: state, socket id, write queue and inode."""
+_DIAG_MSG = struct.Struct("=xB2x48s4xII4xI")
+"""The fields of `struct inet_diag_msg` that are used: state, socket id, both queues and inode."""
 _RTATTR = struct.Struct("=HH")
 _TCP_INFO = struct.Struct("=120xQQII")
 
@@ -59,10 +59,12 @@ class SocketState:
     Args:
         unacknowledged_bytes: the payload that it has sent, or wants to send, without an ACK so far.
         is_closed: whether its process has closed it. The kernel still retransmits what is unacknowledged.
+        has_read_end: whether its process has read up to the peer's FIN, and still has the socket open.
     """
 
     unacknowledged_bytes: int
     is_closed: bool
+    has_read_end: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,13 +92,17 @@ def find_socket(family: int, local: tuple[str, int], remote: tuple[str, int]) ->
     _, reply_type, *_ = _NLMSGHDR.unpack_from(reply)
     if reply_type != SOCK_DIAG_BY_FAMILY:
         return None
-    state, _, write_queue, inode = _DIAG_MSG.unpack_from(reply, _NLMSGHDR.size)
+    state, _, read_queue, write_queue, inode = _DIAG_MSG.unpack_from(reply, _NLMSGHDR.size)
     if state == TCP_LISTEN:
         # When no connection matches, the kernel's lookup falls back to the listener on that port.
         return None
-    # A FIN takes one sequence number, so the write queue counts it like a byte.
+    # A FIN takes one sequence number, so both queues count it like a byte.
     has_queued_fin = state in (TCP_FIN_WAIT1, TCP_LAST_ACK, TCP_CLOSING)
-    return SocketState(unacknowledged_bytes=max(0, write_queue - has_queued_fin), is_closed=inode == 0)
+    return SocketState(
+        unacknowledged_bytes=max(0, write_queue - has_queued_fin),
+        is_closed=inode == 0,
+        has_read_end=state == TCP_CLOSE_WAIT and not read_queue,
+    )
 
 
 def subscribe_to_destroyed_sockets() -> socket.socket:
@@ -122,7 +128,7 @@ def read_destroyed_sockets(kernel: socket.socket) -> Iterator[DestroyedSocket]:
             notification = kernel.recv(REPLY_BYTES_MAX)
         except OSError:
             return
-        _, socket_id, _, _ = _DIAG_MSG.unpack_from(notification, _NLMSGHDR.size)
+        _, socket_id, *_ = _DIAG_MSG.unpack_from(notification, _NLMSGHDR.size)
         _, remote_port, _, remote_ip = _ENDPOINTS.unpack_from(socket_id)
         tcp_info = _attribute(notification[_NLMSGHDR.size + _DIAG_MSG.size :], INET_DIAG_INFO)
         if tcp_info is not None:
