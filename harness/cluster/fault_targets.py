@@ -40,6 +40,8 @@ class FaultTargets:
         self._has_roles = uses_roles(schedule)
         self._vacant_since_s: dict[int, float] = {}
         self._last_start: tuple[Fault, LeaderSurvey] | None = None
+        self._waiting: dict[int, LeaderSurvey] = {}
+        """The faults that could not start when they were due, each with the roles that it last saw."""
 
     def resolve(self, index: int, active: Collection[Fault], now_s: float) -> FaultStart | None:
         """Return on which nodes a fault lands if it starts now, or None if it has to wait.
@@ -53,25 +55,36 @@ class FaultTargets:
             RoleNotResolved: A role has been vacant for too long.
         """
         fault = self._schedule.faults[index]
-        survey = self._survey_for(fault)
+        if self._is_behind_another(index):
+            return None
+        survey = self._survey_for(index)
         avoided = {*self._spared, *(name for other in active for name in _singled_out(other))}
         try:
             assignment = assign_roles(fault, self._schedule.nodes, survey, avoided)
             resolved = with_targets(fault, assignment)
         except (RoleNotResolved, ValueError) as error:
-            self._last_start = None
+            self._waiting[index] = survey
             self._check_deadline(index, str(error), now_s, is_fault_free=not active)
             return None
         # The generator keeps the faults of named nodes apart, but it cannot know where a role lands.
         if self._has_roles and any(_conflict(resolved, other) for other in active):
-            self._last_start = None
+            self._waiting[index] = survey
             return None
+        self._waiting.pop(index, None)
         self._last_start = (fault, survey)
         return FaultStart(index=index, at_s=round(now_s, 1), roles=assignment, leader=survey.leader)
 
-    def _survey_for(self, fault: Fault) -> LeaderSurvey:
+    def _is_behind_another(self, index: int) -> bool:
+        """Return whether a fault would overtake one that starts with it, if an election ended just now."""
+        faults = self._schedule.faults
+        leaderless = [other for other, survey in self._waiting.items() if survey.leader is None]
+        is_behind = any(other < index and faults[other].at_s == faults[index].at_s for other in leaderless)
+        return is_behind and bool(roles_of(faults[index], self._schedule.nodes))
+
+    def _survey_for(self, index: int) -> LeaderSurvey:
         """Find the leader. Faults that start together see the same one, even if one of them kills it."""
-        if self._last_start is not None and self._last_start[0].at_s == fault.at_s:
+        fault = self._schedule.faults[index]
+        if index not in self._waiting and self._last_start and self._last_start[0].at_s == fault.at_s:
             survey = self._last_start[1]
             running = {node.name for node in self._cluster.nodes if node.is_running}
             if survey.leader is not None or not roles_of(fault, self._schedule.nodes):

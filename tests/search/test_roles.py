@@ -2,7 +2,7 @@
 
 import sys
 from dataclasses import replace
-from itertools import pairwise
+from itertools import count, pairwise
 from threading import Event
 from typing import Any
 
@@ -140,6 +140,16 @@ def test_faults_that_start_together_see_the_same_leader(cluster: Cluster) -> Non
     assert pause.roles["follower"] != kill.roles["leader"]
     [cut] = cluster.faults
     assert cut.facts.sides == ((kill.leader,), tuple(sorted({"s1", "s2", "s3"} - {kill.leader})))
+
+
+def test_faults_that_start_together_keep_their_order_if_an_election_ends_between_them(
+    cluster_factory: ClusterFactory,
+) -> None:
+    queries = count()
+    program = replace(LOGS_ITS_ROLE, leader=lambda _api: "s1" if next(queries) >= 2 else None)
+    cluster = cluster_factory(program=program, nodes=2)
+    play(cluster, Kill(node="leader", at_s=0, for_s=0.1), Pause(node="follower", at_s=0, for_s=0.1))
+    assert [start.roles for start in BLOCKS.starts[0]] == [{"leader": ("s1",)}, {"follower": ("s2",)}]
 
 
 @pytest.mark.cluster(program=LOGS_ITS_ROLE, nodes=1)
