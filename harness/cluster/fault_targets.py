@@ -2,17 +2,20 @@
 
 A fault that names a role waits until a node has that role. It is never skipped: if the role stays vacant
 although no other fault is active, the nemesis fails.
+
+Roles belong to the one group among the schedule's nodes that elects a leader. Several are an error.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from cutheal.harness.cluster.controls import ClusterControls
-from cutheal.harness.cluster.leader_finder import LeaderSurvey
+from cutheal.harness.cluster.leader_finder import AmbiguousLeader, LeaderSurvey
 from cutheal.harness.cluster.roles import RoleNotResolved, assign_roles
-from cutheal.harness.faults.roles import FaultStart, roles_of, with_targets
+from cutheal.harness.faults.roles import OTHERS, FaultStart, roles_of, with_targets
 from cutheal.harness.faults.schedule import Schedule, uses_roles
 from cutheal.harness.faults.scheduled import AllPower, Clock, Disk, ExclusiveFault, Fault
+from cutheal.harness.links.verification.matrix import FaultNotApplied
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -37,6 +40,7 @@ class FaultTargets:
         self._schedule = schedule
         self._spared = spared
         self._finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
+        self._aimed_at = [name for name in schedule.nodes if name not in spared]
         self._has_roles = uses_roles(schedule)
         self._vacant_since_s: dict[int, float] = {}
         self._last_start: tuple[Fault, LeaderSurvey] | None = None
@@ -72,7 +76,18 @@ class FaultTargets:
             return None
         self._waiting.pop(index, None)
         self._last_start = (fault, survey)
-        return FaultStart(index=index, at_s=round(now_s, 1), roles=assignment, leader=survey.leader)
+        return FaultStart(
+            index=index, at_s=round(now_s, 1), roles=assignment, leader=survey.leader, group=survey.group
+        )
+
+    def check_leaders(self, starts: Iterable[FaultStart]) -> None:
+        """Raise if a role was resolved in the wrong group, because another had not logged its roles yet."""
+        for start in starts:
+            if set(start.roles) - {OTHERS} and start.leader not in self._group():
+                raise RoleNotResolved.because(
+                    f"`{self._schedule.faults[start.index]}` took {start.leader} for the leader before other "
+                    "nodes had logged their roles; choose the group with nodes=, or give its program leader="
+                )
 
     def _is_behind_another(self, index: int) -> bool:
         """Return whether a fault would overtake one that starts with it, if an election ended just now."""
@@ -89,9 +104,20 @@ class FaultTargets:
             running = {node.name for node in self._cluster.nodes if node.is_running}
             if survey.leader is not None or not roles_of(fault, self._schedule.nodes):
                 return replace(survey, followers=tuple(name for name in survey.followers if name in running))
-        if self._finder.is_supported:
-            return self._finder.survey(from_test_thread=False)
-        return LeaderSurvey()
+        if not self._finder.is_supported:
+            return LeaderSurvey()
+        try:
+            return self._finder.survey(self._finder.only_group(self._aimed_at), from_test_thread=False)
+        except AmbiguousLeader as error:
+            if set(roles_of(fault, self._schedule.nodes)) - {OTHERS}:
+                raise _ambiguity(error) from None
+            return LeaderSurvey()
+
+    def _group(self) -> Collection[str]:
+        try:
+            return self._finder.only_group(self._aimed_at)
+        except AmbiguousLeader as error:
+            raise _ambiguity(error) from None
 
     def _check_deadline(self, index: int, problem: str, now_s: float, *, is_fault_free: bool) -> None:
         if not is_fault_free:  # An active fault may rightly prevent an election.
@@ -101,6 +127,10 @@ class FaultTargets:
         if now_s - self._vacant_since_s.setdefault(index, now_s) >= within_s:
             fault = self._schedule.faults[index]
             raise RoleNotResolved.because(f"could not inject `{fault}` within {within_s:g} s: {problem}")
+
+
+def _ambiguity(error: AmbiguousLeader) -> FaultNotApplied:
+    return RoleNotResolved.because(f"{error.problem}; choose one with cluster.nemesis(nodes=...)")
 
 
 def _singled_out(fault: Fault) -> Collection[str]:

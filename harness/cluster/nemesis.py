@@ -211,7 +211,8 @@ class Nemesis(ThreadedAsyncContext):
             next_at_s = self._try_to_end(index) if is_active else self._try_to_start(index, targets)
             if next_at_s is not None:
                 heappush(queue, (next_at_s, next(sequence), index))
-        self._sleep_until(self.schedule.for_s)
+        if self._sleep_until(self.schedule.for_s):
+            targets.check_leaders(self._starts)
 
     def _try_to_start(self, index: int, targets: FaultTargets) -> float:
         """Start a fault and return when it ends, or return when to try again if it has to wait."""

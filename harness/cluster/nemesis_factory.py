@@ -158,9 +158,14 @@ class NemesisFactory:
         aim = BLOCKS.request.aim_at_leader
         if not (aim == "always" or (aim == "if-declared" and self._leader_finder.is_declared)):
             return kinds
+        if self._has_several_leaders():
+            return kinds
         aimed = tuple(dict.fromkeys(AIMED_AT_LEADER.get(kind, kind) for kind in kinds))
         BLOCKS.added_kinds += tuple(kind for kind in aimed if kind not in kinds)
         return aimed
+
+    def _has_several_leaders(self) -> bool:
+        return len(self._leader_finder.candidates(self._target_nodes())) > 1
 
     def _supported_kinds(self, *, quorum: bool | None) -> list[str]:
         """Return every fault kind that this cluster supports, and record why the others are left out."""
@@ -172,6 +177,9 @@ class NemesisFactory:
             # Whether the logs already name a leader depends on timing, which must not change a seed's faults.
             if kind in schedules.MIXES["leader"] and not self._leader_finder.is_reported:
                 BLOCKS.unsupported_kinds[kind] = "the program does not report its leader; give it leader="
+                continue
+            if kind in schedules.MIXES["leader"] and self._has_several_leaders():
+                BLOCKS.unsupported_kinds[kind] = "several groups elect a leader; choose one with nodes="
                 continue
             try:
                 self._exempt_nodes(kind)

@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from msgspec import Struct
 
 from cutheal.harness.cluster.controls import ClusterControls
-from cutheal.harness.cluster.leader_finder import LeaderSurvey
+from cutheal.harness.cluster.leader_finder import AmbiguousLeader, LeaderSurvey
 from cutheal.harness.faults.cluster_commands import KillNode, LosePower, PauseNode, Restart, Resume, Terminate
 from cutheal.harness.faults.roles import (
     FOLLOWER,
@@ -85,7 +85,8 @@ class CommandRoles:
         Raises:
             Unsupported: cutheal cannot tell which node of this program leads.
             ConditionNotMet: No leader was elected in time.
-            RoleNotResolved: The leader has no running follower, or no node was paused under the role.
+            RoleNotResolved: Several groups have a leader, the leader has no running follower, or no node was
+                paused under the role.
             ValueError: `others` appears outside a partition.
         """
         check_roles(command, self._cluster.names)
@@ -95,13 +96,17 @@ class CommandRoles:
             return command, {}
         assignment = self._stopped_earlier(command, roles[0])
         if assignment is None:
-            survey = LeaderSurvey()
-            if roles != [OTHERS]:
-                survey = self._cluster._wait_for_leader(COMMAND_LEADER_WITHIN_S)  # noqa: SLF001
+            survey = LeaderSurvey() if roles == [OTHERS] else self._wait_for_leader()
             assignment = assign_roles(command, nodes, survey)
         if isinstance(command, KillNode | Terminate | PauseNode | LosePower):
             self._stopped.append((roles[0], assignment[roles[0]][0]))
         return with_targets(command, assignment), assignment
+
+    def _wait_for_leader(self) -> LeaderSurvey:
+        try:
+            return self._cluster._wait_for_leader(COMMAND_LEADER_WITHIN_S)  # noqa: SLF001 - not for users
+        except AmbiguousLeader as error:
+            raise RoleNotResolved.because(f"{error.problem}; name the node, which `leader` shows") from None
 
     def _stopped_earlier(self, command: Struct, role: str) -> dict[str, tuple[str, ...]] | None:
         """Return the node that a restart or a resume undoes the stop of, if there is one."""

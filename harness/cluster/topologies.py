@@ -1,9 +1,11 @@
 """Random partition shapes that depend on the state of a running cluster, such as on its leader."""
 
+from collections.abc import Callable, Collection
 from random import Random
 
 from cutheal.harness import topology
 from cutheal.harness.cluster.controls import ClusterControls
+from cutheal.harness.cluster.node import Node
 from cutheal.harness.topology import Grudge
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -19,7 +21,7 @@ class Topologies:
         self._cluster = cluster
         self._random = Random(seed)
 
-    def minority(self, *, leader: bool | None = None) -> Grudge:
+    def minority(self, *, leader: bool | None = None, among: Collection[Node | str] | None = None) -> Grudge:
         """Return a grudge that cuts a random minority off from the other nodes.
 
         Example:
@@ -29,24 +31,29 @@ class Topologies:
         Args:
             leader: Whether the current leader is in the minority. With None, it may be on either side.
                 Leadership can change before the cut is active, so check `cluster.leader()` afterwards.
+            among: The nodes to divide, such as one of several groups that each elect a leader. The other
+                nodes keep all of their links. The default is all nodes.
 
         Raises:
             ValueError: There are fewer than three nodes.
             Unsupported: `leader` is given, but cutheal cannot tell which node leads. See `Cluster.leader`.
             ConditionNotMet: No leader was elected.
         """
-        return topology.minority(self._cluster.nodes, self._random, **self._leader_constraint(leader))
+        return self._divide(topology.minority, leader, among)
 
-    def majority(self, *, leader: bool | None = None) -> Grudge:
+    def majority(self, *, leader: bool | None = None, among: Collection[Node | str] | None = None) -> Grudge:
         """Return a grudge that cuts off a random majority of the smallest size. See `minority`.
 
         Example:
             cluster.grudge(cluster.topology.majority(leader=False))
         """
-        return topology.majority(self._cluster.nodes, self._random, **self._leader_constraint(leader))
+        return self._divide(topology.majority, leader, among)
 
-    def _leader_constraint(self, includes_leader: bool | None) -> dict[str, str]:
+    def _divide(
+        self, shape: Callable[..., Grudge], includes_leader: bool | None, among: Collection[Node | str] | None
+    ) -> Grudge:
+        nodes = self._cluster._names_of(among)  # noqa: SLF001 - not for users
         if includes_leader is None:
-            return {}
-        leader = self._cluster.wait_leader(within_s=LEADER_WITHIN_S)
-        return {"including" if includes_leader else "excluding": leader.name}
+            return shape(nodes, self._random)
+        leader = self._cluster.wait_leader(within_s=LEADER_WITHIN_S, among=nodes)
+        return shape(nodes, self._random, **{"including" if includes_leader else "excluding": leader.name})

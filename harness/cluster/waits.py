@@ -257,7 +257,7 @@ class Waits:
 
         self.wait("wait_members", poll, lambda members: bool(goal) and members == goal, within_s)
 
-    def leader(self) -> Node | None:
+    def leader(self, *, among: Collection[Node | str] | None = None) -> Node | None:
         """Return the current leader, or None if there is none or it is unclear which of several leads.
 
         cutheal calls the program's `leader=` on each running node, or else reads the nodes' logs. If several
@@ -267,15 +267,19 @@ class Waits:
         Example:
             assert cluster.leader() is not s1
 
+        Args:
+            among: The nodes to query, such as one side of a partition, or one of several groups that each
+                elect a leader. The default is all nodes.
+
         Raises:
-            Unsupported: The program has no `leader=`, and no node has logged a role so far. For nodecore, the
-                cluster was not created with `cp=True`.
+            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
+                has logged a role so far. For nodecore, the cluster was not created with `cp=True`.
         """
         self._leader_finder.require_known("cluster.leader()")
-        name = self._leader_finder.survey().leader
+        name = self._leader_finder.survey(self._names_of(among)).leader
         return None if name is None else self._roster.node(name)
 
-    def wait_leader(self, *, within_s: float, among: Collection[Node] | None = None) -> Node:
+    def wait_leader(self, *, within_s: float, among: Collection[Node | str] | None = None) -> Node:
         """Wait until there is a leader, and return it. See `leader` for how it is found.
 
         Example:
@@ -284,11 +288,12 @@ class Waits:
 
         Args:
             within_s: The deadline, in scaled seconds. An election takes a few.
-            among: The nodes to query, such as one side of a partition. The default is all nodes.
+            among: The nodes to query, such as one side of a partition, or one of several groups that each
+                elect a leader. The default is all nodes.
 
         Raises:
-            Unsupported: The program has no `leader=`, and no node has logged a role by the deadline. For
-                nodecore, the cluster was not created with `cp=True`.
+            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
+                has logged a role by the deadline. For nodecore, the cluster was not created with `cp=True`.
             ConditionNotMet: The deadline passed. The message has what each node last reported.
             NodeDied: A node exited unexpectedly.
         """
@@ -380,13 +385,19 @@ class Waits:
                 lines.append(hint)
             raise ConditionNotMet("\n".join(lines)) from None
 
-    def _wait_for_leader(self, within_s: float, among: Collection[Node] | None = None) -> LeaderSurvey:
+    def _names_of(self, nodes: Collection[Node | str] | None) -> list[str]:
+        """Return the names of some nodes of this cluster, or of all for None."""
+        if isinstance(nodes, str):
+            raise TypeError(f"among: expected a list of nodes, such as [{nodes!r}], got a string")
+        return [self._roster.node(node).name for node in (self._roster.nodes if nodes is None else nodes)]
+
+    def _wait_for_leader(self, within_s: float, among: Collection[Node | str] | None = None) -> LeaderSurvey:
         call = "cluster.wait_leader()"
         self._leader_finder.require(call)
-        candidates = list(self._roster.nodes) if among is None else list(map(self._roster.node, among))
+        candidates = self._names_of(among)
         try:
             return self.wait(
-                f"a leader among {', '.join(node.name for node in candidates)}",
+                f"a leader among {', '.join(candidates)}",
                 lambda: self._leader_finder.survey(candidates),
                 lambda survey: survey.leader is not None,
                 within_s,

@@ -37,6 +37,7 @@ class FaultStart(Struct, frozen=True, kw_only=True, omit_defaults=True):
         roles: The nodes that its roles stood for.
         leader: The leader at that time, if one was known.
         node: For a fault that waited for a log line, the node that logged it.
+        group: The nodes among which `leader` was found. It is empty if that is every node of the cluster.
     """
 
     index: int
@@ -44,6 +45,7 @@ class FaultStart(Struct, frozen=True, kw_only=True, omit_defaults=True):
     roles: dict[str, tuple[str, ...]] = {}
     leader: str | None = None
     node: str | None = None
+    group: tuple[str, ...] = ()
 
 
 def targets_of(targeted: Struct) -> list[str]:

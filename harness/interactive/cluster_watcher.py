@@ -138,15 +138,13 @@ class ClusterWatcher:
 
     def _poll_leader(self) -> None:
         """Publish each change of the leader that `leader=` reports, for nodes that log no roles."""
-        previous: str | None = None
+        previous: set[str] = set()
         while not self._stopping.wait(LEADER_POLL_INTERVAL_REAL_S):
-            leader = self.roles.survey_if_possible().leader
-            if leader == previous:
-                continue
-            for role, node in (("follower", previous), ("leader", leader)):
-                if node is not None and node not in self._nodes_that_log_roles:
+            current = {survey.leader for survey in self.roles.surveys_if_possible() if survey.leader}
+            for role, nodes in (("follower", previous - current), ("leader", current - previous)):
+                for node in sorted(nodes - self._nodes_that_log_roles):
                     self.events.add(role, at_ms=self.now_ms(), node=node, term="")
-            previous = leader
+            previous = current
 
     def _poll_interval_real_s(self) -> float:
         return POLL_INTERVAL_REAL_S if self.events.listeners else IDLE_POLL_INTERVAL_REAL_S

@@ -111,7 +111,7 @@ class Console:
         if isinstance(command, LosePower | InjectDiskFault) and not self._setup.has_disks:
             raise Unsupported("the nodes have no simulated disks; run `cutheal up --disk`", call=command.name)
         command, assignment = self._resolve(command)
-        roles = self._roles.survey_if_possible() if targets_of(command) else LeaderSurvey()
+        roles = self._roles.survey_for(targets_of(command))
         if isinstance(command, AskNode) and command.node == ALL_NODES and ALL_NODES not in self.cluster.names:
             return self._ask_all_nodes(command, roles)
         fields = self._run(command, roles)

@@ -27,10 +27,18 @@ class ShowLogs(ClusterCommand, frozen=True, kw_only=True, tag="logs"):
 
 def describe_leader(roles: SessionRoles) -> JsonObject:
     """Return the response to `leader`. If there is none, the message says what each node reported."""
-    survey = roles.survey()
-    if survey.leader is None:
-        return {"said": f"there is no leader{survey.details}", "node": None}
-    return {"said": f"{survey.leader} is the leader", "node": survey.leader}
+    surveys = roles.surveys()
+    lines = []
+    for survey in surveys:
+        of_group = f" of {', '.join(survey.group)}" if len(surveys) > 1 else ""
+        if survey.leader is None:
+            lines.append(f"there is no leader{of_group}{survey.details}")
+        else:
+            lines.append(f"{survey.leader} is the leader{of_group}")
+    if len(surveys) == 1:
+        return {"said": lines[0], "node": surveys[0].leader}
+    groups = [{"nodes": list(survey.group), "node": survey.leader} for survey in surveys]
+    return {"said": "\n".join(lines), "node": None, "groups": groups}
 
 
 def read_log(cluster: Cluster, command: ShowLogs) -> JsonObject:

@@ -51,14 +51,15 @@ class _RoleVariables:
         self._variables: dict[str, str] = {}
         self._treatments: dict[str, list[Hashable]] = defaultdict(list)
         """For each node, what has set it apart from the others so far."""
-        self._leader: str | None = None
+        self._leaders: dict[tuple[str, ...], str] = {}
+        """The last leader of each group."""
         self._leader_numbers = count(1)
         self._follower_numbers = count(1)
         self._command_numbers = count()
 
     def translate(self, entry: ExecutedCommand) -> RoleStep:
         assignments = []
-        if entry.roles.leader not in (None, self._leader):
+        if entry.roles.leader not in (None, self._leaders.get(entry.roles.group)):
             assignments = self._assign_after_election(entry.roles)
         self._record_treatment(entry.command)
         markers = {node: (VARIABLE_MARKER + variable,) for node, variable in self._variables.items()}
@@ -73,8 +74,9 @@ class _RoleVariables:
         peers_source = "cluster.nodes" if is_whole_cluster else self._list_source(peers)
 
         # A deposed leader may still claim to lead, so the wait must leave it out.
-        candidates = [node for node in group if node != self._leader]
-        among = f", among={self._list_source(candidates)}" if self._leader else ""
+        deposed = self._leaders.get(roles.group)
+        candidates = [node for node in group if node != deposed]
+        among = f", among={self._list_source(candidates)}" if deposed or roles.group else ""
         number = next(self._leader_numbers)
         leader_variable = "leader" if number == 1 else f"leader_{number}"
         source = f"{leader_variable} = cluster.wait_leader(within_s={COMMAND_LEADER_WITHIN_S:g}{among})"
@@ -85,7 +87,7 @@ class _RoleVariables:
             source += f"\n[{', '.join(followers.values())}] = {remainder}"
         self._variables |= {leader: leader_variable, **followers}
         self._treatments[leader].append(leader_variable)
-        self._leader = leader
+        self._leaders[roles.group] = leader
         return parse_statements(source)
 
     def _record_treatment(self, command: ClusterCommand) -> None:

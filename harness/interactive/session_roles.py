@@ -1,5 +1,6 @@
 """Tracks who leads during an interactive session, for commands that name a role and for `save`."""
 
+from collections.abc import Collection
 from contextlib import suppress
 
 from cutheal.harness.cluster import Cluster
@@ -28,18 +29,29 @@ class SessionRoles:
             self._require_elections()
         return self._command_roles.resolve(command)
 
-    def survey(self) -> LeaderSurvey:
-        """Return the current roles. Raises Unsupported if cutheal cannot tell who leads this program."""
+    def surveys(self) -> list[LeaderSurvey]:
+        """Return the current roles of each group that `leader` can mean.
+
+        Raises:
+            Unsupported: cutheal cannot tell who leads this program.
+        """
         self._require_elections()
         self._finder.require_known("leader")
-        return self._finder.survey(from_test_thread=False)
+        return [self._finder.survey(group, from_test_thread=False) for group in self._finder.candidates()]
 
-    def survey_if_possible(self) -> LeaderSurvey:
-        """Return the current roles, or an empty survey if they cannot be determined."""
+    def surveys_if_possible(self) -> list[LeaderSurvey]:
+        """Like `surveys`, but return none if the roles cannot be determined."""
         # A broken `leader=` must not fail a command that names no role. The `leader` command shows its error.
         with suppress(Exception):
-            return self.survey()
-        return LeaderSurvey()
+            return self.surveys()
+        return []
+
+    def survey_for(self, targets: Collection[str]) -> LeaderSurvey:
+        """Return the roles in the only group, or else in the first one with any of these nodes."""
+        surveys = self.surveys_if_possible() if targets else []
+        if len(surveys) > 1:
+            surveys = [survey for survey in surveys if set(survey.group) & set(targets)]
+        return surveys[0] if surveys else LeaderSurvey()
 
     def _require_elections(self) -> None:
         if not self._finder.is_supported:

@@ -63,7 +63,23 @@ _KAFKA = _log_format(
     follows=r"\bCompleted transition to ",
 )
 
-_LOG_FORMATS = (_MONGODB, _REDIS, _NATS, _KAFKA, _ZOOKEEPER)
+_LOG_FORMATS = {
+    "MongoDB": _MONGODB,
+    "Redis": _REDIS,
+    "NATS": _NATS,
+    "Kafka": _KAFKA,
+    "ZooKeeper": _ZOOKEEPER,
+}
+
+_SYSTEMS = {name: log_format.identifies for name, log_format in _LOG_FORMATS.items()} | {
+    "etcd": re.compile(r"\b[0-9a-f]{8,16} became [\w-]+ at term \d"),
+    "HashiCorp Raft": re.compile(r"\braft: .*\bentering \w+ state\b", re.IGNORECASE),
+    "Patroni": re.compile(
+        r"\bINFO: (?:no action\.|initialized a new cluster|promoted self|acquired session lock"
+        r"|demot(?:ed|ing) self|following (?:a different|new) leader)"
+    ),
+}
+"""Identifies the system that wrote a line about its role."""
 
 # These two also cover etcd, Patroni, and HashiCorp's Raft library, which Consul, Nomad and Vault use.
 _LEADS = re.compile(
@@ -111,7 +127,7 @@ def claims_leadership(text: str, peers: Collection[str] = ()) -> bool | None:
         text: The line.
         peers: The names and addresses of the other nodes. A sentence about one of them does not count.
     """
-    for log_format in _LOG_FORMATS:
+    for log_format in _LOG_FORMATS.values():
         if log_format.identifies.search(text):
             if log_format.leads.search(text):
                 return True
@@ -120,6 +136,11 @@ def claims_leadership(text: str, peers: Collection[str] = ()) -> bool | None:
         if any(_is_own_statement(text[: phrase.start()], peers) for phrase in phrases.finditer(text)):
             return is_leader
     return None
+
+
+def system_of(text: str) -> str | None:
+    """Return the known system in whose wording a line states a role, such as "etcd"."""
+    return next((name for name, pattern in _SYSTEMS.items() if pattern.search(text)), None)
 
 
 def term_of(text: str) -> int | None:

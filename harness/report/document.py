@@ -68,7 +68,11 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
     record = bundle.record
     findings, unchecked = _check_histories(bundle.histories, model, budget_real_s)
     timeline = Timeline(
-        bundle.begin_ns, with_downtimes(bundle.faults, record), _leaders(bundle), record.speed
+        bundle.begin_ns,
+        with_downtimes(bundle.faults, record),
+        _leaders(bundle),
+        record.speed,
+        {node.name: node.group for node in bundle.nodes if node.group},
     )
     omitted = [
         f"the first {log.left_out_bytes / 1e6:.1f} MB of {name}.log"
@@ -150,6 +154,8 @@ def _event_rows(events: Iterable[Event], timeline: Timeline) -> list[Row]:
 def _node(node: NodeRecord, timeline: Timeline) -> Document:
     states = [_span_row(state, timeline) for state in node.states]
     document: Document = {"name": node.name, "address": node.address, "isNode": True, "states": states}
+    if node.group:
+        document["group"] = node.group
     if any(state.name for state in node.states):  # An event has triggered a kill or a pause.
         document["stateDescriptions"] = [state.label for state in node.states]
     return document

@@ -4,7 +4,7 @@ Both state only what was recorded, in chronological order. Whether one event cau
 reader.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from cutheal.harness.checkers.operation import Operation
@@ -43,6 +43,8 @@ class Timeline(NamedTuple):
     faults: Sequence[Span] = ()
     leaders: Sequence[Leadership] = ()
     speed: float = 1.0
+    groups: Mapping[str, str] = {}
+    """The group of each node that elects a leader, if there are several groups."""
 
     def format_time(self, time_ns: int) -> str:
         """Format a time as seconds on the nodes' clock since the start, such as "4.1 s"."""
@@ -208,9 +210,24 @@ def _why_leader_missed(write: Operation, leader: str, timeline: Timeline) -> str
 
 
 def _new_leader(finding: ReportFinding, timeline: Timeline) -> Leadership | None:
-    """Return the last leader before an anomaly was observed, or None if leadership never changed."""
+    """Return the last leader before an anomaly was observed, or None if leadership never changed.
+
+    Only the group of the node that served the operation counts. A node without one, such as a web server in
+    front of a database, may depend on any group.
+    """
+    group_of = timeline.groups.get
+    own_group = group_of((finding.lost or finding.culprit).serving_node)
+    groups = [own_group] if own_group else dict.fromkeys(group_of(leader.node) for leader in timeline.leaders)
+    successors = [
+        _successor(finding, [leader for leader in timeline.leaders if group_of(leader.node) == group])
+        for group in groups
+    ]
+    return max(filter(None, successors), key=lambda leader: leader.since_ns, default=None)
+
+
+def _successor(finding: ReportFinding, leaders_of_group: Sequence[Leadership]) -> Leadership | None:
     observed_ns = _end_ns(finding.culprit)
-    leaders = [leader for leader in timeline.leaders if leader.since_ns <= observed_ns]
+    leaders = [leader for leader in leaders_of_group if leader.since_ns <= observed_ns]
     if not leaders:
         return None
     last = leaders[-1]

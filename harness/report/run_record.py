@@ -84,6 +84,8 @@ class NodeRecord(msgspec.Struct, frozen=True):
     states: tuple[Span, ...]
     arrivals: tuple[tuple[int, int], ...] = ()
     """Samples of (time, size in bytes) of the node's log. They date the lines that have no timestamp."""
+    group: str = ""
+    """The name of the group with which it elects a leader, if the test has several such groups."""
 
 
 class CodeExcerpt(msgspec.Struct, frozen=True):
@@ -200,7 +202,7 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
         began_ns=_to_ns(began_s),
         speed=speed,
         fast_since_ns=fast_since_ns,
-        nodes=tuple(_node_record(prefix, node) for prefix, cluster in clusters for node in cluster.nodes),
+        nodes=tuple(node for prefix, cluster in clusters for node in _node_records(prefix, cluster)),
         faults=tuple(
             span for prefix, cluster in clusters for span in _cluster_faults(prefix, cluster, began_s)
         ),
@@ -335,7 +337,15 @@ def _fault_span(fault: ActiveFault, rename: Callable[[str], str], began_s: float
     )
 
 
-def _node_record(prefix: str, node: Node) -> NodeRecord:
+def _node_records(prefix: str, cluster: Cluster) -> Iterator[NodeRecord]:
+    labels = cluster._leader_finder.group_labels()  # noqa: SLF001 - not for users
+    for node in cluster.nodes:
+        # The clusters of one test hold separate elections too.
+        group = (prefix + labels.get(node.name, "")).removesuffix("-")
+        yield _node_record(prefix, node, group)
+
+
+def _node_record(prefix: str, node: Node, group: str) -> NodeRecord:
     starts = [_to_ns(since) for since, _ in node.conditions]
     ends = [*starts[1:], None]
     causes = node._causes  # noqa: SLF001 - not for users
@@ -345,7 +355,7 @@ def _node_record(prefix: str, node: Node) -> NodeRecord:
         if condition is not ProcessState.DONE  # A node that has finished its work is not a fault.
     )
     address = str(node.address)  # msgspec cannot encode subclasses of str.
-    return NodeRecord(prefix + node.name, address, states, tuple(node.log.arrivals))
+    return NodeRecord(prefix + node.name, address, states, tuple(node.log.arrivals), group)
 
 
 def _to_ns(seconds: float) -> int:

@@ -75,6 +75,7 @@ class FaultScript:
     Args:
         faults: All faults of the original schedule, including those that shrinking has removed.
         nodes: The nodes of the original schedule. Any other name in a fault is a role.
+        group: The nodes that have those roles, or none if that is every node of the cluster.
         events: Indexes into `faults`. Each occurs twice: first the fault starts, and then it ends.
         phases: One phase before each event, and one after the last.
         workload_size: The upper limit for the test's clients and keys.
@@ -85,6 +86,7 @@ class FaultScript:
 
     faults: tuple[Fault, ...]
     nodes: tuple[str, ...] = ()
+    group: tuple[str, ...] = ()
     events: tuple[int, ...]
     phases: tuple[Phase, ...]
     workload_size: WorkloadSize = WorkloadSize()

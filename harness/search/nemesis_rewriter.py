@@ -123,7 +123,7 @@ class NemesisRewriter:
     def _steps(self, script: FaultScript) -> Iterator[CodeStep]:
         """Yield the phases of a script, alternating with the starts and ends of its faults."""
         names = {node.id for node in ast.walk(self._function) if isinstance(node, ast.Name)}
-        roles = RoleSteps(self._cluster_name, script.nodes[: script.node_count or None], names)
+        roles = RoleSteps(self._cluster_name, script.nodes[: script.node_count or None], names, script.group)
         yield CodeStep(self._phase_statements(script, 0))
         for position, index in enumerate(script.events):
             if index in script.events[:position]:

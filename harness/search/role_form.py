@@ -17,12 +17,15 @@ from cutheal.harness.faults.scheduled import Fault, Partition, Upgrade
 def role_form(schedule: Schedule, starts: Sequence[FaultStart]) -> Schedule:
     """Return a schedule in which each fault names the roles that its nodes had when it started.
 
-    A fault keeps its names if no leader was known, or if roles cannot tell its nodes apart.
+    A fault keeps its names if no leader was known, or if roles cannot tell its nodes apart. Nodes outside the
+    leader's group have no role, and keep their names too.
     """
     if not set(ROLES).isdisjoint(schedule.nodes):
         return schedule
-    leaders = {start.index: start.leader for start in starts}
-    faults = [_with_roles(fault, schedule, leaders.get(index)) for index, fault in enumerate(schedule.faults)]
+    by_index = {start.index: start for start in starts}
+    faults = [
+        _with_roles(fault, schedule, by_index.get(index)) for index, fault in enumerate(schedule.faults)
+    ]
     return replace(schedule, faults=tuple(faults))
 
 
@@ -45,13 +48,14 @@ def with_actual_times(schedule: Schedule, starts: Sequence[FaultStart]) -> Sched
         return schedule
 
 
-def _with_roles(fault: Fault, schedule: Schedule, leader: str | None) -> Fault:
-    if leader is None or isinstance(fault, Upgrade) or roles_of(fault, schedule.nodes):
+def _with_roles(fault: Fault, schedule: Schedule, start: FaultStart | None) -> Fault:
+    if start is None or start.leader is None or isinstance(fault, Upgrade) or roles_of(fault, schedule.nodes):
         return fault
+    leader = start.leader
     if not isinstance(fault, Partition) and _hits_every_node(fault, schedule):
         return fault
     others = _largest_group(fault, schedule.nodes, leader) if isinstance(fault, Partition) else []
-    singled_out = fault.nodes - set(others)
+    singled_out = fault.nodes.intersection(start.group or schedule.nodes) - set(others)
     if len(singled_out - {leader}) > 1:
         return fault
     roles: dict[str, tuple[str, ...]] = {

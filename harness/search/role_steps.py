@@ -1,7 +1,7 @@
 """Writes the statements with which a minimized test finds the nodes for the roles that its faults name."""
 
 import ast
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from itertools import chain, count
 
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, roles_of, with_targets
@@ -20,12 +20,16 @@ class RoleSteps:
         cluster: The name of the cluster's variable.
         nodes: The names of the cluster's nodes.
         taken: The names that the test already uses.
+        group: The nodes that have the roles, or none if that is all of them.
     """
 
-    def __init__(self, cluster: str, nodes: Collection[str], taken: Collection[str]) -> None:
+    def __init__(
+        self, cluster: str, nodes: Collection[str], taken: Collection[str], group: Sequence[str] = ()
+    ) -> None:
         self._cluster = cluster
         self._nodes = nodes
         self._taken = taken
+        self._group = list(group)
         self._held: dict[int, dict[str, str]] = {}
         """For each active fault, the variable of each of its roles."""
         self._last_leader: tuple[float, str] | None = None
@@ -65,7 +69,8 @@ class RoleSteps:
         """As in the nemesis, faults that start together see the same leader."""
         if self._last_leader is None or self._last_leader[0] != fault.at_s:
             variable = self._unused(LEADER)
-            lines.append(f"{variable} = {self._cluster}.wait_leader(within_s={LEADER_WITHIN_S})")
+            among = f", among={self._group}" if self._group else ""
+            lines.append(f"{variable} = {self._cluster}.wait_leader(within_s={LEADER_WITHIN_S}{among})")
             self._last_leader = (fault.at_s, variable)
         return self._last_leader[1]
 
@@ -74,10 +79,12 @@ class RoleSteps:
         excluded = list(dict.fromkeys([leader, *self._held_variables()]))
         if len(excluded) == 1:
             condition = f"node is not {leader}"
-        elif len(excluded) < len(self._nodes):
+        elif len(excluded) < len(self._group or self._nodes):
             condition = f"node not in ({', '.join(excluded)})"
         else:
             condition = f"node is not {leader} and node.is_running"
+        if self._group:
+            condition = f"node.name in {self._group} and {condition}"
         return f"[node for node in {self._cluster}.nodes if {condition}][0]"
 
     def _spell_out_others(self, statements: ast.Module, partition: Partition) -> None:

@@ -51,7 +51,10 @@ class ScriptShrinker:
         """Return the script that approximates a schedule."""
         rounds = self._case.rounds[0] if self._case.rounds else 0
         rewriter = self._rewriter
-        return script_from_schedule(schedule, rounds, rewriter.workload_size, has_loop=rewriter.has_loop)
+        script = script_from_schedule(schedule, rounds, rewriter.workload_size, has_loop=rewriter.has_loop)
+        # The last group is the most complete one, because a node may join it by logging its first role.
+        groups = [start.group for start in self._case.starts_of(0) if start.leader]
+        return dataclasses.replace(script, group=groups[-1]) if groups else script
 
     def request_for(self, script: FaultScript) -> RunRequest:
         """Return the request that runs the test with a script."""

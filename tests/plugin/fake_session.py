@@ -93,6 +93,7 @@ class Cluster:
     )
     nemesis = SimpleNamespace(done=lambda: Schedule(nodes=(), faults=(), for_s=0))
     links = SimpleNamespace()
+    _leader_finder = SimpleNamespace(group_labels=dict)
     pace = REAL_PACE
     own_time = None
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.processes.leader_lines import claims_leadership, term_of
+from cutheal.harness.processes.leader_lines import claims_leadership, system_of, term_of
 
 MONGODB = '{"t":{"$date":"2026-12-26T15:40:36.680+00:00"},"s":"I",  "c":"REPL", "msg":"%s","attr":{%s}}'
 MONGODB_OWN = MONGODB % ("Replica set state transition", '"newState":"%s","oldState":"%s"')
@@ -115,3 +115,9 @@ def test_an_attempt_or_a_lesser_role_does_not_change_the_leader(line: str) -> No
 )
 def test_the_term_is_read_from_the_line(line: str, term: int | None) -> None:
     assert term_of(line) == term
+
+
+@pytest.mark.parametrize("line", LEADS + FOLLOWS)
+def test_only_plain_english_is_not_attributed_to_a_system(line: str) -> None:
+    is_plain = line.startswith("s") or "stepp" in line
+    assert (system_of(line) is None) is is_plain

@@ -1,7 +1,7 @@
 """Builds synthetic bundles, and opens their reports in a browser."""
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,6 +25,7 @@ def write_bundle(
     directory: Path,
     *,
     nodes: Sequence[str] = ("s1", "s2", "s3"),
+    groups: Mapping[str, str] | None = None,
     calls: Iterable[Call] = (),
     events: Iterable[dict[str, object]] = (),
     error: str = "",
@@ -52,7 +53,10 @@ def write_bundle(
         failed_ns=BEGIN + 9 * S,
         clock_ns=0,
         error=error,
-        nodes=tuple(NodeRecord(name, addresses[name], states[name]) for name in nodes),
+        nodes=tuple(
+            NodeRecord(name, addresses[name], states[name], group=(groups or {}).get(name, ""))
+            for name in nodes
+        ),
         code=code,
         faults=tuple(faults),
     )

@@ -178,3 +178,14 @@ def test_a_node_that_logs_the_election_of_a_peer_is_not_shown_as_the_leader(tmp_
     log_of(bundle, "s1", (5.0, "s3 became leader at term 2"))
     log_of(bundle, "s3", (5.0, "s3 became leader at term 2"))
     assert [node for _, _, node, _ in build_document(bundle)["leaders"]] == ["s3"]
+
+
+@pytest.mark.parametrize(("elected", "is_named"), [("etcd2", False), ("s3", True)])
+def test_the_headline_names_only_a_new_leader_of_the_group_that_lost_the_write(
+    tmp_path: Path, elected: str, is_named: bool
+) -> None:
+    groups = {"s1": "s", "s2": "s", "s3": "s", "etcd1": "etcd", "etcd2": "etcd"}
+    directory = write_bundle(tmp_path, nodes=list(groups), groups=groups, events=events(LOST))
+    for node, at_s in (("s1", 0.2), ("etcd1", 0.3), (elected, 4.5)):
+        log_of(directory, node, (at_s, "leads term 2"))
+    assert ("became leader" in build_document(directory)["headline"]) is is_named

@@ -100,7 +100,16 @@ def test_faults_count_as_active_when_the_exception_was_raised() -> None:
         1 / 0  # noqa: B018 - it raises
     failed_s = block_exit_time(caught.value)
     clusters = [
-        ("", Namespace(nodes=[], faults=[outer, inner], stall_warning=lambda _since: "", pace=REAL_PACE))
+        (
+            "",
+            Namespace(
+                nodes=[],
+                faults=[outer, inner],
+                _leader_finder=Namespace(group_labels=dict),
+                stall_warning=lambda _since: "",
+                pace=REAL_PACE,
+            ),
+        )
     ]
     record = record_of(clusters, test="", error="", command="")
     assert [span.what for span in active_at(record.faults, round(failed_s * 1e9))] == ["outer", "inner"]

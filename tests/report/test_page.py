@@ -299,6 +299,15 @@ def last_reads(count: int) -> list[dict[str, object]]:
     ]
 
 
+def test_each_group_that_elects_a_leader_has_its_own_row(page: "Page", tmp_path: Path) -> None:
+    directory = write_bundle(tmp_path, groups={"s1": "etcd", "s2": "pg", "s3": "pg"})
+    for node in ("s1", "s2"):
+        (directory / f"{node}.log").write_text("1970-01-01T00:00:05.500Z leads term 1\n")
+    opened(page, directory)
+    rows = page.evaluate("[...layout.rows.values()].map((row) => [row.name, row.spans?.length])")
+    assert [row for row in rows if "leaders" in row[0]] == [["etcd leaders", 1], ["pg leaders", 1]]
+
+
 def test_every_partitioned_endpoint_has_a_row_with_its_lost_peers(page: "Page", tmp_path: Path) -> None:
     """Messages that were lost before the partition was verified lie under the pale start of its bar."""
     edges = tuple((entry, other) for entry in ("s3", "shop") for other in ("s1", "s2"))

@@ -156,6 +156,16 @@ function addBarRow(key, name, spans, lineCount) {
   addRow({ kind: "bars", key, name, height: lineCount * BAR_HEIGHT, spans }, GROUP_GAP);
 }
 
+// Each group that elects a leader has its own row, so that two bars in a row always mean a split brain.
+function addLeaderRows() {
+  const groupOf = ({ node }) => report.nodes.find(({ name }) => name === node)?.group ?? "";
+  for (const group of new Set(layout.leaders.map(groupOf))) {
+    const spans = layout.leaders.filter((leader) => groupOf(leader) === group);
+    const name = group ? `${group} leaders` : "leaders";
+    addBarRow(LEADERS_ROW + group, name, spans, packLines(spans, MAX_LEADER_LINES));
+  }
+}
+
 function layOut() {
   layout.faults = faults.filter(passesFilter);
   layout.leaders = leaders.filter(passesFilter);
@@ -166,7 +176,7 @@ function layOut() {
   layout.height = 4;
 
   addBarRow(FAULTS_ROW, "faults", layout.faults, packLines(layout.faults, MAX_FAULT_LINES, lastMs / 20));
-  addBarRow(LEADERS_ROW, "leaders", layout.leaders, packLines(layout.leaders, MAX_LEADER_LINES));
+  addLeaderRows();
   addBarRow(REQUESTS_ROW, "test", layout.requests, packLines(layout.requests, 1));
   // The clients of a finding go above the nodes.
   const findingLanes = new Set(
