@@ -6,7 +6,7 @@ although no other fault is active, the nemesis fails.
 Roles belong to the one group among the schedule's nodes that elects a leader. Several are an error.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 from cutheal.harness.cluster.controls import ClusterControls
@@ -33,12 +33,20 @@ class FaultTargets:
         cluster: The cluster under test.
         schedule: The schedule that is being played.
         spared: The nodes whose processes and disks take no faults.
+        targets: The only nodes on which a role may land, unless there are none.
     """
 
-    def __init__(self, cluster: ClusterControls, schedule: Schedule, spared: Collection[str]) -> None:
+    def __init__(
+        self,
+        cluster: ClusterControls,
+        schedule: Schedule,
+        spared: Collection[str],
+        targets: Collection[str] = (),
+    ) -> None:
         self._cluster = cluster
         self._schedule = schedule
         self._spared = spared
+        self._targets = targets
         self._finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
         self._aimed_at = [name for name in schedule.nodes if name not in spared]
         self._has_roles = uses_roles(schedule)
@@ -65,6 +73,7 @@ class FaultTargets:
         avoided = {*self._spared, *(name for other in active for name in _singled_out(other))}
         try:
             assignment = assign_roles(fault, self._schedule.nodes, survey, avoided)
+            self._require_targets(assignment)
             resolved = with_targets(fault, assignment)
         except (RoleNotResolved, ValueError) as error:
             self._waiting[index] = survey
@@ -88,6 +97,11 @@ class FaultTargets:
                     f"`{self._schedule.faults[start.index]}` took {start.leader} for the leader before other "
                     "nodes had logged their roles; choose the group with nodes=, or give its program leader="
                 )
+
+    def _require_targets(self, assignment: Mapping[str, tuple[str, ...]]) -> None:
+        for role, names in assignment.items():
+            if self._targets and role != OTHERS and names[0] not in self._targets:
+                raise RoleNotResolved.because(f"the {role} is {names[0]}, which nodes= does not include")
 
     def _is_behind_another(self, index: int) -> bool:
         """Return whether a fault would overtake one that starts with it, if an election ended just now."""

@@ -202,7 +202,7 @@ class Nemesis(ThreadedAsyncContext):
         sequence = count()  # This keeps events with equal times in the order in which they were queued.
         queue = [(fault.at_s, next(sequence), index) for index, fault in enumerate(self.schedule.faults)]
         heapify(queue)
-        targets = FaultTargets(self._cluster, self.schedule, self.plan.spared)
+        targets = FaultTargets(self._cluster, self.schedule, self.plan.spared, self.plan.targets)
         while queue:
             at_s, _, index = heappop(queue)
             if not self._sleep_until(at_s):
@@ -234,7 +234,8 @@ class Nemesis(ThreadedAsyncContext):
         self._injecting = fault
         try:
             if isinstance(fault, schedules.OnLog):
-                end: Callable[[], object] = self._triggers.arm(index, fault, self.schedule.nodes)
+                watched = self.plan.targets or self.schedule.nodes
+                end: Callable[[], object] = self._triggers.arm(index, fault, watched)
             else:
                 end = self._inject(fault)
         except (KeyError, ValueError) as error:  # The node does not exist, or is in the wrong state.

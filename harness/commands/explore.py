@@ -62,6 +62,13 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         f"{ON_LOG} starts some faults at rare log lines",
     )
     parser.add_argument(
+        "--nodes",
+        type=_parse_node_names,
+        default=(),
+        metavar="NAMES",
+        help="aim all faults at these nodes, such as worker1,worker2, instead of the test's",
+    )
+    parser.add_argument(
         "--exhaustive",
         action="store_true",
         help="try every partition of up to five nodes, alone and with each node killed",
@@ -89,6 +96,13 @@ def _parse_fault_kinds(text: str) -> tuple[str, ...]:
         return (*kinds_of(timed), ON_LOG) if timed else (ON_LOG,)
     except ValueError as error:
         raise argparse.ArgumentTypeError(f"{error}; also valid are {ON_LOG}, and `all` by itself") from None
+
+
+def _parse_node_names(text: str) -> tuple[str, ...]:
+    names = tuple(name.strip() for name in text.split(","))
+    if not all(names):
+        raise argparse.ArgumentTypeError(f"expected names of nodes such as worker1,worker2, got {text!r}")
+    return names
 
 
 def _run(arguments: argparse.Namespace) -> int:
@@ -148,6 +162,7 @@ def _search(arguments: argparse.Namespace, peers: PeerChannel | None) -> Failure
         budget_real_s=arguments.budget,
         seed=arguments.seed,
         faults=arguments.faults,
+        targets=arguments.nodes,
         is_exhaustive=arguments.exhaustive,
         is_deterministic=arguments.deterministic,
     )
@@ -226,6 +241,8 @@ def _remote_argv(arguments: argparse.Namespace, machine_index: int) -> list[str]
         argv += ["-n", str(arguments.workers)]
     if arguments.faults:
         argv += ["--faults", ",".join(arguments.faults)]
+    if arguments.nodes:
+        argv += ["--nodes", ",".join(arguments.nodes)]
     if arguments.seed:
         argv += ["--seed", str(arguments.seed + machine_index)]
     if arguments.deterministic:

@@ -79,13 +79,17 @@ def kinds_of(faults: Collection[str]) -> tuple[str, ...]:
 
 @dataclass(eq=False)
 class FaultGenerator:
-    """Generates the faults of one schedule. The fields are described at `Schedule.generate`."""
+    """Generates the faults of one schedule. The fields are described at `Schedule.generate`.
+
+    `nodes` are the targets. `bystanders` are the other nodes, which are never cut off from each other.
+    """
 
     random: Random
     nodes: list[str]
     dwell_s: float
     quorum: bool | None
     spared: Collection[str] = ()
+    bystanders: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         self._busy_until_s: dict[str, float] = dict.fromkeys(self.nodes, 0.0)
@@ -169,14 +173,21 @@ class FaultGenerator:
         return self._process_faults(kind, at_s, for_s)
 
     def _network_faults(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
-        if len(self.nodes) < 2:
+        if len(self.nodes) + len(self.bystanders) < 2:
             return []
         if kind == "one-way":
-            source, target = self.random.sample(self.nodes, 2)
+            source, target = self.random.sample(self._ends_of_link(), 2)
             return [OneWay(source=source, target=target, at_s=at_s, for_s=for_s)]
         sides = self._bridged_sides() if kind == "bridge" and len(self.nodes) > 2 else self._disjoint_sides()
         cut = {"slow": "slow(200,50)", "flaky": "reset"}.get(kind, "blackhole")
         return [Partition(sides=sides, cut=cut, at_s=at_s, for_s=for_s)]
+
+    def _ends_of_link(self) -> list[str]:
+        """Return nodes of which any two are the ends of a link that involves a target."""
+        if not self.bystanders:
+            return self.nodes
+        target, *others = self._shuffled_nodes()
+        return [target, self.random.choice([*others, *self.bystanders])]
 
     def _leader_faults(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
         if kind == "isolate-leader":
@@ -199,13 +210,13 @@ class FaultGenerator:
             count = 1
         victims = self.random.sample(free, min(count, len(free)))
         self._busy_until_s.update(dict.fromkeys(victims, at_s + for_s))
-        if kind == "all-power":
+        if kind == "all-power" and not self.bystanders:
             return [AllPower(seed=self._power_loss_seed(), at_s=at_s, for_s=for_s)]
         return [self._process_fault(kind, node, at_s, for_s) for node in sorted(victims)]
 
     def _process_fault(self, kind: str, node: str, at_s: float, for_s: float) -> Fault:
         match kind:
-            case "power":
+            case "power" | "all-power":
                 return Power(node=node, seed=self._power_loss_seed(), at_s=at_s, for_s=for_s)
             case "rot":
                 return Rot(node=node, seed=self.random.randrange(_SEED_COUNT), at_s=at_s, for_s=for_s)
@@ -233,15 +244,16 @@ class FaultGenerator:
     def _disjoint_sides(self) -> Sides:
         nodes = self._shuffled_nodes()
         if self.quorum is False:
-            size = len(nodes) // 2
-            return tuple(_side(*nodes[start : start + size]) for start in range(0, len(nodes), size))
+            size = max(1, len(nodes) // 2)
+            sides = tuple(_side(*nodes[start : start + size]) for start in range(0, len(nodes), size))
+            return (*sides, _side(*self.bystanders)) if self.bystanders else sides
         minority_size = self.random.randint(1, max(1, (len(nodes) - 1) // 2))
-        return _side(*nodes[:minority_size]), _side(*nodes[minority_size:])
+        return _side(*nodes[:minority_size]), _side(*nodes[minority_size:], *self.bystanders)
 
     def _bridged_sides(self) -> Sides:
         bridge, *others = self._shuffled_nodes()
         half = len(others) // 2
-        return _side(bridge, *others[:half]), _side(bridge, *others[half:])
+        return _side(bridge, *others[:half]), _side(bridge, *others[half:], *self.bystanders)
 
     def _shuffled_nodes(self) -> list[str]:
         return self.random.sample(self.nodes, len(self.nodes))

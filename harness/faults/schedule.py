@@ -120,7 +120,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         return fault.nodes.intersection(self.nodes) if isinstance(fault, ExclusiveFault) else ()
 
     @classmethod
-    def generate(
+    def generate(  # noqa: PLR0913 - all are keywords
         cls,
         *,
         seed: int,
@@ -131,6 +131,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         quorum: bool | None = None,
         spared: Collection[str] = (),
         upgrades: Sequence[str] = (),
+        targets: Collection[str] = (),
     ) -> Self:
         """Generate a random schedule. The same arguments always give the same schedule.
 
@@ -147,9 +148,12 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
                 are chosen to leave none. With None, either can happen.
             spared: Nodes whose processes and disks get no faults.
             upgrades: Nodes to upgrade one at a time, between the other faults. `faults` may then be empty.
+            targets: The only nodes that get faults, or are cut off. `quorum` then refers to these nodes. By
+                default, all nodes are targets.
 
         Raises:
-            ValueError: A kind is unknown or cannot leave a majority, or a duration is out of range.
+            ValueError: A kind or a target is unknown, a kind cannot leave a majority, or a duration is out
+                of range.
         """
         require_integer("seed", seed)
         _check_duration("for_s", for_s, minimum_s=0)
@@ -160,7 +164,11 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         for kind in kinds:
             if quorum and kind.startswith("all-"):
                 raise ValueError(f"expected faults that leave a majority (quorum=True), got {kind}")
-        generator = FaultGenerator(Random(seed), list(nodes), dwell_s, quorum, spared)
+        if unknown := [name for name in targets if name not in nodes]:
+            raise ValueError(f"expected targets among {', '.join(nodes)}, got {unknown[0]!r}")
+        aimed_at = [name for name in nodes if not targets or name in targets]
+        bystanders = [name for name in nodes if name not in aimed_at]
+        generator = FaultGenerator(Random(seed), aimed_at, dwell_s, quorum, spared, bystanders)
         if upgrades:
             generated = generator.rolling_upgrade(upgrades, kinds, for_s)
         else:
@@ -201,6 +209,7 @@ class SchedulePlan(msgspec.Struct, frozen=True, kw_only=True):
     quorum: bool | None = None
     spared: tuple[str, ...] = ()
     upgrades: tuple[str, ...] = ()
+    targets: tuple[str, ...] = ()
 
     def generate(self, seed: int) -> Schedule:
         """Generate the schedule for a seed."""

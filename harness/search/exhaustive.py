@@ -28,17 +28,26 @@ def every_partition(plan: SchedulePlan) -> list[Schedule]:
     """Return a schedule for each partition and, if the plan allows kills, for each killed node.
 
     One schedule of each shape comes first, because those suffice if all nodes are alike. The remaining ones
-    repeat the shapes with other nodes, which matters in systems with a leader.
+    repeat the shapes with other nodes, which matters in systems with a leader. The nodes that are not targets
+    stay together, and count as one.
 
     Raises:
         ValueError: There are too many nodes, or there is no fault to inject.
 
     """
-    if len(plan.nodes) > MAX_NODES:
-        raise ValueError(f"--exhaustive supports up to {MAX_NODES} nodes, but the test has {len(plan.nodes)}")
-    victims: Sequence[str | None] = (None, *plan.nodes) if "kill" in plan.faults else (None,)
-    scenarios = [(sides, victim) for sides in _set_partitions(plan.nodes) for victim in victims]
-    scenarios.remove(((plan.nodes,), None))  # This one has neither a partition nor a kill.
+    targets = plan.targets or plan.nodes
+    bystanders = tuple(name for name in plan.nodes if name not in targets)
+    groups: list[Side] = [(name,) for name in targets]
+    if bystanders:
+        groups.append(bystanders)
+    if len(groups) > MAX_NODES:
+        raise ValueError(
+            f"--exhaustive supports up to {MAX_NODES} nodes, but the test has {len(groups)}; "
+            f"choose up to {MAX_NODES - 1} with --nodes"
+        )
+    victims: Sequence[str | None] = (None, *targets) if "kill" in plan.faults else (None,)
+    scenarios = [(sides, victim) for sides in _set_partitions(groups) for victim in victims]
+    scenarios.remove((((*targets, *bystanders),), None))  # This one has no partition and no kill.
     if not scenarios:
         raise ValueError(f"cannot partition the single node {plan.nodes[0]}; add nodes or allow kills")
     occurrences: Counter[Shape] = Counter()
@@ -51,17 +60,17 @@ def every_partition(plan: SchedulePlan) -> list[Schedule]:
     return [schedule for _, schedule in ranked]
 
 
-def _set_partitions(nodes: Side) -> Iterator[tuple[Side, ...]]:
-    """Yield every way to divide nodes into sides, including the one with a single side."""
-    if not nodes:
+def _set_partitions(groups: Sequence[Side]) -> Iterator[tuple[Side, ...]]:
+    """Yield every way to divide groups of nodes into sides, including the one with a single side."""
+    if not groups:
         yield ()
         return
-    first, rest = nodes[0], nodes[1:]
+    first, rest = groups[0], groups[1:]
     for sides in _set_partitions(rest):
-        yield ((first,), *sides)
+        yield (first, *sides)
         for index, side in enumerate(sides):
             other_sides = sides[:index] + sides[index + 1 :]
-            yield ((first, *side), *other_sides)
+            yield ((*first, *side), *other_sides)
 
 
 def _shape(sides: Sequence[Side], victim: str | None) -> Shape:

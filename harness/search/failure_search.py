@@ -71,6 +71,7 @@ class SearchOptions:
         budget_real_s: The time limit. The default is five minutes, or no limit for an exhaustive search.
         seed: A seed that makes the sequence of schedules repeatable, which disables the novelty feedback.
         faults: The fault kinds that replace those of the test.
+        targets: The nodes that replace the `nodes=` of the test.
         is_exhaustive: Whether to enumerate all partitions instead of sampling schedules.
         is_deterministic: Whether the runs happen in the deterministic kernel.
 
@@ -79,6 +80,7 @@ class SearchOptions:
     budget_real_s: float | None = None
     seed: int | None = None
     faults: tuple[str, ...] = ()
+    targets: tuple[str, ...] = ()
     is_exhaustive: bool = False
     is_deterministic: bool = False
 
@@ -139,6 +141,7 @@ class FailureSearch:
             faults=options.timed_kinds,
             add_restarts=not options.timed_kinds,
             allow_shortcuts=not options.is_deterministic,
+            targets=options.targets or UNSET,
         )
         self._fault_free_request = replace(template, fault_free=True)
         template = replace(template, aim_at_leader=UNSET if options.timed_kinds else "if-declared")

@@ -64,6 +64,7 @@ class NemesisRewriter:
         statement, item, call = blocks[0]
         self._cluster_name = ast.unparse(call.func).removesuffix(".nemesis")
         self._upgrade_keywords = [keyword for keyword in call.keywords if keyword.arg == "upgrade_to"]
+        self._target_keywords = [keyword for keyword in call.keywords if keyword.arg == "nodes"]
         self._other_items = [other for other in statement.items if other is not item]
         self._body = statement.body
         self._loop = _find_loop(statement, item)
@@ -88,7 +89,7 @@ class NemesisRewriter:
             if block := _as_nemesis_block(node):
                 block.call.args = []
                 block.call.keywords = [ast.keyword("schedule", parse_expression(variable))]
-                block.call.keywords += copy.deepcopy(self._upgrade_keywords)
+                block.call.keywords += copy.deepcopy(self._target_keywords + self._upgrade_keywords)
         return function
 
     def equivalent_signatures(self, original: FailureSignature, script: FaultScript) -> set[FailureSignature]:

@@ -66,6 +66,7 @@ class RunRequest(Struct, frozen=True, kw_only=True):
         faults: The fault kinds that replace those of the blocks. See also `ALL_KINDS`.
         aim_at_leader: Whether the blocks' partitions, kills and pauses target the leader: `always`, or
             `if-declared`, which means only if the program has `leader=`.
+        targets: The nodes that replace the `nodes=` of the blocks.
 
     """
 
@@ -82,6 +83,7 @@ class RunRequest(Struct, frozen=True, kw_only=True):
     age: ClusterAge | None = None
     faults: tuple[str, ...] = ()
     aim_at_leader: Literal["always", "if-declared"] | UnsetType = UNSET
+    targets: tuple[str, ...] | UnsetType = UNSET
 
 
 UNMODIFIED = RunRequest()

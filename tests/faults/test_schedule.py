@@ -16,6 +16,7 @@ from cutheal.harness.faults.schedule import (
     Schedule,
     kinds_of,
 )
+from cutheal.harness.topology import groups
 
 NODES = ("s1", "s2", "s3", "s4", "s5")
 
@@ -32,6 +33,28 @@ def test_generation_is_deterministic_and_json_round_trips(seed: int, nodes: int,
     )
     assert Schedule.from_json(first.to_json()) == first == second
     assert all(fault.end_s <= 60.1 for fault in first.faults)
+
+
+@given(
+    seed=st.integers(0, 2**32),
+    targets=st.sets(st.sampled_from(NODES), min_size=1, max_size=4),
+    kind=st.sampled_from(sorted(set(FAULTS) - {"join", *kinds_of("leader")})),
+    quorum=st.sampled_from([None, False]),
+)
+def test_only_targets_get_faults(seed: int, targets: set[str], kind: str, quorum: bool | None) -> None:
+    schedule = Schedule.generate(
+        seed=seed, nodes=NODES, for_s=60, faults=[kind], targets=targets, quorum=quorum
+    )
+    assert schedule.faults
+    for fault in schedule.faults:
+        if isinstance(fault, Partition):
+            edges = groups(*fault.sides).edges
+            assert edges
+            assert all(targets.intersection(edge) for edge in edges)
+        elif fault.kind == "one-way":
+            assert targets & fault.nodes
+        else:
+            assert len(fault.nodes) == len(targets & fault.nodes) == 1
 
 
 def test_group_name_expands_to_its_kinds() -> None:

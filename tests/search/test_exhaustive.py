@@ -31,6 +31,16 @@ def test_an_exhaustive_search_runs_every_partition_and_kill(
 NODES = ("s1", "s2", "s3", "s4", "s5")
 
 
+def test_nodes_that_are_not_targets_stay_together_and_keep_running() -> None:
+    plan = SchedulePlan(nodes=("db", "w1", "queue", "w2", "web", "cache"), for_s=60, targets=("w1", "w2"))
+    schedules = every_partition(plan)
+    faults = [fault for schedule in schedules for fault in schedule.faults]
+    assert len(schedules) == 5 * 3 - 1
+    assert {fault.node for fault in faults if isinstance(fault, Kill)} == {"w1", "w2"}
+    sides = [side for fault in faults if isinstance(fault, Partition) for side in fault.sides]
+    assert {len({"db", "queue", "web", "cache"}.intersection(side)) for side in sides} == {0, 4}
+
+
 @pytest.mark.parametrize(("nodes", "partitions", "shapes"), [(3, 5, 3), (4, 15, 5), (5, 52, 7)])
 def test_each_partition_occurs_once_and_distinct_shapes_come_first(
     nodes: int, partitions: int, shapes: int
