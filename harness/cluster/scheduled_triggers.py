@@ -156,7 +156,7 @@ class _ClaimingAction:
         self._node = ""
 
     def accepts(self, event: Event) -> bool:
-        return self._claim(event.node)
+        return self._action.accepts(event) and self._claim(event.node)
 
     def start(self, event: Event) -> None:
         self._node = event.node

@@ -2,13 +2,14 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from cutheal.harness.cluster.node import Node
 from cutheal.harness.faults.events import Event
 from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.links.verification.matrix import FaultNotApplied
 from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.programs.protocol import Capability
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.controls import ClusterControls
@@ -32,9 +33,18 @@ class _BaseAction:
 class _ProcessAction(_BaseAction):
     """An action on the given node or, with None, on the node at which the event happens."""
 
+    _needs: ClassVar[Capability]
+
     def __init__(self, cluster: "ClusterControls", node: Node | None) -> None:
         self._cluster = cluster
         self._node = node
+
+    def accepts(self, event: Event) -> bool:
+        """Wait for the next event if this one would hit a node whose program does not allow the action."""
+        hit = (
+            [self._node] if self._node else [node for node in self._cluster.nodes if node.name == event.node]
+        )
+        return all(self._needs in node.program.capabilities for node in hit)
 
     @contextmanager
     def _target(self, event: Event, verb: str, *allowed: ProcessState) -> Iterator[Node]:
@@ -53,6 +63,7 @@ class _ProcessAction(_BaseAction):
 class KillAction(_ProcessAction):
     """Kills a node, and restarts it at the end unless the test has done so."""
 
+    _needs = Capability.KILL
     _was_restarted = False
 
     def start(self, event: Event) -> None:
@@ -77,6 +88,8 @@ class KillAction(_ProcessAction):
 
 class PauseAction(_ProcessAction):
     """Pauses a node, and resumes it at the end unless the test has done so."""
+
+    _needs = Capability.PAUSE
 
     def start(self, event: Event) -> None:
         """Pause the node."""

@@ -22,7 +22,7 @@ from cutheal.harness.faults.selector import make_selector
 from cutheal.harness.netns.message_watch import MessageWatch
 from cutheal.harness.netns.selective_cuts import make_watch
 from cutheal.harness.processes.process import ProcessState
-from cutheal.harness.programs.protocol import Capability
+from cutheal.harness.programs.protocol import Capability, require
 from cutheal.harness.topology import groups, one_way
 
 if TYPE_CHECKING:
@@ -79,9 +79,7 @@ class Trigger:
             with cluster.on_log("sending snapshot", node=s1).kill(s3) as fault:
                 fault.wait(within_s=60)
         """
-        self._mark_used()
-        self._deployment.require(f"kill {self._event}", Capability.KILL)
-        target = None if node is None else self._deployment.node(node)
+        target = self._process_target(node, "kill", Capability.KILL)
         description = self._describe("kill", target.name if target else None)
         return self._arm(description, KillAction(self._cluster, target), for_s)
 
@@ -92,9 +90,7 @@ class Trigger:
             with cluster.on_log("became leader").pause(for_s=10):
                 cluster.run_for(60)
         """
-        self._mark_used()
-        self._deployment.require(f"pause {self._event}", Capability.PAUSE)
-        target = None if node is None else self._deployment.node(node)
+        target = self._process_target(node, "pause", Capability.PAUSE)
         description = self._describe("pause", target.name if target else None)
         return self._arm(description, PauseAction(self._cluster, target), for_s)
 
@@ -153,6 +149,18 @@ class Trigger:
 
     def _mark_used(self) -> None:
         self._cluster._untested.pop(self, None)  # noqa: SLF001 - not for users
+
+    def _process_target(self, node: Node | str | None, verb: str, capability: Capability) -> Node | None:
+        """Return the node that a call names. Raise Unsupported if it can only hit nodes that forbid it."""
+        self._mark_used()
+        call = f"{verb} {self._event}"
+        self._deployment.require(call)
+        target = None if node is None else self._deployment.node(node)
+        name = target.name if target else self._event_node
+        programs = [other.program for other in self._cluster.nodes if name in (None, other.name)]
+        if programs and not any(capability in program.capabilities for program in programs):
+            require(programs[0], capability, call)
+        return target
 
     def _endpoint_name(self, endpoint: Endpoint) -> str:
         return _endpoint_name(self._cluster, self._deployment, endpoint)

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from cutheal import FaultNotApplied
+from cutheal import Capability, Command, ExternalProgram, FaultNotApplied, LogLine, Unsupported
 from tests.triggers.traffic import RECORDER, TIMEOUT_S, tell
 
 
@@ -129,3 +129,23 @@ def test_closing_a_cluster_disarms_its_triggers(cluster_factory):
     fault = cluster.on_log("never").kill()
     cluster.close()
     assert not fault.has_started  # The plugin fails this test if the trigger's thread is still there.
+
+
+def ticker(**keywords):
+    command = Command(["sh", "-c", "while :; do echo tick; sleep 0.05; done"], netns=True)
+    return ExternalProgram(command, ready=LogLine("tick"), **keywords)
+
+
+@pytest.mark.parametrize(("action", "condition"), [("kill", "killed"), ("pause", "paused")])
+def test_each_node_of_a_mixed_cluster_decides_whether_it_can_be_hit(cluster_factory, action, condition):
+    cluster = cluster_factory(nodes={"db": ticker(lacks=[Capability(action)]), "worker": ticker()})
+    for trigger, target in ((cluster.on_log("tick", node="db"), None), (cluster.on_log("tick"), "db")):
+        with pytest.raises(Unsupported) as refusal:
+            getattr(trigger, action)(target)
+        assert refusal.value.capability == action
+    cluster["worker"].pause()
+    with getattr(cluster.on_log("tick"), action)() as fault:
+        cluster["db"].log.wait_for("tick", cluster["db"].log.mark())
+        cluster["worker"].resume()
+        fault.wait()
+        assert [node.condition for node in cluster.nodes] == ["running", condition]
