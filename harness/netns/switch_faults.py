@@ -199,13 +199,17 @@ class SwitchFaults:
             self._has_half_open = False
 
     def describe_cut_links(self) -> tuple[str, ...]:
-        """Return one line for each pair that is cut, such as `s1 -> s2: blackhole (12 packets)`."""
+        """Return one line for each pair that is cut, such as `s1 -> s2: blackhole (12 packets)`.
+
+        The test's clients are never cut off, so its host is described as what a cut does affect.
+        """
+        labels = {name: name for name in self.hosts.names} | {self.hosts.test_host: "servers in the test"}
         with self._lock:
             selective = tuple(fault.description for fault in self._watch_ids)
             if not self._faults:
                 return selective
             return selective + tuple(
-                f"{pair.source} -> {pair.target}: {cut} ({pluralize(packets, 'packet')})"
+                f"{labels[pair.source]} -> {labels[pair.target]}: {cut} ({pluralize(packets, 'packet')})"
                 for pair in self.matrix()
                 for cut, packets in pair.cuts.items()
             )

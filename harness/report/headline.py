@@ -5,6 +5,7 @@ reader.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from cutheal.harness.checkers.operation import Operation
@@ -65,7 +66,9 @@ def headline(
     other_faults = [span for span in timeline.faults if span.facts.kind != FaultKind.UPGRADE]
     without_upgrades = timeline._replace(faults=other_faults)
     if findings and failed_by_checker(record):
-        text = _finding_headline(findings[0], record, without_upgrades)
+        # A checker has a finding for each key, and the headline speaks for all of them.
+        lost_count = sum(finding.lost_count for finding in findings if finding.lost)
+        text = _finding_headline(replace(findings[0], lost_count=lost_count), record, without_upgrades)
         failed_ns = _end_ns(findings[0].culprit)
     else:
         text = _exception_headline(record, without_upgrades)
@@ -73,9 +76,12 @@ def headline(
     if upgrades := fault_timeline.describe_upgrades(timeline.faults, failed_ns):
         text = f"{text}; {upgrades}"
     # A stall of the machine can explain a timeout, but never a consistency violation.
-    if record.doubt and not record.is_of_checker:
-        return f"inconclusive: {record.doubt}; {text}"
-    return text
+    if not record.doubt or record.is_of_checker:
+        return text
+    # Some nodes do exit when they miss a deadline, but their own message is the better lead.
+    if record.failure and record.failure.node_exit:
+        return f"{text}; also, {record.doubt}"
+    return f"inconclusive: {record.doubt}; {text}"
 
 
 def failed_by_checker(record: RunRecord) -> bool:

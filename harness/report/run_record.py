@@ -18,11 +18,12 @@ from cutheal.clock import Pace, monotonic_ns, wall_ns
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.node import Node
 from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.failure_facts import FailureFacts, TimedOutWait, attached_facts
+from cutheal.harness.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts
 from cutheal.harness.faults.fault import ActiveFault
 from cutheal.harness.forwarding.preview import preview
 from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.processes.process_errors import ProcessDied
 from cutheal.harness.processes.waiting import WaitTimeout
 from cutheal.harness.report.failure_reason import exception_message
 from cutheal.harness.server_link.injector import CLIENT
@@ -284,6 +285,8 @@ def _failure_facts(raised: BaseException | None) -> FailureFacts:
         last_seen = timeout.last_seen.partition("\n")[0]
         wait = TimedOutWait(_encodable(timeout.name), timeout.waited_real_s, _encodable(last_seen))
         return replace(facts, wait=wait)
+    if isinstance(raised, ProcessDied):  # `restart` raises this for a node that exits while it starts.
+        return replace(facts, node_exit=NodeExit(raised.exit.name, _encodable(raised.summary)))
     return facts
 
 

@@ -3,6 +3,8 @@
 import os
 import signal
 
+import pytest
+
 from cutheal.harness.processes.linux import is_running
 from cutheal.harness.processes.waiting import wait_for
 from tests.plugin.conftest import InnerRun
@@ -166,3 +168,18 @@ def test_passed_test_with_cuts_that_affected_nothing_is_reported(inner: InnerRun
             "  test_inner.py::test_full: *",
         ]
     )
+
+
+def test_the_summary_of_a_crash_at_startup_leads_with_its_message_despite_a_stall(
+    inner: InnerRun, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "200")
+    result = inner(
+        test="""
+        from cutheal import Cluster, Command, ExternalProgram
+        Cluster.stall_warning = lambda self, since: "stalled"
+        @pytest.mark.cluster(program=ExternalProgram(Command(["sh", "-c", "echo typo; exit 2"])), nodes=1)
+        def test_it(cluster): pass
+        """
+    )
+    result.stdout.fnmatch_lines(["ERROR test_inner.py::test_it - s1 *: typo;*stalled"])

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from cutheal.clock import monotonic_ns
+from cutheal.harness.failure_facts import FailureFacts, NodeExit
+from cutheal.harness.processes import Exit, ProcessDied
 from cutheal.harness.processes.node_log import Arrivals
 from cutheal.harness.processes.node_log import NodeLog as Log
 from cutheal.harness.processes.waiting import wait_for
@@ -14,7 +16,7 @@ from cutheal.harness.report.document import build_document
 from cutheal.harness.report.leaders import leaderships
 from cutheal.harness.report.log_times import LogTimes
 from cutheal.harness.report.node_logs import LoggedLine, read_log
-from cutheal.harness.report.run_record import Span
+from cutheal.harness.report.run_record import Span, record_of
 from tests.report.bundles import BEGIN, S, write_bundle
 
 if TYPE_CHECKING:
@@ -189,3 +191,18 @@ def test_the_headline_names_only_a_new_leader_of_the_group_that_lost_the_write(
     for node, at_s in (("s1", 0.2), ("etcd1", 0.3), (elected, 4.5)):
         log_of(directory, node, (at_s, "leads term 2"))
     assert ("became leader" in build_document(directory)["headline"]) is is_named
+
+
+def test_the_headline_counts_the_lost_writes_of_all_keys(tmp_path: Path) -> None:
+    keys = {"a": 2, "b": 3, "c": 4}
+    adds = [(key, f"{key}{number}") for key, count in keys.items() for number in range(count)]
+    requests: list = [(1 + index / 5, "s1", "add", *add) for index, add in enumerate(adds)]
+    requests += [(5 + index, "s1", "read", key, []) for index, key in enumerate(keys)]
+    directory = write_bundle(tmp_path, events=events(requests))
+    assert "and 8 other writes" in build_document(directory, "set")["headline"]
+
+
+def test_a_crash_during_a_restart_is_recorded_as_the_exit_of_its_node() -> None:
+    end = Exit(name="s1", pid=7, status=2, signal=None, last_lines=("unknown option",))
+    record = record_of([], test="", error="", command="", raised=ProcessDied(end))
+    assert record.failure == FailureFacts(node_exit=NodeExit("s1", ProcessDied(end).summary))

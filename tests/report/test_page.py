@@ -308,6 +308,15 @@ def test_each_group_that_elects_a_leader_has_its_own_row(page: "Page", tmp_path:
     assert [row for row in rows if "leaders" in row[0]] == [["etcd leaders", 1], ["pg leaders", 1]]
 
 
+@pytest.mark.parametrize(("peers", "label"), [("s2 test", "s2"), ("test", "the servers in the test")])
+def test_an_isolated_node_is_not_said_to_be_cut_off_from_the_clients_of_the_test(
+    page: "Page", tmp_path: Path, peers: str, label: str
+) -> None:
+    edges = tuple(edge for peer in peers.split() for edge in (("s1", peer), (peer, "s1")))
+    opened(page, write_bundle(tmp_path, faults=[Span("isolate s1", BEGIN, cut="blackhole", edges=edges)]))
+    assert page.evaluate("layout.cutOffs.find((span) => span.node === 's1').label") == f"cut off from {label}"
+
+
 def test_every_partitioned_endpoint_has_a_row_with_its_lost_peers(page: "Page", tmp_path: Path) -> None:
     """Messages that were lost before the partition was verified lie under the pale start of its bar."""
     edges = tuple((entry, other) for entry in ("s3", "shop") for other in ("s1", "s2"))

@@ -80,6 +80,14 @@ function describeCut(cut, isOneWay) {
   return `${cut}:`;
 }
 
+// A cut from the test's host affects only the servers that run in the test, never the test's clients. So that
+// host is named for what it is, and only if it is all that a node has lost.
+function describePeers(peers) {
+  const hasNodeNamedTest = report.nodes.some(({ name, isNode }) => isNode && name === "test");
+  const others = peers.filter((name) => name !== (hasNodeNamedTest ? "pytest" : "test"));
+  return others.join(", ") || "the servers in the test";
+}
+
 // Returns a labeled span for each node on the minority side, which is the side that lost the most peers.
 function cutOffsOf(fault) {
   const lostPeers = new Map();
@@ -96,7 +104,7 @@ function cutOffsOf(fault) {
   const spans = [];
   for (const [node, peers] of lostPeers) {
     if (peers.size < mostLost || (isOneWay && !targets.has(node))) continue;
-    const label = `${describeCut(fault.cut, isOneWay)} ${[...peers].join(", ")}`;
+    const label = `${describeCut(fault.cut, isOneWay)} ${describePeers([...peers])}`;
     spans.push({ begin: fault.begin, end: fault.end, node, label });
   }
   return spans;
