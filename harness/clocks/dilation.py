@@ -7,7 +7,6 @@ overview. This module builds its command line, and skews the clock of a process 
 
 import os
 import platform
-import re
 import struct
 import subprocess
 import sys
@@ -25,6 +24,7 @@ from cutheal.harness.clocks.skew import CannotSetClock, ClockShift, memory_acces
 from cutheal.harness.clocks.yama import ptrace_advice, traceable_by_descendants
 from cutheal.harness.processes.child_setup import run_entry
 from cutheal.harness.processes.engine import run_captured
+from cutheal.harness.processes.process_tree import tracers_of
 
 SHIM = Path(__file__).with_name("timeshim")
 
@@ -38,7 +38,6 @@ SPEED_MAX = 20
 """Above this speed, ordinary scheduling delays look like a stalled clock to Redis Sentinel."""
 
 _SHIM_TIMEOUT_S = 60.0
-_TRACER_PID = re.compile(r"^TracerPid:\s*([1-9]\d*)$", re.MULTILINE)
 
 # These constants mirror `struct shim_state` in shim/payload.h.
 _CLOCKS = (
@@ -128,7 +127,7 @@ class ClusterTime(Struct, frozen=True, kw_only=True):
         clock_map = _CLOCK_MAP.pack(time.monotonic_ns(), self.realtime_ns() + shift.ahead_ns, rate)
         pids = set(current_pids())
         # A tracer copies its own state into each program that is executed, so it must be updated too.
-        tracers = {tracer for pid in pids if (tracer := _tracer_of(pid)) is not None}
+        tracers = tracers_of(pids)
         for pid in pids | tracers:
             _publish_realtime_map(pid, clock_map)
 
@@ -204,12 +203,3 @@ def _publish_realtime_map(pid: int, realtime_map: bytes) -> None:
 
 def _bank_address(generation: int) -> int:
     return _STATE_ADDRESS + _GENERATION.size + (generation % 2) * _BANK_BYTES
-
-
-def _tracer_of(pid: int) -> int | None:
-    """Return the pid of the process that traces a process, if there is one."""
-    try:
-        match = _TRACER_PID.search(Path(f"/proc/{pid}/status").read_text())
-    except OSError:
-        return None
-    return int(match[1]) if match else None

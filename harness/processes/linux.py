@@ -33,6 +33,7 @@ _NAME_BYTES_MAX = 15
 _IN_MODIFY = 2
 _TIMER_ABSTIME = 1
 _TCP_LISTEN = "0A"
+_TRACER_PID = re.compile(r"^TracerPid:\s*([1-9]\d*)$", re.MULTILINE)
 _STATE_LETTERS = {"stopped": "T", "zombie": "Z", "dead": "X"}
 """Maps psutil's process states to the letters in /proc."""
 
@@ -83,6 +84,15 @@ def thread_count() -> int:
 def is_stopped(pid: int) -> bool:
     """Whether every thread of `pid` is stopped (state T), not only the first. False when it is gone."""
     return bool(states := thread_states(pid)) and set(states) <= {"T", "t"}
+
+
+def tracer_of(pid: int) -> int | None:
+    """Return the pid of the process that traces `pid` with ptrace, if there is one."""
+    try:
+        match = _TRACER_PID.search(Path(f"/proc/{pid}/status").read_text(errors="replace"))
+    except OSError:
+        return None
+    return int(match[1]) if match else None
 
 
 def is_running(pid: int) -> bool:

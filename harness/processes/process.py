@@ -157,17 +157,25 @@ class Process:
         assert exit_info is not None
         return exit_info
 
+    def _not_stopped(self) -> list[int]:
+        """Return the processes of the tree that can still run their own code."""
+        living = self.live_pids
+        tracers = process_tree.tracers_of(living)
+        if running := [pid for pid in living if pid not in tracers and not linux.is_stopped(pid)]:
+            return running
+        # A thread also looks stopped while it waits for its tracer, which may be about to resume it.
+        if busy := [pid for pid in living if pid in tracers and "R" in linux.thread_states(pid)]:
+            return busy
+        # A child may have been forked during the scan. Stopped processes cannot fork, so a second scan finds
+        # all such children.
+        rescanned = [pid for pid in self.live_pids if pid not in tracers]
+        return [pid for pid in rescanned if pid not in living or (tracers and not linux.is_stopped(pid))]
+
     def _signal_and_verify(self, number: int, what: str, *, stopped: bool) -> None:
         self.signal(number)
 
         def stragglers() -> list[int]:
-            living = self.live_pids
-            pids = [pid for pid in living if linux.is_stopped(pid) is not stopped]
-            if pids or not stopped:
-                return pids
-            # A child may have been forked during the scan. Stopped processes cannot fork, so a second
-            # scan finds all such children.
-            return [pid for pid in self.live_pids if pid not in living]
+            return self._not_stopped() if stopped else list(filter(linux.is_stopped, self.live_pids))
 
         wait_for(
             f"all of {self.name} (pid {self.pid}) to be {what}",

@@ -5,6 +5,9 @@ complete once a scan finds no new process.
 
 Parents are stopped before their children. A parent in vfork() blocks in the kernel until its child calls
 exec(), so it would never stop if the child were stopped first.
+
+A tracer, such as the one of time dilation, is never stopped. A traced process gets a signal only when its
+tracer passes it on, so one thread would wait for the tracer while all others ran on.
 """
 
 import os
@@ -26,6 +29,17 @@ def descendants(pid: int) -> list[int]:
     return [descendant for descendant in linux.with_descendants([pid])[1:] if linux.is_running(descendant)]
 
 
+def tracers_of(pids: Iterable[int]) -> set[int]:
+    """Return the processes that trace any of these."""
+    return {tracer for pid in pids if (tracer := linux.tracer_of(pid)) is not None}
+
+
+def without_tracers(pids: list[int]) -> list[int]:
+    """Return the processes that trace none of the others."""
+    tracers = tracers_of(pids)
+    return [pid for pid in pids if pid not in tracers]
+
+
 def send(signal_number: int, pids: Iterable[int]) -> None:
     """Send a signal to each process, ignoring errors. A caller that needs the effect must verify it."""
     for pid in pids:
@@ -44,9 +58,11 @@ def signal_all(signal_number: int, scan: Callable[[], list[int]]) -> None:
         send(signal_number, scan()[::-1])  # Children first, so that no parent sees a stopped child.
     elif signal_number == signal.SIGTERM:
         already_stopped = [pid for pid in scan() if linux.is_stopped(pid)]
-        tree = _signal_until_stable(signal.SIGSTOP, scan)
+        tree = _signal_until_stable(signal.SIGSTOP, lambda: without_tracers(scan()))
         send(signal_number, tree)
         send(signal.SIGCONT, [pid for pid in tree[::-1] if pid not in already_stopped])
+    elif signal_number == signal.SIGSTOP:
+        _signal_until_stable(signal_number, lambda: without_tracers(scan()))
     else:
         _signal_until_stable(signal_number, scan)
 

@@ -4,6 +4,7 @@ import inspect
 import os
 import select
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -13,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from cutheal import BadSpec, Command, Cut, ForeignProgram, Function, LogLine
+from cutheal import BadSpec, Command, Cut, ForeignProgram, Function, LogLine, WaitTimeout
 from cutheal.harness.clocks.dilation import SHIM
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.failure_facts import FailureFacts, TimedOutWait
+from cutheal.harness.failure_facts import FailureFacts, NodeExit, TimedOutWait
 from cutheal.harness.load.result_table import format_table
 from cutheal.harness.report.headline import headline
 from cutheal.harness.report.run_record import RunRecord
@@ -138,6 +139,30 @@ def test_nodes_faults_and_load_share_one_dilated_time(cluster_factory, load):
     assert format_table(load.results)[1].split()[:3] == ["[1]", "1", "10"]  # requests per dilated second
 
 
+BUSY_THREADS = """
+import os, select, threading
+def tick():
+    while True:
+        select.select([], [], [], 0.01)
+        os.write(1, b"tick\\n")
+for _ in range(4):
+    threading.Thread(target=tick).start()
+"""
+
+
+def test_every_thread_of_a_child_process_is_paused_and_terminated(cluster_factory):
+    script = Command(["sh", "-c", '"$@"; true', "sh", *PYTHON, BUSY_THREADS], netns=True)
+    [node] = cluster_factory(program=ForeignProgram(script, ready=LogLine("tick")), nodes=1, speed=2).nodes
+    for _ in range(20):
+        node.pause()
+        paused = node.log.mark()
+        with pytest.raises(WaitTimeout):
+            node.log.wait_for("tick", paused, within_s=0.05)
+        node.resume()
+        node.log.wait_for("tick", paused)
+    assert node.terminate().signal == signal.SIGTERM
+
+
 def test_failure_during_a_machine_stall_is_inconclusive(cluster_factory, monkeypatch):
     """At speed 10, a stall of half a second lasts five for the nodes, which may mark each other as down."""
     program = ForeignProgram(FORMS["command"], ready=LogLine("it is"), timeout_s=10)
@@ -152,6 +177,8 @@ def test_failure_during_a_machine_stall_is_inconclusive(cluster_factory, monkeyp
     failed = partial(RunRecord, test="", failed_ns=1, clock_ns=0, error="E   AssertionError: two leaders")
     assert headline(failed(doubt=doubt)) == f"inconclusive: {doubt}; two leaders"
     assert headline(failed(doubt=doubt, is_of_checker=True)) == "two leaders"
+    crash = FailureFacts(node_exit=NodeExit("s1", "s1 exited with status 2: unknown option"))
+    assert headline(failed(doubt=doubt, failure=crash)).startswith(crash.node_exit.summary)
     waited = "E   ConditionNotMet: waited 2.0 s for a leader; last seen: none"
     facts = FailureFacts(wait=TimedOutWait(condition="a leader", waited_real_s=2.0, last_seen="none"))
     assert "after 20.0 s" in headline(failed(error=waited, failure=facts, speed=10))
