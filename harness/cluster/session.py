@@ -114,6 +114,8 @@ class Session:
         self._clusters_per_owner = Counter[str]()
         self._cluster_numbers = count(1)
         self._deployments: dict[str, Deployment] = {}
+        self._closed_nodes: dict[str, str] = {}
+        """The name of each node of a closed cluster, by its addresses."""
         self._ports = Reservations()
         self._slots = Slots(options.run_directory / SLOTS_DIRECTORY, self.slots_capacity)
         self.reuse = ClusterPool(self._slots, options.run_directory / FAST_START_MARKER)
@@ -230,7 +232,7 @@ class Session:
             return self._replace_launcher()
 
     def leaks(self) -> list[str]:
-        """Return one line for each process, connection, proxy or port that a closed cluster left behind."""
+        """Return one line for each process, proxy or port that a closed cluster left behind."""
         if not self._launcher.is_alive:
             return []
         expected_pids = {self._proxy_backend.process.pid}
@@ -238,8 +240,6 @@ class Session:
             expected_pids.update(deployment.pids)
         processes = [process for process in self._launcher.processes if process.pid not in expected_pids]
         lines = [f"process {process.name} (pid {process.pid})" for process in processes]
-        stale_addresses = connected_to(self._ports.pop_released())
-        lines += [f"connection to {address}, which is gone" for address in stale_addresses]
         if not self._deployments:
             lines += [
                 f"proxy {name}"
@@ -251,6 +251,12 @@ class Session:
                 f"reserved port {address}" for address in self._ports.addresses if address != api_address
             ]
         return lines
+
+    def open_clients(self) -> list[str]:
+        """Return the nodes, closed since the last call, to which this process still has a connection."""
+        names, self._closed_nodes = self._closed_nodes, {}
+        addresses = connected_to(self._ports.pop_released())
+        return list(dict.fromkeys(names.get(address, address) for address in addresses))
 
     def close(self) -> None:
         """Close all clusters, the proxy backend and the launcher, and release the directories and ports.
@@ -375,6 +381,10 @@ class Session:
 
     def _close_deployment(self, name: str) -> None:
         if deployment := self._deployments.pop(name, None):
+            for node in deployment.nodes:
+                plan = node.plan
+                addresses = (node.address, plan.address, plan.peer_address, *plan.ports.values())
+                self._closed_nodes.update(dict.fromkeys(addresses, node.name))
             try:
                 deployment.close()
             except KeyboardInterrupt:  # The session is about to close, and will finish the job.

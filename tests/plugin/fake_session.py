@@ -56,6 +56,9 @@ class Session:
     def leaks(self):
         return list(FAKE.leaks)
 
+    def open_clients(self):
+        return []
+
     def close(self):
         FAKE.leaks.clear()  # A real session reports no leaks after it is closed.
         note("session closed")

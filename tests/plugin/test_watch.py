@@ -47,11 +47,7 @@ def test_leak_or_dead_helper_is_an_error_of_one_test(fake_run: InnerRun) -> None
 
 
 def test_leaked_harness_thread_is_an_error_of_its_test(fake_run: InnerRun) -> None:
-    """A test may leave its own threads running, and it is not blamed for those of earlier tests.
-
-    A connection counts only if the test passed. The traceback of a failed test keeps its variables alive
-    until pytest calls another test.
-    """
+    """A test may leave its own threads running, and it is not blamed for those of earlier tests."""
     result = fake_run(
         test="""
         import threading
@@ -60,24 +56,38 @@ def test_leaked_harness_thread_is_an_error_of_its_test(fake_run: InnerRun) -> No
         def test_of_its_own(cluster): start("mine")
         def test_leaves_one(cluster): start("cutheal-odd")
         def test_innocent(cluster): pass
-        def test_fails(cluster):
-            from cutheal.harness.cluster.session import FAKE
-            FAKE.leaks += ["connection to 127.0.0.1:4000, which is gone"]
-            assert not cluster
-        @pytest.fixture(scope="class")
-        def shared(cluster_factory_module):
-            yield
-            from cutheal.harness.cluster.session import FAKE
-            FAKE.leaks += ["connection to 127.0.0.1:4001, which is gone"]
-        class TestTogether:
-            def test_fails_too(self, shared): assert False
-            @pytest.mark.skip
-            def test_skipped(self, shared): pass
-        def test_next(cluster): pass
         """
     )
-    result.assert_outcomes(passed=4, failed=2, skipped=1, errors=1)
+    result.assert_outcomes(passed=3, errors=1)
     result.stdout.fnmatch_lines(["test_inner.py::test_leaves_one: left behind: thread cutheal-odd"])
+
+
+def test_an_open_client_is_a_note_that_names_the_node(inner: InnerRun) -> None:
+    """The traceback of a failed test keeps its clients alive, so that test gets no note."""
+    result = inner(
+        test="""
+        import socket, sys
+        from cutheal import Command, ExternalProgram
+        SERVER = ExternalProgram(Command([sys.executable, "-m", "http.server", "-b", "{host}", "{port}"]))
+        pytestmark = pytest.mark.cluster(nodes={"web": SERVER})
+        @pytest.fixture(scope="module")
+        def pool():
+            connections = []
+            yield connections
+            for connection in connections:
+                connection.close()
+        def connect(pool, node):
+            pool.append(socket.create_connection((node.host, node.port)))
+            assert node.api.get("/").ok  # The server has now accepted the first connection too.
+        def test_fails(cluster, pool):
+            connect(pool, cluster["web"])
+            assert False
+        def test_keeps_its_pool(cluster, pool): connect(pool, cluster["web"])
+        def test_closes_its_client(cluster, pool): cluster["web"].api.get("/")
+        """
+    )
+    result.assert_outcomes(passed=2, failed=1)
+    result.stdout.fnmatch_lines(["cutheal: *: 1, first test_inner.py::test_keeps_its_pool: * web,*"])
 
 
 # A wait that is never awaited would check nothing.
