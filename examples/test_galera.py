@@ -4,7 +4,6 @@ Copy this file as it is. It needs `apt install mariadb-server` and `pip install 
 follows MariaDB's manual. MariaDB does not replicate as root, so under root the servers run as `mysql`.
 """
 
-import os
 import shutil
 from pathlib import Path
 
@@ -17,7 +16,6 @@ LIBRARY = Path("/usr/lib/galera/libgalera_smm.so")
 if not shutil.which("mariadbd") or not LIBRARY.exists():
     pytest.skip("no MariaDB Galera (apt install mariadb-server)", allow_module_level=True)
 
-AS_MYSQL = 'chown mysql . && exec setpriv --reuid mysql --regid mysql --clear-groups sh -c "$0"'
 START = f"""
 mkdir -p data
 cat > my.cnf <<END
@@ -62,7 +60,7 @@ def is_ready(query):
 
 
 GALERA = ExternalProgram(
-    Command(["sh", "-c", *([] if os.getuid() else [AS_MYSQL]), START], netns=True, port=3306),
+    Command(["sh", "-c", START], netns=True, port=3306, user="mysql"),
     connect=connect,
     ready=is_ready,
     no_answer=(pymysql.MySQLError,),

@@ -29,7 +29,6 @@ until [ -e data ] || pg_basebackup -D data -R -N -c fast -d '
     host={{links[primary].host}} port={{links[primary].port}} user=postgres'; do sleep 0.1; done
 {SERVE} -c wal_receiver_timeout=2s -c wal_retrieve_retry_interval=100ms
 """
-AS_POSTGRES = 'chown postgres . && exec setpriv --reuid postgres --regid postgres --clear-groups sh -c "$0"'
 
 
 class Client:
@@ -47,10 +46,7 @@ class Client:
 
 def postgresql(script, ready):
     return ExternalProgram(
-        Command(
-            ["sh", "-c", *([AS_POSTGRES] if os.getuid() == 0 else []), script],
-            env={"PATH": ":".join(DIRECTORIES)},
-        ),
+        Command(["sh", "-c", script], env={"PATH": ":".join(DIRECTORIES)}, user="postgres"),
         ready=lambda api: bool(api.query(ready)),
         connect=lambda node: Client(node.host, node.port),
         probe=lambda address: Client(*address).query("SELECT 1"),

@@ -22,12 +22,9 @@ SERVE = """
 [ -e data/PG_VERSION ] || initdb -D data -U postgres --auth trust
 exec postgres -D data -h {host} -p {port} -c unix_socket_directories=
 """
-AS_POSTGRES = 'chown postgres . && exec setpriv --reuid postgres --regid postgres --clear-groups sh -c "$0"'
 
 POSTGRESQL = ExternalProgram(
-    Command(
-        ["sh", "-c", *([AS_POSTGRES] if os.getuid() == 0 else []), SERVE], env={"PATH": ":".join(DIRECTORIES)}
-    ),
+    Command(["sh", "-c", SERVE], env={"PATH": ":".join(DIRECTORIES)}, user="postgres"),
     ready=lambda query: bool(query("SELECT 1")),
     connect=lambda node: lambda statement: execute(node, statement),
     no_answer=(psycopg.OperationalError,),

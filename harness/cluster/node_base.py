@@ -31,6 +31,7 @@ from cutheal.harness.processes.node_log import NodeLog
 from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.processes.server_owner import Holder, Server, server_at
 from cutheal.harness.processes.sockets import ANY, listening_addresses
+from cutheal.harness.processes.users import hand_over, login_variables
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.container_status import ContainerReport
 from cutheal.harness.programs.plan import NodePlan
@@ -164,6 +165,11 @@ class NodeBase:
             file = self.data_dir / name
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(text, encoding="utf-8")
+        if start.user:
+            self.log.path.touch()  # A server may open it again, as /dev/stdout.
+            names = [Path(name) for name, _ in start.files]
+            created = [self.data_dir / path for name in names for path in (name, *name.parents)]
+            hand_over([self.data_dir, self.log.path, *created], start.user)
         self._is_command = start.entry is None or bool(start.engine)
         self._working_directory = start.cwd
         launch = Launch(
@@ -171,7 +177,8 @@ class NodeBase:
             log_path=self.log.path,
             argv=start.argv,
             entry=start.entry,
-            env=start.env,
+            env=(*login_variables(start.user), *start.env) if start.user else start.env,
+            user=start.user,
             cwd=start.cwd,
             preload=start.preload,
             mount_setup=self._disk.mount_step if self._disk and not start.engine else (),

@@ -1,7 +1,9 @@
-"""The files that are bind-mounted over the machine's own on a host, such as /etc/hosts and /run."""
+"""What is mounted over the machine's own files on a host, such as /etc/hosts and /run."""
 
 import os
-from collections.abc import Mapping, Sequence
+import sys
+import tempfile
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -9,6 +11,7 @@ from cutheal.harness.clocks.tsc import CPUINFO, cpuinfo_without_invariant_tsc
 from cutheal.harness.processes.ports import HOST
 
 RUN = "/run"
+SHARED_MEMORY = "/dev/shm"
 
 _RESOLV_CONF = "nameserver 127.0.0.1\noptions timeout:1 attempts:1\n"
 """With this, an unknown name fails within a second. The machine's name servers would have to time out."""
@@ -40,6 +43,12 @@ class HostFiles:
             path.write_text(content)
             path.chmod(0o644)  # servers in containers run as other users
             self.shared[target] = str(path)
+        needed = {Path(path).resolve() for path in (tempfile.gettempdir(), directory, Path.cwd(), sys.prefix)}
+        # With TMPDIR=/dev/shm, the test's files are all over that directory, so it has to stay shared.
+        self._private = [path for path in map(Path, (RUN, SHARED_MEMORY)) if _can_cover(path, needed)]
+        covered = {path for path in needed if not set(self._private).isdisjoint(path.parents)}
+        self.visible = tuple(sorted(str(path) for path in covered if covered.isdisjoint(path.parents)))
+        """The test's directories that a host's private ones would hide, as with TMPDIR=/run/user/7."""
 
     def write_etc_hosts(
         self, hosts: Mapping[str, HostAddresses], aliases: Mapping[str, Sequence[str]]
@@ -52,12 +61,12 @@ class HostFiles:
             lines.append(f"{addresses.ipv6} ip6-{host}")
         self._etc_hosts.write_text("\n".join(lines) + "\n")
 
-    def bind_mounts(self, host: str) -> tuple[tuple[str, str], ...]:
-        """Return the (target, source) of each bind mount of a host, in the order of mounting."""
+    def private_directories(self, host: str) -> tuple[tuple[str, str], ...]:
+        """Return the (target, source) of each directory of a host's own. No source means a tmpfs."""
         run_directory = self._directory / f"{host}.run"
         if not run_directory.exists():
             self._make_run_directory(run_directory)
-        return ((RUN, str(run_directory)), *self.shared.items())
+        return tuple((str(path), str(run_directory) if path == Path(RUN) else "") for path in self._private)
 
     def _make_run_directory(self, run_directory: Path) -> None:
         """Create a /run for a host's Unix sockets. It has the machine's subdirectories, but empty."""
@@ -79,3 +88,7 @@ class HostFiles:
                 mount_point = run_directory / target.relative_to(RUN)
                 mount_point.parent.mkdir(parents=True, exist_ok=True)
                 mount_point.touch()
+
+
+def _can_cover(directory: Path, needed: Collection[Path]) -> bool:
+    return directory.is_dir() and directory.resolve() not in needed

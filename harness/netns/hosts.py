@@ -4,6 +4,8 @@
 """
 
 import os
+import pwd
+import shutil
 import socket
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -12,7 +14,7 @@ from itertools import chain, count
 from pathlib import Path
 from random import Random
 
-from cutheal.harness.clocks.dilation import REAL_TIME, SHIM_IN_CONTAINER, ClusterTime
+from cutheal.harness.clocks.dilation import REAL_TIME, SHIM, SHIM_IN_CONTAINER, ClusterTime
 from cutheal.harness.forwarding.control_channel import CommandClient
 from cutheal.harness.netns.bypass import BypassDetector, ForwardedConnection
 from cutheal.harness.netns.holder_launch import holder_error, holder_launch
@@ -35,6 +37,7 @@ from cutheal.harness.processes.ports import HOST, Reservations
 from cutheal.harness.processes.process import KILL_TIMEOUT_REAL_S, stop_processes, wait_until_reachable
 from cutheal.harness.processes.reaper import start_reaper
 from cutheal.harness.processes.sockets import SocketAddress
+from cutheal.harness.processes.users import closed_parent
 from cutheal.harness.processes.waiting import wait_for
 
 HOLDER_START_TIMEOUT_REAL_S = 60.0
@@ -225,8 +228,20 @@ class Hosts:
             forwarder_pid=self._forwarder_process.pid,
             network_fd=self._namespace_fds[name],
             last_pid=next(self._start_pids),
-            files=self._files.bind_mounts(name),
+            files=tuple(self._files.shared.items()),
+            private_directories=self._files.private_directories(name),
+            visible=self._files.visible,
         )
+
+    def shim_for(self, user: str) -> str:
+        """Return a path at which a user can execute the shim, even if cutheal is installed in root's home."""
+        if closed_parent(SHIM, pwd.getpwnam(user)) is None:
+            return str(SHIM)
+        copy = self._directory / f".{SHIM.name}"
+        if not copy.exists():
+            shutil.copyfile(SHIM, copy)
+            copy.chmod(0o755)
+        return str(copy)
 
     def command_on(self, name: str, argv: Sequence[str]) -> tuple[tuple[str, ...], NamespaceSpec | None]:
         """Return the `argv` and the namespaces that run a command on a host, or in its container."""

@@ -122,6 +122,8 @@ class NamespaceNetwork(SwitchFaults):
         if launch.container:  # its command line already takes care of both
             return launch
         entry, argv = self.time.wrap(launch.entry, launch.argv)
+        if launch.user and argv != launch.argv:
+            argv = (self.hosts.shim_for(launch.user), *argv[1:])
         return structs.replace(
             launch, entry=entry, argv=argv, namespaces=self.hosts.namespaces_of(launch.name)
         )

@@ -144,7 +144,7 @@ def _supervise(spec: ChildSpec, report_started: Callable[[int], None]) -> int:
     launch = spec.launch
     assert spec.signal_pipe_fd is not None, "a supervised launch has a signal pipe"
     linux.set_process_name(f"supervisor {launch.name}")
-    start = partial(_fork_entry, spec) if launch.entry else partial(execute, launch.argv)
+    start = partial(_fork_entry, spec) if launch.entry else partial(execute, launch.argv, launch.user)
     supervisor = Supervisor(start, spec.signal_pipe_fd, may_leave_daemon=launch.is_service)
     report_started(supervisor.pid)
     return supervisor.run()

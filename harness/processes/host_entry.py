@@ -89,9 +89,24 @@ def _set_up_host(home: NamespaceSpec) -> None:
     with suppress(OSError):  # without this sysctl, pids start at 1 on every host
         _NS_LAST_PID.write_text(str(home.last_pid))
     namespaces.set_host_name(home.name)
+    _mount_private_directories(home)
     for target, source in home.files:
         if Path(target).exists():
             namespaces.mount(source, target, flags=namespaces.MS_BIND)
+
+
+def _mount_private_directories(home: NamespaceSpec) -> None:
+    """Cover directories such as /run, and then bring back what the process needs from below them."""
+    visible_fds = {path: os.open(path, os.O_PATH) for path in home.visible if Path(path).is_dir()}
+    for target, source in home.private_directories:
+        if source:
+            namespaces.mount(source, target, flags=namespaces.MS_BIND)
+        else:  # The kernel frees a tmpfs with the last process of the namespace, however that ends.
+            namespaces.mount("tmpfs", target, "tmpfs", options="mode=1777")
+    for path, descriptor in visible_fds.items():
+        Path(path).mkdir(parents=True, exist_ok=True)
+        namespaces.mount(f"/proc/self/fd/{descriptor}", path, flags=namespaces.MS_BIND | namespaces.MS_REC)
+        os.close(descriptor)
 
 
 def _wait_outside(init_pid: int, read_fd: int, on_started: Callable[[int, int], None]) -> NoReturn:

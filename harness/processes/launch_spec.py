@@ -15,6 +15,9 @@ class NamespaceSpec(Struct, frozen=True, kw_only=True):
         network_fd: The descriptor of the network namespace in that process.
         last_pid: The new PID namespace numbers its processes upward from here.
         files: Pairs of a path, such as /etc/hosts, and the file that is mounted over it.
+        private_directories: Pairs of a directory, such as /run, and the one that is mounted over it. An empty
+            source means a new tmpfs.
+        visible: The directories that the process must see even if they are below a private one.
         mounts_pid: A process whose mounts, such as a node's disk, are visible too. 0 means none.
     """
 
@@ -23,6 +26,8 @@ class NamespaceSpec(Struct, frozen=True, kw_only=True):
     network_fd: int
     last_pid: int
     files: tuple[tuple[str, str], ...] = ()
+    private_directories: tuple[tuple[str, str], ...] = ()
+    visible: tuple[str, ...] = ()
     mounts_pid: int = 0
 
 
@@ -43,6 +48,7 @@ class Launch(Struct, frozen=True, kw_only=True):
         entry: A "module:function" that a fork of the launcher calls with `list(argv)`.
         env: Variables that are added to the environment of pytest.
         cwd: The working directory. The default is the launcher's.
+        user: The user as whom a command runs. None means that of the launcher.
         preload: Slow modules that the launcher imports once, before it forks. It does the same for an `entry`
             inside cutheal.
         namespaces: The namespaces to join, in namespace mode.
@@ -59,6 +65,7 @@ class Launch(Struct, frozen=True, kw_only=True):
     entry: str | None = None
     env: tuple[tuple[str, str], ...] = ()
     cwd: str | None = None
+    user: str | None = None
     preload: tuple[str, ...] = ()
     namespaces: NamespaceSpec | None = None
     container: ContainerRef | None = None

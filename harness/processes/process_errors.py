@@ -11,6 +11,10 @@ _ENGINE_USAGE_HINT = re.compile(r"\s*$|Run 'docker run --help'|See 'docker run -
 _ADDRESS_IN_USE = re.compile(r"address (is )?already in use|EADDRINUSE", re.IGNORECASE)
 """Matches the ways in which servers report that their port is taken."""
 
+_REFUSES_ROOT = re.compile(
+    r"\b(?:(?:can)?not|refus\w+|can't)\b.*\brun\w* .*as root\b|\"root\" execution", re.IGNORECASE
+)
+
 
 class ProcessDied(CuthealError):
     """A process exited while it was still needed. The message ends with its last log lines.
@@ -44,6 +48,8 @@ def _advice(exit_info: Exit) -> list[str]:
             "its port is in use: pass each node its own port with {port}, or isolate the nodes with "
             "netns=True; a server that gets {port} must set SO_REUSEADDR before it binds, as most do"
         ]
+    if _REFUSES_ROOT.search("\n".join(exit_info.last_lines)):
+        return ['it refuses to run as root: name another user, as in Command([...], user="nobody")']
     return []
 
 

@@ -26,6 +26,7 @@ from cutheal.harness.processes.process_tree import (
     signal_all,
 )
 from cutheal.harness.processes.signal_wakeup import wake_on
+from cutheal.harness.processes.users import popen_arguments
 
 SHEBANG_BYTES_MAX = 40
 
@@ -113,16 +114,19 @@ class Supervisor:
             os.kill(self.pid, number)
 
 
-def execute(argv: tuple[str, ...]) -> int:
+def execute(argv: tuple[str, ...], user: str | None = None) -> int:
     """Start a command with this process's environment, working directory and streams, and return its pid.
 
     The command gets its own process group, because many scripts end with `kill 0`. It also gets a
     parent-death signal, because the supervisor and the launcher may be killed at the same instant.
     """
+    credentials = popen_arguments(user) if user else {}
     try:
-        command = subprocess.Popen(argv, process_group=0, preexec_fn=linux.arm_parent_death)  # noqa: PLW1509 - single-threaded
+        command = subprocess.Popen(argv, process_group=0, preexec_fn=linux.arm_parent_death, **credentials)  # noqa: PLW1509 - single-threaded
     except OSError as error:
-        print(f"cannot execute {argv[0]}: {error.strerror}{_shebang_hint(argv[0])}", file=sys.stderr)  # noqa: T201
+        is_closed = user and isinstance(error, PermissionError)
+        hint = f" for the user {user}" if is_closed else _shebang_hint(argv[0])
+        print(f"cannot execute {argv[0]}: {error.strerror}{hint}", file=sys.stderr)  # noqa: T201
         sys.stderr.flush()
         os._exit(CANNOT_EXECUTE)
     _commands.append(command)  # The supervisor reaps it; this object is never polled.

@@ -5,14 +5,17 @@ is started.
 """
 
 import os
+import pwd
 import shutil
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import NoneType
 from typing import Any, ClassVar
 
 from cutheal._compat.own_host import OwnHostAlias, accepts_own_host
 from cutheal.dependencies import require
+from cutheal.harness.processes.users import closed_parent
 from cutheal.harness.programs import placeholders
 from cutheal.harness.programs.code import Code, code_of
 from cutheal.harness.programs.plan import NodePlan
@@ -173,6 +176,8 @@ class Command(OwnHostAlias):
         files: The contents of files to create in each node's `data_dir`, by name. Literal braces, as in JSON,
             need not be doubled here.
         cwd: The working directory. The default is the node's `data_dir`.
+        user: The user to run as when pytest runs as root, for programs that refuse root, such as PostgreSQL.
+            That user then owns the node's `data_dir`. Under any other user, this has no effect.
 
     Raises:
         ProgramError: A placeholder is unknown, or the command is empty or a single string.
@@ -188,6 +193,7 @@ class Command(OwnHostAlias):
     port: int = 0
     files: Mapping[str, str] = field(default_factory=dict)
     cwd: str | Path = ""
+    user: str | None = None
 
     probe_path: ClassVar[None] = None
 
@@ -196,6 +202,8 @@ class Command(OwnHostAlias):
             raise ProgramError(f"port: expected {self.same_ports['']} as in same_ports, got {self.port}")
         if self.cwd and not Path(self.cwd).is_dir():
             raise ProgramError(f"cwd: {Path(self.cwd).absolute()} is not a directory")
+        if type(self.user) not in (str, NoneType) or self.user == "":
+            raise ProgramError(f'user: expected the name of a user, such as "nobody", got {self.user!r}')
         for name in self.files:
             if Path(name).is_absolute() or ".." in Path(name).parts:
                 raise ProgramError(f"files: expected a path inside the node's data_dir, got {name!r}")
@@ -250,6 +258,7 @@ class Command(OwnHostAlias):
             argv=(_find_executable(executable), *arguments),
             env=(UNBUFFERED_PYTHON, *placeholders.fill_env(self.env, plan)),
             cwd=str(Path(self.cwd).absolute()) if self.cwd else plan.data_dir,
+            user=_user_to_become(self.user, plan),
             files=tuple((name, placeholders.fill(text, plan)) for name, text in self.files.items()),
         )
 
@@ -291,6 +300,22 @@ def check_env(env: Mapping[str, object]) -> None:
         if not isinstance(value, str):
             raise ProgramError(f"env[{name!r}]: expected a string, got {value!r}")
         placeholders.check(value)
+
+
+def _user_to_become(name: str | None, plan: NodePlan) -> str | None:
+    """Return the user for a node's process, or None if it stays pytest's, as it must without root."""
+    if name is None or os.geteuid() != 0:
+        return None
+    try:
+        account = pwd.getpwnam(name)
+    except KeyError:
+        raise ProgramError(f'user: this machine has no user {name!r}; create it, or use "nobody"') from None
+    if closed := closed_parent(Path(plan.data_dir), account):
+        raise ProgramError(
+            f"user: {name} cannot reach the data directory of {plan.name}, because {closed} is closed to it; "
+            "set TMPDIR to a directory such as /tmp"
+        )
+    return name
 
 
 def _find_executable(name: str) -> str:

@@ -117,6 +117,8 @@ class Start:
     env: tuple[tuple[str, str], ...] = ()
     cwd: str | None = None
     """The working directory. None means that of pytest."""
+    user: str | None = None
+    """The user as whom the command runs. None means that of pytest."""
     preload: tuple[str, ...] = ()
     """Modules that `entry` needs. They are imported once, before the fork."""
     files: tuple[tuple[str, str], ...] = ()
