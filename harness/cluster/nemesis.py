@@ -87,6 +87,15 @@ class NemesisBlocks:
         """For each block that has started, when and on which nodes its faults began."""
         return tuple(block._actual_starts() for block in self.entered)  # noqa: SLF001 - not meant for tests
 
+    @property
+    def injection_errors(self) -> list[Exception]:
+        """The errors that ended a schedule while a fault was being injected. A joining node may fail."""
+        return [
+            block.problem
+            for block in self.entered
+            if block.problem and not isinstance(block._injecting, schedules.Join | None)  # noqa: SLF001
+        ]
+
     def new_log_texts(self) -> Iterator[str]:
         """Yield what each node has logged since the first block began."""
         for block in self.entered[:1]:

@@ -26,13 +26,14 @@ from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.schedule import kinds_of
 from cutheal.harness.processes.cpu_quota import usable_cores
 from cutheal.harness.search.deterministic_runner import DeterministicRunner
-from cutheal.harness.search.failure_search import DEFAULT_BUDGET_REAL_S, FailureSearch, Runner, SearchOptions
+from cutheal.harness.search.failure_search import FailureSearch, Runner, SearchOptions
 from cutheal.harness.search.pytest_runner import CannotRun, throttled_runner
 from cutheal.harness.search.rare_lines import ON_LOG
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
 from cutheal.harness.search.run_protocol import ALL_KINDS, RunOutcome, RunReport
 from cutheal.harness.search.run_throttle import MAX_WORKERS_PER_CORE
 from cutheal.harness.search.set_aside import set_aside_lines
+from cutheal.harness.search.time_limits import DEFAULT_BUDGET_REAL_S, TimeLimits
 
 
 def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
@@ -41,14 +42,17 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         "explore",
         help="search for a fault schedule that makes a test fail",
         description="Run a test that has a cluster.nemesis() block repeatedly, each time with a different "
-        "schedule of faults. The search stops at the first failure, with exit code 1.",
+        "schedule of faults. The search stops at the first failure, with exit code 1. The exit code is "
+        "3 if cutheal itself failed, a run did not finish, or no run gave a usable result.",
     )
     parser.add_argument("test", metavar="TEST", help="a pytest node ID: test_store.py::test_writes")
     parser.add_argument(
         "--budget",
         type=parse_duration,
         metavar="TIME",
-        help="time limit, such as 90s, 5m or 8h (default: 5m, or none with --exhaustive)",
+        help="how long to search, such as 90s, 5m or 8h (default: 5m, or no limit with --exhaustive); "
+        "examining a failure can take as long again, and whatever hangs, the command ends within twice the "
+        "budget plus one run, which gets at most a minute",
     )
     add_workers(parser, default=None)
     add_deterministic(parser)
@@ -151,10 +155,12 @@ def _run_locally(arguments: argparse.Namespace, peers: PeerChannel | None = None
     return ExitCode.INCONCLUSIVE if search.tally.is_inconclusive else ExitCode.OK
 
 
-def _open_runner(arguments: argparse.Namespace) -> AbstractContextManager[Runner]:
+def _open_runner(arguments: argparse.Namespace, limits: TimeLimits) -> AbstractContextManager[Runner]:
     if arguments.deterministic:
         return DeterministicRunner([arguments.test], Path.cwd(), workers=arguments.workers or usable_cores())
-    return throttled_runner([arguments.test], Path.cwd(), arguments.workers, MAX_WORKERS_PER_CORE)
+    return throttled_runner(
+        [arguments.test], Path.cwd(), arguments.workers, MAX_WORKERS_PER_CORE, start_by=limits.abandon_at
+    )
 
 
 def _search(arguments: argparse.Namespace, peers: PeerChannel | None) -> FailureSearch:
@@ -166,7 +172,7 @@ def _search(arguments: argparse.Namespace, peers: PeerChannel | None) -> Failure
         is_exhaustive=arguments.exhaustive,
         is_deterministic=arguments.deterministic,
     )
-    with _open_runner(arguments) as runner, Progress() as progress:
+    with _open_runner(arguments, options.limits) as runner, Progress() as progress:
         search = FailureSearch(runner, options, progress.update, peers)
 
         def announce(run: RunReport) -> None:
@@ -196,7 +202,8 @@ def _report_unexplorable(arguments: argparse.Namespace, baseline: RunReport | No
     """Report a test that does not pass without faults, or has no block in which to inject them."""
     if baseline is None:
         print_diagnostic(
-            f"{arguments.test}: the budget ran out before the first run finished; increase --budget"
+            f"{arguments.test}: its fault-free run did not finish within the time limit; "
+            "it hangs, or needs a larger --budget"
         )
         return ExitCode.INCONCLUSIVE
     if baseline.outcome is RunOutcome.PASSED:
@@ -208,6 +215,8 @@ def _report_unexplorable(arguments: argparse.Namespace, baseline: RunReport | No
     has_failed = baseline.outcome is RunOutcome.FAILED
     problem = "fails even without faults" if has_failed else "did not complete its fault-free run"
     lines = [f"{arguments.test} {problem}: {baseline.message or baseline.outcome}"]
+    if baseline.is_harness_failure:
+        lines = [f"cutheal itself failed in the fault-free run of {arguments.test}: {baseline.message}"]
     if baseline.bundle:
         lines.append(f"  {baseline.bundle}")
     document = {
@@ -217,6 +226,7 @@ def _report_unexplorable(arguments: argparse.Namespace, baseline: RunReport | No
         "failed_without_faults": has_failed,
         "reason": baseline.reason,
         "message": baseline.message,
+        "cutheal_errors": [baseline.message] if baseline.is_harness_failure else [],
         "bundle": baseline.bundle,
     }
     print_result(arguments, document, "\n".join(lines))
@@ -230,7 +240,8 @@ def _run_distributed(arguments: argparse.Namespace) -> int:
             "--tx cannot be combined with --exhaustive: every machine would try the same schedules"
         )
         return ExitCode.USAGE_ERROR
-    results = search_on(arguments.tx, partial(_remote_argv, arguments), print_diagnostic)
+    deadline = TimeLimits(arguments.budget or DEFAULT_BUDGET_REAL_S).report_by
+    results = search_on(arguments.tx, partial(_remote_argv, arguments), print_diagnostic, deadline)
     return _report_machines(arguments, results) if results else ExitCode.INCONCLUSIVE
 
 
@@ -255,12 +266,16 @@ def _report_machines(arguments: argparse.Namespace, results: Sequence[MachineRes
     worst = max(results, key=_severity)
     causes = [cause for result in results for cause in explore_result.set_aside_causes(result.document)]
     document = worst.document | {"machine": worst.machine, "set_aside": msgspec.to_builtins(causes)}
-    lines = [explore_result.headline(arguments.test, document)]
+    documents = [result.document for result in results]
+    document["cutheal_errors"] = [error for each in documents for error in each.get("cutheal_errors", ())]
+    document["unfinished"] = sum(each.get("unfinished", 0) for each in documents)
+    lines = list(explore_result.opening_lines(arguments.test, document))
     if worst.exit_code != ExitCode.FAILED:
         lines += [_machine_summary(result) for result in results]
         lines += set_aside_lines(causes)
         print_result(arguments, document, "\n".join(lines))
-        return max(result.exit_code for result in results) if worst.exit_code else ExitCode.OK
+        is_incomplete = worst.exit_code or document["cutheal_errors"] or document["unfinished"]
+        return max(result.exit_code for result in results) if is_incomplete else ExitCode.OK
     age = None
     if worst.bundle and (worst.bundle / SCHEDULE_FILE).exists():
         case = ReplayCase.read(worst.bundle)

@@ -7,13 +7,14 @@ from typing import Any
 
 import msgspec
 
+from cutheal.harness.excerpt import pluralize
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import FaultStart, describe_assignment
 from cutheal.harness.faults.schedule import Kill, OnLog, Schedule
 from cutheal.harness.search.age import ClusterAge
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_search import FailureSearch
-from cutheal.harness.search.run_protocol import RunOutcome, RunReport
+from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import Cause, set_aside_lines
 
 Document = dict[str, Any]
@@ -46,14 +47,17 @@ def result_document(search: FailureSearch) -> Document:
         "repeats": repeats,
         "left_out": search.baseline.unsupported_kinds if search.baseline else {},
         "runs_without_faults": len(search.fault_free_runs),
-        "failed_without_faults": any(run.outcome is RunOutcome.FAILED for run in search.fault_free_runs),
+        "failed_without_faults": search.needs_faults is False,
+        "needs_faults": search.needs_faults,
+        "unfinished": tally.unfinished_runs,
+        "cutheal_errors": tally.harness_errors,
     }
 
 
 def result_lines(test: str, search: FailureSearch, *, is_deterministic: bool) -> Iterator[str]:
     """Yield what a search on this machine found, and the commands to run next."""
     document, found = result_document(search), search.found
-    yield headline(test, document)
+    yield from opening_lines(test, document)
     if found is not None:
         yield from fault_lines(found.played, found.starts)
         if added := _added_kinds_played(found):
@@ -70,7 +74,8 @@ def result_lines(test: str, search: FailureSearch, *, is_deterministic: bool) ->
         if runs[-1].bundle:
             yield f"how often it fails without faults: cutheal replay {quote(runs[-1].bundle)}"
     elif runs:
-        yield f"without faults it fails in {FailureRate(0, len(runs))}"
+        caveat = "" if document["needs_faults"] else ", which is too few to tell whether it needs faults"
+        yield f"without faults it fails in {FailureRate(0, len(runs))}{caveat}"
     yield from next_steps(document, is_deterministic=is_deterministic)
 
 
@@ -97,14 +102,24 @@ def _added_kinds_played(run: RunReport) -> list[str]:
     return sorted(played.intersection(run.added_kinds))
 
 
-def headline(test: str, document: Document) -> str:
-    """Return the first line of the result. Another machine's document may lack the newer fields."""
-    if not document.get("failed"):
-        return f"{test}: no failure"
+def opening_lines(test: str, document: Document) -> Iterator[str]:
+    """Yield what limits the verdict, and the verdict. Another machine's document may lack newer fields."""
+    errors, unfinished = document.get("cutheal_errors"), document.get("unfinished")
+    if errors:
+        yield f"cutheal itself failed in {pluralize(len(errors), 'run')}: {errors[0]}"
+    if unfinished:
+        yield f"{pluralize(unfinished, 'run')} did not finish within the time limit; the test may hang"
+    if document.get("failed"):
+        yield _failure_line(test, document)
+    else:
+        yield f"{test}: {'inconclusive' if errors or unfinished else 'no failure'}"
+
+
+def _failure_line(test: str, document: Document) -> str:
     message = document.get("message") or document["reason"]
     if document.get("failed_without_faults"):
         return f"{test} fails without any fault too: {message}"
-    if document.get("runs_without_faults"):
+    if document.get("needs_faults"):
         return f"{test} fails only under faults: {message}"
     return f"{test} fails: {message}"
 

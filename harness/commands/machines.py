@@ -14,7 +14,9 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import redirect_stderr, redirect_stdout, suppress
+from math import inf
 from pathlib import Path
+from queue import Empty
 from typing import Any
 from zipfile import ZIP_DEFLATED, ZipFile
 
@@ -22,6 +24,7 @@ import execnet
 import msgspec
 from msgspec.structs import replace
 
+from cutheal.clock import monotonic
 from cutheal.harness.commands.output import ExitCode
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
 from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport
@@ -104,7 +107,10 @@ def _zip_bundle(bundle: str) -> bytes:
 
 
 def search_on(
-    machines: Sequence[str], argv_for: Callable[[int], list[str]], on_error: Callable[[str], object]
+    machines: Sequence[str],
+    argv_for: Callable[[int], list[str]],
+    on_error: Callable[[str], object],
+    deadline: float = inf,
 ) -> list[MachineResult]:
     """Run a command on each machine until one has found a failure or all have finished.
 
@@ -112,6 +118,7 @@ def search_on(
         machines: Specifications as for `pytest --tx`, such as `ssh=build2//chdir=/srv/shop`.
         argv_for: Returns the command line for the machine with an index.
         on_error: Receives a message about each machine that cannot search or is lost.
+        deadline: The `monotonic()` time at which the machines that have not reported count as lost.
 
     """
     names: dict[execnet.Channel, str] = {}
@@ -127,7 +134,7 @@ def search_on(
                 on_error(f"cannot start the search on {name}: {type(error).__name__}: {str(error).strip()}")
                 continue
             names[channel] = name
-        return list(_collect_results(names, on_error)) if names else []
+        return list(_collect_results(names, on_error, deadline)) if names else []
     finally:
         group.terminate(SHUTDOWN_GRACE_REAL_S)
 
@@ -141,7 +148,7 @@ def _expand_counts(machines: Iterable[str]) -> Iterator[str]:
 
 
 def _collect_results(
-    searching: dict[execnet.Channel, str], on_error: Callable[[str], object]
+    searching: dict[execnet.Channel, str], on_error: Callable[[str], object], deadline: float
 ) -> Iterator[MachineResult]:
     """Yield the result of each machine, up to the first failure, and relay novel runs meanwhile.
 
@@ -150,7 +157,13 @@ def _collect_results(
     violations: dict[execnet.Channel, MachineResult] = {}
     messages = execnet.MultiChannel(list(searching)).make_receive_queue(endmarker=None)
     while searching:
-        channel, message = messages.get()
+        try:
+            channel, message = messages.get(
+                timeout=None if deadline == inf else max(0, deadline - monotonic())
+            )
+        except Empty:
+            on_error(f"no result within the time limit from {', '.join(searching.values())}")
+            break
         if isinstance(message, bytes):
             _relay(message, searching.keys() - {channel})
             continue

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from itertools import islice
+from math import inf
 from pathlib import Path
 from typing import Self
 from zlib import crc32
@@ -17,6 +18,7 @@ from zlib import crc32
 from msgspec import UNSET, DecodeError, Struct, field, json
 from msgspec.structs import replace
 
+from cutheal.clock import monotonic
 from cutheal.harness.deterministic.kernel import (
     INSIDE,
     Job,
@@ -114,8 +116,8 @@ class DeterministicRunner:
         self._is_closed = True
         self._executor.shutdown(cancel_futures=True)
 
-    def run_all(self, requests: Iterable[RunRequest]) -> Iterator[RunReport]:
-        """Run the test once for each request, and yield the reports as the runs finish."""
+    def run_all(self, requests: Iterable[RunRequest], deadline: float = inf) -> Iterator[RunReport]:
+        """Run the test once for each request, and yield the reports as the runs finish, until a deadline."""
         pending = iter(requests)
         in_progress: set[Future[RunReport]] = set()
         while True:
@@ -123,7 +125,10 @@ class DeterministicRunner:
                 in_progress.add(self._executor.submit(self._run, request))
             if not in_progress:
                 return
-            finished, in_progress = wait(in_progress, return_when=FIRST_COMPLETED)
+            timeout_real_s = None if deadline == inf else max(0.0, deadline - monotonic())
+            finished, in_progress = wait(in_progress, timeout_real_s, FIRST_COMPLETED)
+            if not finished:
+                return
             yield from (future.result() for future in finished)
 
     def _run(self, request: RunRequest) -> RunReport:

@@ -9,7 +9,7 @@ import math
 import secrets
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain, repeat
 from typing import Protocol
 
@@ -30,8 +30,7 @@ from cutheal.harness.search.rare_lines import (
 )
 from cutheal.harness.search.run_protocol import ALL_KINDS, RunOutcome, RunReport, RunRequest
 from cutheal.harness.search.tally import Tally
-
-DEFAULT_BUDGET_REAL_S = 300.0
+from cutheal.harness.search.time_limits import DEFAULT_BUDGET_REAL_S, TimeLimits
 
 REPRODUCTION_ATTEMPTS = 3
 """How many new clusters get a chance to reproduce a failure."""
@@ -39,6 +38,7 @@ REPRODUCTION_ATTEMPTS = 3
 FAULT_FREE_RUNS_PER_SCHEDULE = 3
 """By the rule of three, a test that fails once in N runs passes 3 N runs with a probability of only 5 %."""
 
+MIN_FAULT_FREE_RUNS = 5
 MAX_FAULT_FREE_RUNS = 30
 
 NOT_ON_NEW_CLUSTER = "failed on a reused or accelerated cluster, and was not reproduced on a new one"
@@ -49,8 +49,8 @@ BEFORE_FAULTS = "failed before the first fault"
 class Runner(Protocol):
     """The interface that `PytestRunner` and `DeterministicRunner` share."""
 
-    def run_all(self, requests: Iterable[RunRequest]) -> Iterator[RunReport]:
-        """Run the test once for each request, and yield the reports as the runs finish."""
+    def run_all(self, requests: Iterable[RunRequest], deadline: float) -> Iterator[RunReport]:
+        """Run the test once for each request, and yield the reports as the runs finish, until a deadline."""
 
 
 class Peers(Protocol):
@@ -74,6 +74,7 @@ class SearchOptions:
         targets: The nodes that replace the `nodes=` of the test.
         is_exhaustive: Whether to enumerate all partitions instead of sampling schedules.
         is_deterministic: Whether the runs happen in the deterministic kernel.
+        started: The `monotonic()` time at which the command started.
 
     """
 
@@ -83,6 +84,13 @@ class SearchOptions:
     targets: tuple[str, ...] = ()
     is_exhaustive: bool = False
     is_deterministic: bool = False
+    started: float = field(default_factory=monotonic)
+
+    @property
+    def limits(self) -> TimeLimits:
+        """The deadlines of the command."""
+        default_real_s = math.inf if self.is_exhaustive else DEFAULT_BUDGET_REAL_S
+        return TimeLimits(self.budget_real_s or default_real_s, self.started)
 
     @property
     def timed_kinds(self) -> tuple[str, ...]:
@@ -105,6 +113,7 @@ class _Unconfirmed:
     run: RunReport
     cause: str
     runs_left: int
+    is_attempted: bool = False
 
 
 class FailureSearch:
@@ -135,8 +144,7 @@ class FailureSearch:
         self._options = options
         self._on_progress = on_progress
         self._peers = peers
-        default_budget_real_s = math.inf if options.is_exhaustive else DEFAULT_BUDGET_REAL_S
-        self._budget_real_s = options.budget_real_s or default_budget_real_s
+        self._limits = options.limits
         template = RunRequest(
             faults=options.timed_kinds,
             add_restarts=not options.timed_kinds,
@@ -185,15 +193,30 @@ class FailureSearch:
         baseline = self.baseline
         return baseline is not None and baseline.outcome is RunOutcome.PASSED and bool(baseline.plans)
 
+    @property
+    def needs_faults(self) -> bool | None:
+        """Whether the failure occurs only under faults, or None if too few fault-free runs tell."""
+        if any(run.outcome is RunOutcome.FAILED for run in self.fault_free_runs):
+            return False
+        has_evidence = self.found is not None and len(self.fault_free_runs) >= self._convincing_run_count()
+        return True if has_evidence else None
+
     def investigate(self, found: RunReport) -> None:
-        """Find out whether a failure repeats and whether it needs faults, in about one more budget."""
+        """Find out whether a failure repeats and whether it needs faults, in at most one more budget."""
         started = monotonic()
+        time_left_real_s = min(self._limits.budget_real_s, self._limits.last_start - started)
         if self.baseline is not None and self.baseline.is_conclusive:
             self.fault_free_runs.append(self.baseline)
         if found.is_violation:
-            self._repeat_violation(found, started + self._budget_real_s / 2)
+            self._repeat_violation(found, started + time_left_real_s / 2)
         if self.is_explorable:
-            self._run_without_faults(found, started + self._budget_real_s)
+            self._run_without_faults(found, started + time_left_real_s)
+
+    def _convincing_run_count(self) -> int:
+        """Return how many fault-free runs must pass, given how rarely the runs with faults have failed."""
+        runs_per_failure = [self.tally.runs - self.tally.set_aside_runs]
+        runs_per_failure += [math.ceil(1 / rate.fraction) for rate in self.repeats.values() if rate.failed]
+        return max(MIN_FAULT_FREE_RUNS, FAULT_FREE_RUNS_PER_SCHEDULE * min(runs_per_failure))
 
     def _is_most_serious(self, failure: RunReport) -> bool:
         return self.found is None or (failure.is_violation and not self.found.is_violation)
@@ -202,16 +225,36 @@ class FailureSearch:
         requests: Iterable[RunRequest]
         if self._options.is_exhaustive:
             # The baseline has to finish first, because its plans name the nodes to partition.
-            [baseline] = self._runner.run_all([self._fault_free_request])
-            yield baseline
-            requests = exhaustive_requests(baseline.plans)
+            yield from self._run_to_the_end([self._fault_free_request])
+            requests = exhaustive_requests(self.baseline.plans if self.baseline else ())
         else:
             requests = chain([self._fault_free_request], self._rare_lines.mix_into(self._novelty))
+        deadline = min(self.tally.started + self._limits.budget_real_s, self._limits.last_start)
         # However small the budget is, it allows one run without faults and one with them.
-        requests = _until(requests, self.tally.started + self._budget_real_s, at_least=2)
-        yield from self._runner.run_all(self._confirmations_first(requests))
-        while self._confirmations:
-            yield from self._runner.run_all(self._pending_confirmations())
+        requests = _until(requests, deadline, at_least=2)
+        yield from self._run_to_the_end(self._confirmations_first(requests))
+        while self._confirmations and not self.tally.unfinished_runs:
+            yield from self._run_to_the_end(self._pending_confirmations())
+
+    def _run_to_the_end(self, requests: Iterable[RunRequest]) -> Iterator[RunReport]:
+        """Yield the reports, and count the runs that are abandoned, since a hang may be the bug."""
+        unfinished = 0
+
+        def counted() -> Iterator[RunRequest]:
+            nonlocal unfinished
+            for request in requests:
+                unfinished += 1
+                yield request
+
+        for run in self._runner.run_all(counted(), self._limits.abandon_at):
+            unfinished -= 1
+            yield run
+        self.tally.unfinished_runs += max(0, unfinished)
+
+    def _run_until(self, requests: Iterable[RunRequest], deadline: float) -> Iterator[RunReport]:
+        """Start runs until a deadline, or just one if that has passed and the command has time left."""
+        at_least = 1 if monotonic() < self._limits.last_start else self._limits.runs_per_step_min
+        return self._runner.run_all(_until(requests, deadline, at_least), self._limits.abandon_at)
 
     def _confirmations_first(self, requests: Iterable[RunRequest]) -> Iterator[RunRequest]:
         for request in requests:
@@ -220,7 +263,12 @@ class FailureSearch:
 
     def _pending_confirmations(self) -> Iterator[RunRequest]:
         while self._confirmations:
-            yield self._confirmations.popleft()
+            request = self._confirmations.popleft()
+            unconfirmed = self._unconfirmed.get(request)
+            # The first attempt decides the verdict, so it is made however late it is.
+            if unconfirmed and (not unconfirmed.is_attempted or monotonic() < self._limits.last_start):
+                unconfirmed.is_attempted = True
+                yield request
 
     def _examine(self, run: RunReport) -> bool:
         """Count a run, learn from it, and return whether it is a failure that counts."""
@@ -284,7 +332,7 @@ class FailureSearch:
             requests["aged"] = replace(requests["new"], age=found.age)
         for cluster_kind, request in requests.items():
             failed = conclusive = 0
-            for run in self._runner.run_all(_until(repeat(request, REPRODUCTION_ATTEMPTS), deadline)):
+            for run in self._run_until(repeat(request, REPRODUCTION_ATTEMPTS), deadline):
                 conclusive += run.is_conclusive
                 failed += run.is_violation and run.signature.matches(found.signature)
                 self.repeats[cluster_kind] = FailureRate(failed, conclusive)
@@ -296,12 +344,14 @@ class FailureSearch:
         """Run the test without faults until it fails too, has passed often enough, or the time is up."""
         template = self._fault_free_request
         counted_runs = self.tally.runs - self.tally.set_aside_runs
-        count = min(MAX_FAULT_FREE_RUNS, FAULT_FREE_RUNS_PER_SCHEDULE * counted_runs)
+        count = min(
+            MAX_FAULT_FREE_RUNS, max(MIN_FAULT_FREE_RUNS, FAULT_FREE_RUNS_PER_SCHEDULE * counted_runs)
+        )
         if self._options.is_deterministic:  # Each run takes a minute of CPU time.
             count = 1
         elif found.age is not None and found.age.earlier:  # The cluster's age alone may be the cause.
             template = replace(_on_new_cluster(found), fault_free=True, age=found.age)
-            count = REPRODUCTION_ATTEMPTS
+            count = MIN_FAULT_FREE_RUNS
             self.fault_free_runs.clear()
         runs = self.fault_free_runs
         planned = len(runs) + count
@@ -312,7 +362,7 @@ class FailureSearch:
             replace(template, client_seed=found.request.client_seed + offset, allow_shortcuts=allow_shortcuts)
             for offset in range(count)
         )
-        for run in self._runner.run_all(_until(requests, deadline)):
+        for run in self._run_until(requests, deadline):
             has_failed = run.outcome is RunOutcome.FAILED
             if has_failed and run.used_shortcuts and not _is_fault_free_violation(run):
                 allow_shortcuts = False
@@ -325,7 +375,7 @@ class FailureSearch:
             )
 
 
-def _until(requests: Iterable[RunRequest], deadline: float, at_least: int = 1) -> Iterator[RunRequest]:
+def _until(requests: Iterable[RunRequest], deadline: float, at_least: int) -> Iterator[RunRequest]:
     """Yield requests until a `monotonic()` deadline has passed, but always the first few."""
     for index, request in enumerate(requests):
         if index >= at_least and monotonic() >= deadline:

@@ -74,6 +74,7 @@ class PytestRunner:
         write_bundles: Whether a failed run leaves a bundle with its report and logs.
         bundles_dir: The directory for the bundles. By default, they go where the project keeps them.
         throttle: Limits the number of parallel runs, like `RunThrottle`. By default, all workers are used.
+        start_by: The `monotonic()` time by which pytest must have collected the test.
 
     """
 
@@ -86,8 +87,10 @@ class PytestRunner:
         write_bundles: bool = True,
         bundles_dir: Path | None = None,
         throttle: Callable[[int], int] | None = None,
+        start_by: float = inf,
     ) -> None:
         self.workers = workers
+        self._start_by = start_by
         self._directory = directory
         self._throttle = throttle
         self._bundles_dir = bundles_dir
@@ -121,10 +124,12 @@ class PytestRunner:
             threading.Thread(
                 target=self._await_exit, args=(address,), name="cutheal-runs", daemon=True
             ).start()
-            while len(self._connections) < self.workers and not self._exited.is_set():
-                self._connections.append(listener.accept())
+            self._accept_workers(listener)
         if self._exited.is_set():
-            error_line = self._error_line()
+            is_late = monotonic() >= self._start_by
+            error_line = (
+                "collecting it did not finish within the time limit" if is_late else self._error_line()
+            )
             self.__exit__()
             raise CannotRun(f"pytest cannot run the test: {error_line}")
         return self
@@ -168,6 +173,16 @@ class PytestRunner:
             if not finished and monotonic() >= deadline:
                 return
             yield from finished
+
+    def _accept_workers(self, listener: Listener) -> None:
+        timer = threading.Timer(self._start_by - monotonic(), self._pytest.kill)
+        if self._start_by < inf:
+            timer.start()
+        try:
+            while len(self._connections) < self.workers and not self._exited.is_set():
+                self._connections.append(listener.accept())
+        finally:
+            timer.cancel()
 
     def _worker_environment(self, address: str) -> dict[str, str]:
         return os.environ | {
@@ -219,6 +234,7 @@ def throttled_runner(
     workers: int | None,
     max_per_core: int,
     bundles_dir: Path | None = None,
+    start_by: float = inf,
 ) -> Iterator[PytestRunner]:
     """Yield a runner with a fixed number of workers or, if that is None, with as many as the load allows."""
     with ExitStack() as stack:
@@ -228,6 +244,11 @@ def throttled_runner(
             canary = stack.enter_context(Canary())
             throttle = RunThrottle(workers, canary.stalled_s_since)
         runner = PytestRunner(
-            arguments, directory, workers=workers, bundles_dir=bundles_dir, throttle=throttle
+            arguments,
+            directory,
+            workers=workers,
+            bundles_dir=bundles_dir,
+            throttle=throttle,
+            start_by=start_by,
         )
         yield stack.enter_context(runner)

@@ -98,6 +98,7 @@ class RunReport(Struct, frozen=True, kw_only=True):
         message: The first line of the error, or the reason why the run was inconclusive.
         timed_out_in_stall: Whether the run timed out while the machine was stalled for part of the time.
         is_violation: Whether the run failed because a checker rejected its history.
+        is_harness_failure: Whether the run was inconclusive because cutheal itself failed.
         used_shortcuts: Whether the cluster was reused or accelerated.
         age: How the cluster differed from a new one when the run began, if it did.
         bundle: The directory with the run's logs, or "" if there is none.
@@ -124,6 +125,7 @@ class RunReport(Struct, frozen=True, kw_only=True):
     message: str = ""
     timed_out_in_stall: bool = field(default=False, name="is_late")
     is_violation: bool = False
+    is_harness_failure: bool = False
     used_shortcuts: bool = field(default=False, name="is_quick")
     age: ClusterAge | None = None
     bundle: str = ""

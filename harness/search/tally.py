@@ -24,12 +24,18 @@ class Tally:
     set_aside: SetAside = field(default_factory=SetAside)
     set_aside_runs: int = 0
     last_set_aside_cause: str | None = None
+    unfinished_runs: int = 0
+    """The runs that were still in progress at the time limit. `runs` does not include them."""
+    harness_errors: list[str] = field(default_factory=list)
+    """The error of each run in which cutheal itself failed."""
     _has_missed_role: bool = False
     _has_resolved_role: bool = False
 
     def add(self, run: RunReport) -> None:
         """Count a run and its faults."""
         self.runs += 1
+        if run.is_harness_failure:
+            self.harness_errors.append(run.message)
         # With `always`, aiming at the leader was the search's own choice, and not the user's.
         self._has_missed_role |= run.had_vacant_role and run.request.aim_at_leader != "always"
         self._has_resolved_role |= any(start.roles for starts in run.starts for start in starts)
@@ -46,7 +52,9 @@ class Tally:
 
     @property
     def is_inconclusive(self) -> bool:
-        """Whether every run was set aside, or the faults that name a role never found a target."""
+        """Whether the search could not do what it was asked to, so that finding nothing means little."""
+        if self.harness_errors or self.unfinished_runs:
+            return True
         return self.set_aside_runs == self.runs or (self._has_missed_role and not self._has_resolved_role)
 
     @property

@@ -9,7 +9,7 @@ from typing import IO
 
 import pytest
 
-from cutheal.harness.search import pytest_runner
+from cutheal.harness.search import pytest_runner, time_limits
 from tests.plugin.conftest import InnerRun, inner, link_server
 from tests.plugin.warm_pytest import Run, WarmPytest
 
@@ -29,6 +29,12 @@ def examples(inner: InnerRun, monkeypatch: pytest.MonkeyPatch) -> Path:
         shutil.copy(path, inner.pytester.path)
     monkeypatch.chdir(inner.pytester.path)
     return inner.pytester.path
+
+
+@pytest.fixture(autouse=True)
+def _no_run_is_abandoned(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The tiny budgets of these tests must not stop their runs on a loaded machine."""
+    monkeypatch.setattr(time_limits, "LAST_RUNS_REAL_S", 600.0)
 
 
 @pytest.fixture(autouse=True)

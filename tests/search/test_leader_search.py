@@ -34,7 +34,7 @@ def first_requests(options: SearchOptions, count: int) -> list[RunRequest]:
     requests: list[RunRequest] = []
 
     class Recorder:
-        def run_all(self, pending):
+        def run_all(self, pending, _deadline):
             for request in islice(pending, 1, count + 1):
                 requests.append(request)
                 yield replace(SAW_A_LEADER, request=request)

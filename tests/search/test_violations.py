@@ -265,7 +265,7 @@ class ScriptedRuns:
     def __init__(self, decide: Callable[[RunRequest], dict[str, Any]]) -> None:
         self._decide = decide
 
-    def run_all(self, requests: Iterable[RunRequest]) -> Iterator[RunReport]:
+    def run_all(self, requests: Iterable[RunRequest], _deadline: float) -> Iterator[RunReport]:
         for request in requests:
             played = request.schedules or (PLAN.generate(request.seed or 0),)
             yield RunReport(request=request, played=played, plans=(PLAN,), **self._decide(request))
