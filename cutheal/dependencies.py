@@ -12,6 +12,7 @@ from cutheal.errors import CuthealError
 
 OLDEST = {
     "cryptography": "3.1",
+    "hpack": "3.0",
     "httptools": "0.5",
     "jinja2": "2.11",
     "msgspec": "0.18.5",
@@ -31,7 +32,7 @@ OLDEST = {
 """The same bounds as in `pyproject.toml`."""
 
 PLUGIN = ("pytest", "pluggy")
-SWEEP = (*PLUGIN, "msgspec", "rich")
+SWEEP = (*PLUGIN, "hpack", "msgspec", "rich")
 LINK = ("msgspec",)
 CLUSTER = ("msgspec", "httptools", "psutil", "requests", "urllib3")
 

@@ -14,12 +14,14 @@ class WireProtocol(StrEnum):
     SQLITE = "SQLite"
     """It has no connection, so its statements are seen only inside the process."""
     HTTP = "HTTP"
+    HTTP2 = "HTTP/2"
     MEMCACHED = "memcached"
     TLS = "TLS"
     UNKNOWN = "unknown"
 
 
 SQL_PROTOCOLS = (WireProtocol.POSTGRESQL, WireProtocol.MYSQL, WireProtocol.SQLITE)
+OPAQUE_PROTOCOLS = (WireProtocol.TLS, WireProtocol.UNKNOWN)
 
 
 class CommandEffect(IntEnum):
@@ -49,7 +51,9 @@ class Command(NamedTuple):
         digest: Equal for two commands with the same verb and arguments. HTTP headers and the names of
             prepared statements do not count. Digests are comparable only within one process.
         arguments: The first arguments of a Redis command, the key of a memcached command, the functions that
-            an SQL query calls, or the idempotency key of an HTTP request. No report contains them.
+            an SQL query calls, the idempotency key of an HTTP request, or the first words of a request in an
+            unknown protocol. No report contains them.
+        body_bytes: The size of an HTTP request's body, if it is known.
     """
 
     verb: str
@@ -57,6 +61,7 @@ class Command(NamedTuple):
     effect: CommandEffect
     digest: bytes
     arguments: tuple[bytes, ...] = ()
+    body_bytes: int | None = None
 
     def __repr__(self) -> str:
         """Leave out the arguments, so that a traceback with local variables cannot show a password."""

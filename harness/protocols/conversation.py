@@ -6,6 +6,7 @@ from cutheal.harness.forwarding.tls_handshake import starts_tls
 from cutheal.harness.protocols.commands import WireProtocol
 from cutheal.harness.protocols.exchange import Exchange
 from cutheal.harness.protocols.http1 import HttpParser, starts_http
+from cutheal.harness.protocols.http2 import PREFACE, Http2Parser
 from cutheal.harness.protocols.memcached import (
     MemcachedBinaryParser,
     MemcachedTextParser,
@@ -18,6 +19,7 @@ from cutheal.harness.protocols.postgresql import PostgresqlParser, starts_postgr
 from cutheal.harness.protocols.resp import RespParser
 from cutheal.harness.protocols.turns import TurnParser
 
+_GREETING_BYTES_MAX = 4096
 _RESP_COMMAND = re.compile(rb"\*\d+\r\n\$\d+\r\n")
 _PARSERS_BY_FIRST_REQUEST = (
     (_RESP_COMMAND.match, RespParser),
@@ -38,12 +40,17 @@ class Conversation:
     def __init__(self) -> None:
         self.parser: Parser = TurnParser(WireProtocol.UNKNOWN)
         self._is_detected = False
+        self._has_client_spoken = False
+        self._greeting = b""
 
     def feed_request(self, data: bytes, exchange: Exchange) -> bytes:
         """Add the client's next bytes to an exchange, and return any that must start a new one."""
-        if not self._is_detected:
-            self._is_detected = True
+        if not self._has_client_spoken and data.startswith(PREFACE):  # Its server may have spoken first.
+            self.parser = Http2Parser()
+            self.parser.feed_reply(self._greeting)
+        elif not self._is_detected:
             self.parser = _parser_for_request(data)
+        self._is_detected = self._has_client_spoken = True
         try:
             rest = self.parser.feed_request(data, exchange)
         except (ValueError, IndexError):
@@ -55,6 +62,8 @@ class Conversation:
 
     def feed_reply(self, data: bytes) -> None:
         """Match the server's next bytes with the exchanges that are owed a reply."""
+        if not self._has_client_spoken:
+            self._greeting = (self._greeting + data)[:_GREETING_BYTES_MAX]
         if not self._is_detected:
             self._is_detected = True
             if starts_mysql(data):

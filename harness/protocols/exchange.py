@@ -71,8 +71,8 @@ class Exchange:
         self.effect = max(self.effect, command.effect)
         self._hasher.update(command.digest)
 
-    def set_last_digest(self, digest: bytes) -> None:
+    def set_last_digest(self, digest: bytes, body_bytes: int | None = None) -> None:
         """Complete a command that was added with an empty digest, before all of its payload had arrived."""
         if self.commands and not self.commands[-1].digest:
-            self.commands[-1] = self.commands[-1]._replace(digest=digest)
+            self.commands[-1] = self.commands[-1]._replace(digest=digest, body_bytes=body_bytes)
         self._hasher.update(digest)

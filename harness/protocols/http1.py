@@ -17,9 +17,11 @@ QUERY_NAMES_MAX = 3
 _REQUEST_LINE = re.compile(rb"([A-Z]{3,16}) (\S+) HTTP/1\.[01](?:\r\n|\Z)")
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
 _ORIGIN = re.compile(r"\A[a-z]+://[^/]*")
-_PLAIN_SEGMENT = re.compile(r"[a-z]?|v\d{1,2}(?:\.\d+)?|(?:[._-]{0,2}[A-Za-z][a-z]{1,15}){1,5}+")
+_PLAIN_SEGMENT = re.compile(
+    r"[a-z]?|v\d{1,2}(?:\.\d+)?|(?:(?:[._-]{1,2}|\A|(?=[A-Z]))[A-Za-z][a-z]{1,15}){1,5}+"
+)
 """A path segment that is made of words. Any other may be an identifier, which varies, or a secret."""
-_HEX_IDENTIFIER = re.compile(r"[a-f]{8,}")
+_RANDOM_LETTERS = re.compile(r"\A[a-f]{8,}\Z|[bcdfghjklmnpqrstvwxz]{7}")
 _IDEMPOTENCY_HEADER = re.compile(rb"idempoten|\Aif-match\Z|\Aif-none-match\Z|\Arepeatability-request-id\Z")
 _POST_THAT_MAY_BE_HARMLESS = re.compile(
     r"/_?(?:m?search|query|count|mget|refresh|graphql|(?:json)?rpc|token|login|delete|\w*verify|introspect)/?(?:\?|\Z)"
@@ -50,7 +52,7 @@ def path_template(target: str) -> str:
 
 
 def _is_plain(text: str) -> bool:
-    return _PLAIN_SEGMENT.fullmatch(text) is not None and _HEX_IDENTIFIER.fullmatch(text) is None
+    return _PLAIN_SEGMENT.fullmatch(text) is not None and _RANDOM_LETTERS.search(text) is None
 
 
 def http_command(method: str, target: str, headers: dict[bytes, bytes]) -> Command:
@@ -97,9 +99,9 @@ class HttpParser(MessageParser[str]):
         self._expect(method)
         hasher = new_hasher(head.start_line)
         self.may_await_server = b"expect" in head.headers
-        yield from _read_body(self._requests, head, hasher)
+        body_bytes = yield from _read_body(self._requests, head, hasher)
         self.may_await_server = False
-        self._exchange.set_last_digest(hasher.digest())
+        self._exchange.set_last_digest(hasher.digest(), body_bytes)
         return True
 
     def _read_reply(self) -> Reading[None]:
@@ -130,12 +132,17 @@ def _read_head(stream: ByteStream) -> Reading[_Head]:
     return _Head(start_line, {name: value for name, _, value in fields})
 
 
-def _read_body(stream: ByteStream, head: _Head, hasher: Hasher | None = None) -> Reading[None]:
+def _read_body(stream: ByteStream, head: _Head, hasher: Hasher | None = None) -> Reading[int]:
+    """Read a body, and return its size."""
     if b"chunked" not in head.headers.get(b"transfer-encoding", b""):
-        yield from stream.payload(int(head.headers.get(b"content-length", 0)), 0, hasher)
-        return
+        body_bytes = int(head.headers.get(b"content-length", 0))
+        yield from stream.payload(body_bytes, 0, hasher)
+        return body_bytes
+    body_bytes = 0
     while size_bytes := int((yield from stream.until()).partition(b";")[0], 16):
         yield from stream.payload(size_bytes, 0, hasher)
         yield from stream.exactly(2)
+        body_bytes += size_bytes
     while (yield from stream.until()):  # Trailers end with an empty line.
         pass
+    return body_bytes

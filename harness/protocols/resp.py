@@ -15,9 +15,10 @@ _CONNECTION_VERBS = {
         MULTI EXEC DISCARD WATCH UNWATCH PING ECHO RESET ASKING WAIT WAITAOF SCRIPT MONITOR
         SUBSCRIBE PSUBSCRIBE SSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE SUNSUBSCRIBE
     """,
+    CommandEffect.READ: "INFO TIME",
 }
 _EFFECTS = {verb: effect for effect, verbs in _CONNECTION_VERBS.items() for verb in verbs.split()}
-"""The commands that concern the connection. Only the server knows which of the others write."""
+"""The commands that concern the connection or the server. Only the server knows which of the others write."""
 _TRANSACTION_VERBS = ("MULTI", "EXEC", "DISCARD", "RESET")
 _HAS_SUBCOMMAND = frozenset(
     ("ACL", "CLIENT", "CLUSTER", "CONFIG", "FUNCTION", "SCRIPT", "SENTINEL", "XGROUP", "XINFO")

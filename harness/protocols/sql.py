@@ -9,16 +9,9 @@ from typing import NamedTuple
 
 from cutheal.harness.protocols.commands import Command, CommandEffect
 from cutheal.harness.protocols.exchange import new_hasher
+from cutheal.harness.protocols.sql_literals import without_literals
 
 SQL_BYTES_KEPT = 64 * 1024
-
-_COMMENTS = r"--[^\n]*|/\*.*?(?:\*/|\Z)"
-_BACKSLASH_STRING = r"'(?:[^'\\]++|\\.?)*+(?:'|\Z)"
-_POSTGRESQL_NOISE = re.compile(
-    rf"{_COMMENTS}|\b[eE]{_BACKSLASH_STRING}|'[^']*+(?:'|\Z)|\$([A-Za-z_]\w*|)\$.*?(?:\$\1\$|\Z)", re.DOTALL
-)
-_MYSQL_NOISE = re.compile(rf'{_COMMENTS}|#[^\n]*|{_BACKSLASH_STRING}|"(?:[^"\\]++|\\.?)*+(?:"|\Z)', re.DOTALL)
-"""Comments and string literals. They are removed first, so that no data ends up in a label."""
 
 _VERB = re.compile(r"[\s(]*([a-z]+)")
 _WRITE_IN_CTE = re.compile(r"\b(insert(?=\s+into)|delete(?=\s+from)|update(?=\s+\S+\s+(?:\S+\s+){0,2}set\b))")
@@ -77,10 +70,9 @@ UNKNOWN_STATEMENT = Statement(Command("EXECUTE", None, CommandEffect.UNKNOWN, b"
 
 def sql_commands(sql: bytes, digest: bytes, *, is_mysql: bool) -> list[Command]:
     """Return a command for each statement. `sql` may be cut off at `SQL_BYTES_KEPT`; `digest` covers all."""
-    noise = _MYSQL_NOISE if is_mysql else _POSTGRESQL_NOISE
-    text = noise.sub(" ", sql.decode(errors="replace")).lower().replace('"', "").replace("`", "")
-    statements = [statement for statement in text.split(";") if statement.strip()]
     is_cut_off = len(sql) >= SQL_BYTES_KEPT
+    text = without_literals(sql.decode(errors="replace"), is_mysql=is_mysql, is_cut_off=is_cut_off).lower()
+    statements = [statement for statement in text.split(";") if statement.strip()]
     commands = []
     for index, statement in enumerate(statements):
         verb, table, effect = _classify(statement)

@@ -1,5 +1,7 @@
 """Splits TLS and unknown protocols by turn: a request is what the client sends until the server responds."""
 
+import re
+
 from cutheal.harness.forwarding.tls_handshake import TlsHandshake
 from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.protocols.exchange import Exchange, new_hasher
@@ -8,6 +10,8 @@ from cutheal.harness.protocols.parser import Parser
 _TLS_ALERT = 21
 _TLS_1_3_ALERT_HEADER = b"\x17\x03\x03\x00\x13"
 """TLS 1.3 disguises an alert, such as close_notify, as application data. Only its length gives it away."""
+_FIRST_WORDS = re.compile(rb"[A-Za-z]{2,16}(?: [A-Za-z][A-Za-z._-]{0,40})?(?=\s|\Z)")
+"""In a protocol of text, these usually say what a request is, as `PUB orders.created` does."""
 
 
 class TurnParser(Parser):
@@ -47,7 +51,8 @@ class TurnParser(Parser):
         self._hasher = new_hasher()
         self.is_request_complete = False
         verb, effect = self._classify(data)
-        exchange.add(Command(verb, None, effect, b""))
+        words = _FIRST_WORDS.match(data) if self.protocol is WireProtocol.UNKNOWN else None
+        exchange.add(Command(verb, None, effect, b"", (words[0],) if words else ()))
         exchange.expects_reply = effect is not CommandEffect.GOODBYE
         exchange.owed_replies = 1
 
