@@ -4,11 +4,21 @@ That release had no sites of an endpoint's own, except for the first write after
 commits from the text of the requests, so this module offers a key for every place where one could have been.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
-from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, Location, Owner, call_site, stable_key
-from cutheal.harness.sweep.results import Frame
+from cutheal.harness.sweep.call_sites import (
+    DATA_LAYERS,
+    SITE_KEY_LENGTH,
+    Location,
+    Owner,
+    call_site,
+    client_library,
+    project_callers,
+    stable_key,
+    statement_of,
+)
+from cutheal.harness.sweep.results import Frame, Server
 from cutheal.harness.sweep.runs import SentRequest
 
 _LABELS_IN_TEST_TRANSACTION = ("SAVEPOINT", "RELEASE")
@@ -26,12 +36,24 @@ def released_place_keys(request: SentRequest) -> Iterator[str]:
     if request.site is None or request.place_key is None:
         return
     yield request.place_key
+    yield _place_key(request.site.server, request.record.label, request.stack)
     if request.is_in_process and request.has_socket:
-        yield call_site(request.site.server, request.record.label, (_DRIVER, *request.stack)).key
+        yield _place_key(request.site.server, request.record.label, (_DRIVER, *request.stack))
     if request.record.protocol in SQL_PROTOCOLS:
         prepared = f"PREPARE {request.record.label.partition(' ')[2]}".rstrip()
         for label in _LABELS_IN_TEST_TRANSACTION if request.is_commit else (prepared,):
-            yield call_site(request.site.server, label, request.stack).key
+            yield _place_key(request.site.server, label, request.stack)
+
+
+def _place_key(server: Server, label: str, stack: Sequence[Location]) -> str:
+    """Without a frame of the project, the place was the client's caller, even if that was a test."""
+    skipped = (f"{client_library(stack)}/", *DATA_LAYERS)
+    own = (location.frame for location in stack if location.owner is not Owner.STANDARD_LIBRARY)
+    caller = next((frame for frame in own if not frame.path.startswith(skipped)), None)
+    if caller is None or project_callers(stack):
+        return call_site(server, label, stack).key
+    statement = statement_of(server.protocol, label)
+    return stable_key(server.protocol, statement, caller.path, caller.function, length=SITE_KEY_LENGTH)
 
 
 def released_keys_after_commit(request: SentRequest) -> Iterator[str]:

@@ -24,6 +24,7 @@ _NUMBERS_ON_X86_64_AND_AARCH64 = {
     "epoll_pwait2": (441, 441),
     "epoll_wait": (232, None),
     "getpeername": (52, 205),
+    "getsockopt": (55, 209),
     "listen": (50, 201),
     "memfd_create": (319, 279),
     "pidfd_getfd": (438, 438),

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
-from cutheal.harness.protocols.commands import Command, WireProtocol
+from cutheal.harness.protocols.commands import SQL_PROTOCOLS, Command, WireProtocol
 from cutheal.harness.sweep.interception.records import Stack
 from cutheal.harness.sweep.results import CallSite, Fault, FaultKind, Frame, Server
 
@@ -27,6 +27,10 @@ _FAULT_CODES = {
     FaultKind.HALF_OPEN: "3",
     FaultKind.LATE_REPLY: "4",
     FaultKind.DEAD_CONNECTION: "5",
+    FaultKind.REFUSE: "6",
+    FaultKind.REFUSE_ONCE: "7",
+    FaultKind.RESPOND_503: "8",
+    FaultKind.RESPOND_429: "9",
 }
 """The last digit of a fault ID. Users store these IDs, so the digits never change."""
 
@@ -41,7 +45,7 @@ _CONNECTION_SETUP = re.compile(
 _TEST_PATH = re.compile(r"(^|/)(tests?/|test_[^/]*$|[^/]*_test\.py$|tests\.py$|conftest\.py$)")
 _INSTALLED_PATH = re.compile(r".*/(?:site|dist)-packages/(.*)")
 _HTTP_PATH = re.compile(r" [^?+]+")
-_DATA_LAYERS = (
+DATA_LAYERS = (
     "django/db/",
     "django/utils/",
     "asgiref/",
@@ -89,7 +93,9 @@ def stable_key(*parts: object, length: int = 12) -> str:
 
 
 def server_of(protocol: WireProtocol, address: str) -> Server:
-    """Return a server as reports show it."""
+    """Return a server as reports show it. The proxy knows a database only by its address."""
+    if protocol in SQL_PROTOCOLS:
+        address = address.replace("localhost:", "127.0.0.1:")
     return Server("a server" if protocol is WireProtocol.UNKNOWN else protocol.value, address)
 
 
@@ -130,9 +136,7 @@ class Project:
         """Return the location of a frame."""
         key = (filename, line, function)
         if key not in self._locations:
-            if filename not in self._files:
-                self._files[filename] = self._classify(filename)
-            path, owner = self._files[filename]
+            path, owner = self._file(filename)
             frame = Frame(path, line, function, in_project=owner in (Owner.PROJECT, Owner.TESTS))
             identity = f"{path}::{function}::{_source_identity(filename, line)}"
             self._locations[key] = Location(frame, owner, identity, filename)
@@ -143,6 +147,15 @@ class Project:
         if id(stack) not in self._stacks:
             self._stacks.setdefault(id(stack), (stack, tuple(self.locate(*frame) for frame in stack)))
         return self._stacks[id(stack)][1]
+
+    def owner_of(self, filename: str) -> Owner:
+        """Return whose code a file is."""
+        return self._file(filename)[1]
+
+    def _file(self, filename: str) -> tuple[str, Owner]:
+        if filename not in self._files:
+            self._files[filename] = self._classify(filename)
+        return self._files[filename]
 
     def _classify(self, filename: str) -> tuple[str, Owner]:
         path, root = Path(filename).resolve(), self.root.resolve()
@@ -241,6 +254,8 @@ def call_site(server: Server, label: str, stack: Sequence[Location]) -> CallSite
 
 
 def _caller_of_client(stack: Sequence[Location]) -> Location | None:
-    client = (f"{client_library(stack)}/", *_DATA_LAYERS)
-    own = (location for location in stack if location.owner is not Owner.STANDARD_LIBRARY)
-    return next((location for location in own if not location.frame.path.startswith(client)), None)
+    """Django is both a client and the framework that calls it."""
+    client = client_library(stack)
+    skipped = DATA_LAYERS if client == "django" else (f"{client}/", *DATA_LAYERS)
+    libraries = (location for location in stack if location.owner is Owner.LIBRARY)
+    return next((location for location in libraries if not location.frame.path.startswith(skipped)), None)

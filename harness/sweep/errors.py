@@ -9,3 +9,7 @@ class SweepInconclusive(CuthealError):
 
 class SweepInterrupted(CuthealError):
     """The sweep is being stopped, so a worker has abandoned its run."""
+
+
+class OutOfTime(CuthealError):
+    """A run was ended because the time budget has been exceeded."""

@@ -1,18 +1,21 @@
 """The faults that are tried at one call site, and the repetition that confirms what they show."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass, field, replace
 
+from cutheal.harness.protocols.commands import WireProtocol
 from cutheal.harness.sweep.checks import recovery
-from cutheal.harness.sweep.checks.effects import check_operation, depends_on_location
-from cutheal.harness.sweep.checks.retries import unsafe_retry
+from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
+from cutheal.harness.sweep.checks.retries import is_repeated, unsafe_retry
 from cutheal.harness.sweep.checks.suspects import Suspect
+from cutheal.harness.sweep.errors import OutOfTime
 from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.messages import BODY
+from cutheal.harness.sweep.messages import BODY, BODY_SCOPE
 from cutheal.harness.sweep.plan import Candidate
 from cutheal.harness.sweep.repetition import CONTROLS_KEPT, ForkedOperation, NotRepeatable, RepeatedTest
-from cutheal.harness.sweep.results import AdviceKind, FaultKind, FindingKind
+from cutheal.harness.sweep.results import ERROR_STATUSES, AdviceKind, FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.site_finder import NO_GUARDS
 
 CONFIRMATIONS = 2
 """How often a suspect must appear again. With one repetition, a flaky test would pass too often by chance."""
@@ -45,14 +48,14 @@ class Evidence:
 
     def all_suspects(self, controls: Sequence[Run], housekeeping: Collection[str]) -> list[Suspect]:
         """Add what a comparison with the controls shows."""
-        compared = [suspect for run in self.runs for suspect in check_operation(run, controls, housekeeping)]
+        compared = [suspect for run in self.runs for suspect in check_run(run, controls, housekeeping)]
         return [_with_effect(suspect, compared) for suspect in self.suspects] + compared
 
     def checked(self, test: RepeatedTest | ForkedOperation, housekeeping: Collection[str]) -> list[Suspect]:
         """Return all suspects. What one control makes look wrong may only be what varies from run to run."""
         suspects = self.all_suspects(test.controls, housekeeping)
         is_doubtful = len(suspects) > len(self.suspects) or any(
-            depends_on_location(run, test.controls) for run in self.runs
+            needs_second_control(run, test.controls) for run in self.runs
         )
         if not is_doubtful or len(test.controls) >= CONTROLS_KEPT:
             return suspects
@@ -89,24 +92,39 @@ def inject_resets(inject: Callable[[FaultKind], Run], after_each: Callable[[Run]
     return evidence
 
 
+def inject_error_responses(inject: Callable[[FaultKind], Run]) -> Evidence:
+    """Respond to an HTTP request with each error status."""
+    return Evidence([run for run in map(inject, ERROR_STATUSES) if run.faulted])
+
+
+def is_http(candidate: Candidate) -> bool:
+    """Return whether a call site can get an error response."""
+    return candidate.site.server.protocol == WireProtocol.HTTP
+
+
+def unexplained(suspects: Sequence[Suspect], earlier: Collection[FindingKind]) -> list[Suspect]:
+    """Leave out the kinds that another fault has shown at the same call site, since they have its cause."""
+    return [suspect for suspect in suspects if suspect.kind not in earlier]
+
+
 def _has_given_up(run: Run) -> bool:
     assert run.faulted is not None
     operation = run.faulted.operation
     if operation.number == BODY or operation.response is None:
-        return run.has_failed and not any(request.site for request in run.after_fault)
+        return run.has_failed and not is_repeated(run)
     later = [request for request in run.after_fault if request.operation is operation]
     return operation.response.status >= 500 and not any(request.may_be_unsafe_to_repeat for request in later)
 
 
 class SiteExperiments:
-    """Tries one call site with one whole test. Every method can raise `NotRepeatable`.
+    """Tries one call site with one whole test. Every method can raise `NotRepeatable` or `OutOfTime`.
 
     Args:
         candidate: The call site, and where the test reaches it.
         test: Runs the test.
         housekeeping: As in `Plan`.
         is_known: Returns whether the sweep has confirmed the same bug at another call site.
-        is_deep: Whether the client must also recover from each fault.
+        is_deep: Whether a test that passes despite a fault must also pass the next time.
 
     """
 
@@ -126,6 +144,7 @@ class SiteExperiments:
         self._is_known = is_known
         self._is_deep = is_deep
         self._reset_runs: list[Run] = []
+        self._seen_kinds: set[FindingKind] = set()
 
     @property
     def controls(self) -> list[Run]:
@@ -136,42 +155,43 @@ class SiteExperiments:
         """Lose the request, and then its reply. What a fork has shown needs to appear only once more."""
         self._confirm(self._reset_evidence, seen_in_forks)
 
+    def try_error_responses(self, seen_in_forks: Sequence[Suspect] = ()) -> None:
+        """Respond with 503 and with 429, if the request is HTTP."""
+        if is_http(self._candidate):
+            self._confirm(lambda _control: inject_error_responses(self._inject), seen_in_forks)
+
+    def outage_path(self) -> Hashable | None:
+        """Return a value that call sites share if an outage takes the same path through their code.
+
+        It is None if the project leaves the server alone after a reset, so that an outage would add nothing.
+        """
+        run = self._reset_runs[0] if self._reset_runs else None
+        if run is None or run.faulted is None or run.faulted.is_in_process:
+            return None
+        faulted = run.faulted
+        later = [request for request in (*run.after_fault, *run.connects) if request.site]
+        if not (run.background or any(item.record.time_ns > faulted.record.time_ns for item in later)):
+            return None
+        earlier = faulted.operation.requests[: faulted.operation.requests.index(faulted)]
+        holds_lock = any(request.claimed_key for request in earlier)
+        place = faulted.operation.endpoint if faulted.guards != NO_GUARDS else None
+        return faulted.guards, place, faulted.may_change_data, holds_lock, run.call_of(faulted) is None
+
+    def try_outage(self) -> None:
+        """Take the server down for a short time."""
+        self._confirm(self._outage_evidence)
+
     def try_silence(self) -> None:
         """Leave the connection half-open, and deliver the reply late if the client keeps the connection."""
         self._confirm(self._silence_evidence)
 
-    def try_timeout(self) -> bool:
-        """Find out whether the client has a timeout, and return whether the fault fired."""
-        run = self._inject(FaultKind.HALF_OPEN, awaits_timeout=False)
-        if run.endless_wait:  # This is read from the kernel, and does not depend on the test's outcome.
-            self.outcome.advice[AdviceKind.NO_TIMEOUT] = run
-        return run.faulted is not None
-
-    def try_dead_connections(self) -> bool:
-        """Find out whether the client reuses dead connections, and return whether it had any to reuse."""
-        if self._test.is_single_use:
-            return False
-        runs: list[Run] = []
-        while len(runs) < CONFIRMATIONS:
-            server = self._server_address(self._test.control())
-            run = self._inject(FaultKind.DEAD_CONNECTION, server=server)
-            # A connection that is not replaced afterwards belongs to a fixture, and not to a pool.
-            if not (run.faulted and run.outcome == "failed" and self._test.run_again().has_passed):
-                return run.closed_connections > 0
-            runs.append(run)
-        self.outcome.advice[AdviceKind.DEAD_CONNECTIONS] = runs[0]
-        return True
-
-    def _server_address(self, control: Run) -> str:
-        """A fixture may have started the server on another port than in the reference run."""
-        request = control.first_with(self._candidate.fault_key)
-        return request.record.connection.server if request else self._candidate.site.server.address
-
     def _confirm(self, experiment: Callable[[Run], Evidence], seen_before: Sequence[Suspect] = ()) -> None:
         evidence = experiment(self._test.control(may_be_old=True))
         suspects = self._new(evidence.all_suspects(self._test.controls, self._housekeeping))
+        self.outcome.confirmed += [suspect for suspect in suspects if suspect.is_evident]
         try:
-            suspects = standing = self._new(evidence.checked(self._test, self._housekeeping))
+            checked = evidence.checked(self._test, self._housekeeping)
+            suspects = standing = [suspect for suspect in self._new(checked) if not suspect.is_evident]
             is_repetition = all(any(_agree(suspect, old) for old in seen_before) for suspect in suspects)
             for _ in range(0 if is_repetition else CONFIRMATIONS):
                 repeated = (
@@ -180,14 +200,15 @@ class SiteExperiments:
                     else []
                 )
                 standing = [suspect for suspect in standing if any(_agree(suspect, new) for new in repeated)]
-        except NotRepeatable:  # A bug may have left data behind that now fails the test.
+        except (NotRepeatable, OutOfTime):  # A bug may have left data behind that now fails the test.
             self.outcome.unconfirmed += suspects
             raise
+        self._seen_kinds |= {suspect.kind for suspect in checked}
         self.outcome.confirmed += standing
         self.outcome.unconfirmed += [suspect for suspect in suspects if suspect not in standing]
 
     def _new(self, suspects: list[Suspect]) -> list[Suspect]:
-        return [suspect for suspect in suspects if not self._is_known(suspect)]
+        return [suspect for suspect in unexplained(suspects, self._seen_kinds) if not self._is_known(suspect)]
 
     def _reset_evidence(self, control: Run) -> Evidence:
         if control.first_with(self._candidate.fault_key) is None:
@@ -197,6 +218,10 @@ class SiteExperiments:
             evidence = inject_resets(self._inject, self._check_recovery)
         self._reset_runs = evidence.runs
         return evidence
+
+    def _outage_evidence(self, _control: Run) -> Evidence:
+        run = self._inject(FaultKind.REFUSE)
+        return Evidence([run], self._check_recovery(run)) if run.faulted else Evidence()
 
     def _silence_evidence(self, _control: Run) -> Evidence:
         silent = self._inject(FaultKind.HALF_OPEN)
@@ -212,8 +237,14 @@ class SiteExperiments:
         return evidence
 
     def _check_recovery(self, run: Run) -> list[Suspect]:
-        is_broken = self._is_deep and run.faulted is not None and not self._test.recovers()
-        return [recovery.no_recovery(run)] if is_broken else []
+        """A connection that a fixture has opened is not the project's to replace."""
+        if run.faulted is None:
+            return []
+        is_own_connection = run.faulted.record.connection.scope == BODY_SCOPE
+        if not (self._is_deep or (run.has_failed and is_own_connection)):
+            return []
+        cut_off_from = None if self._is_deep else run.faulted.record.protocol
+        return [] if self._test.recovers(cut_off_from) else [recovery.no_recovery(run)]
 
     def _inject(self, kind: FaultKind, *, server: str | None = None, awaits_timeout: bool = True) -> Run:
         key = self._candidate.fault_key
@@ -229,6 +260,8 @@ def _agree(suspect: Suspect, repeated: Suspect) -> bool:
     """A misdelivered reply is inferred from how the test fails, so it must fail in the same way again."""
     if (suspect.kind, suspect.run.fault) != (repeated.kind, repeated.run.fault):
         return False
+    if suspect.kind is FindingKind.RETRY_STORM:  # One outage can start several.
+        return suspect.cause == repeated.cause
     if suspect.kind is FindingKind.MISDELIVERED_REPLY and not suspect.needs_second_run:
         return suspect.run.failures[:1] == repeated.run.failures[:1]
     return True

@@ -2,7 +2,7 @@
 
 import threading
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
@@ -12,6 +12,8 @@ from cutheal.clock import monotonic
 from cutheal.harness.sweep.call_sites import Project
 from cutheal.harness.sweep.checks.blind_spots import blind_spots
 from cutheal.harness.sweep.checks.suspects import Suspect
+from cutheal.harness.sweep.client_experiments import ClientExperiments
+from cutheal.harness.sweep.errors import OutOfTime
 from cutheal.harness.sweep.experiments import SiteExperiments
 from cutheal.harness.sweep.findings import FindingList, FindingWriter
 from cutheal.harness.sweep.plan import Candidate, Occasion, Plan, PlannedSite
@@ -19,7 +21,6 @@ from cutheal.harness.sweep.progress import show_progress
 from cutheal.harness.sweep.repetition import ForkedOperation, NotRepeatable, RepeatedTest, RunHistory
 from cutheal.harness.sweep.results import (
     Advice,
-    AdviceKind,
     BlindSpot,
     FaultKind,
     OperationResult,
@@ -42,6 +43,12 @@ ENDLESS_WAITS_MAX = 3
 
 FORKED_SITES_MAX = 100
 """How many call sites are tried while one test is paused, before other operations get their turn."""
+
+SITES_SHARE = 0.8
+"""After this part of the time budget, the clients get their turn, and then the remaining call sites."""
+
+GRACE_REAL_S = 5.0
+"""A call site that has been begun within the time budget may exceed it by this much."""
 
 FAILED_PAUSES_MAX = 3
 """A worker that has never forked at a kind of point is not asked again after this many attempts."""
@@ -69,7 +76,6 @@ class FaultPhase:
         self._writer = FindingWriter(project, settings.reproduce)
         self.findings = FindingList(self._writer)
         self._settings = settings
-        self._project = project
         self._pool = pool
         self._plan = plan
         self._chosen = {planned: planned.candidates[0] for planned in sites}
@@ -81,20 +87,30 @@ class FaultPhase:
         self._fork_balance: Counter[bool] = Counter()
         self._unforkable: set[Occasion] = set()
         self._endless_waits: Counter[tuple[str, str]] = Counter()
-        self._deadline = monotonic() + settings.budget_real_s
+        self._outage_paths: set[Hashable] = set()
+        self._tried_clients: set[tuple[str, str]] = set()
+        self._deadline = monotonic()
 
     def run(self, console: Console) -> None:
         """Try the call sites, then the clients, and last the sites that need a new process for each run."""
-        self._share(console, "call sites", list(self.sites), self._take_turn)
-        tried = [planned for planned in self._sites_with(SiteStatus.TRIED) if planned.has_socket]
-        self._share(
-            console,
-            "timeouts and pools",
-            list(dict.fromkeys(planned.client for planned in tried)),
-            self._try_client,
-        )
+        started_at, budget_real_s = monotonic(), self._settings.budget_real_s
+        for worker in self._pool.workers:
+            worker.out_of_time_at = started_at + budget_real_s + GRACE_REAL_S
+        for share in (SITES_SHARE, 1):
+            self._deadline = started_at + share * budget_real_s
+            self._share(console, "call sites", self._sites_with(SiteStatus.OUT_OF_TIME), self._take_turn)
+            self._deadline = started_at + budget_real_s
+            self._share(console, "timeouts and pools", self._untried_clients(), self._try_client)
         unreached = self._sites_with(SiteStatus.NOT_REACHED)
         self._share(console, "call sites that run once per process", unreached, self._try_first_use)
+
+    def untried_clients(self) -> tuple[str, ...]:
+        """Name the clients for which there was no time."""
+        return tuple(f"{library} ({protocol})" for protocol, library in self._untried_clients())
+
+    def _untried_clients(self) -> list[tuple[str, str]]:
+        clients = (planned.client for planned in self._sites_with(SiteStatus.TRIED) if planned.has_socket)
+        return [client for client in dict.fromkeys(clients) if client not in self._tried_clients]
 
     def operations(self) -> tuple[OperationResult, ...]:
         """Return how well each operation has been checked."""
@@ -109,10 +125,11 @@ class FaultPhase:
     def _share(
         self, console: Console, description: str, tasks: list[Task], perform: Callable[[Worker, Task], None]
     ) -> None:
-        with show_progress(console, description, len(tasks)) as advance:
+        with show_progress(console, description, len(tasks), self._pool.activities) as advance:
 
             def perform_and_count(worker: Worker, task: Task) -> None:
-                perform(worker, task)
+                with suppress(OutOfTime):
+                    perform(worker, task)
                 advance()
 
             self._pool.share(tasks, perform_and_count)
@@ -146,6 +163,8 @@ class FaultPhase:
                 self._note_status(site, site.candidates[0], SiteStatus.TRIED, result.faults)
             else:
                 self._try_site(worker, site, result.suspects if result else ())
+        with self._claim_lock:
+            unclaimed |= {site: None for site in claimed if self.sites[site].status is SiteStatus.OUT_OF_TIME}
 
     def _fork_points(self, occasion: Occasion) -> list[int]:
         if self._settings.is_deep or occasion in self._unforkable:  # Recovery shows only in a whole process.
@@ -200,19 +219,29 @@ class FaultPhase:
             outcome = experiments.outcome
             try:
                 experiments.try_resets(suspects)
-                if outcome.faults and self._wants_silence(planned):
+                if outcome.faults:
                     with suppress(NotRepeatable):
-                        experiments.try_silence()
+                        self._try_further_faults(planned, experiments, suspects)
             except NotRepeatable:
                 status = SiteStatus.NOT_REPEATABLE
             if outcome.faults and status is not SiteStatus.NOT_REPEATABLE:
                 status = SiteStatus.TRIED
                 self._note_blind_spots(candidate.occasion, experiments.controls)
         self._endless_waits[planned.client] += outcome.waits_forever
-        self.findings.add(outcome.confirmed, outcome.unconfirmed, candidate.site)
         if status is not SiteStatus.NOT_REPEATABLE or self.sites[planned].status is SiteStatus.OUT_OF_TIME:
             self._note_status(planned, candidate, status, outcome.faults)
         return status is SiteStatus.TRIED
+
+    def _try_further_faults(
+        self, planned: PlannedSite, experiments: SiteExperiments, suspects: Sequence[Suspect]
+    ) -> None:
+        experiments.try_error_responses(suspects)
+        path = experiments.outage_path()
+        if path is not None and (planned.client, path) not in self._outage_paths:
+            experiments.try_outage()
+            self._outage_paths.add((planned.client, path))
+        if self._wants_silence(planned):
+            experiments.try_silence()
 
     def _note_status(
         self, planned: PlannedSite, candidate: Candidate, status: SiteStatus, faults: Sequence[FaultKind]
@@ -231,21 +260,20 @@ class FaultPhase:
         return self._settings.is_deep and has_timeouts and planned.has_socket
 
     def _try_client(self, worker: Worker, client: tuple[str, str]) -> None:
-        """Timeouts and pools are properties of a client, so one call site answers for all.
-
-        These few runs ignore the time budget, because missing advice would read as a clean result.
-        """
+        """Timeouts and pools are properties of a client, so one call site answers for all."""
+        if not self._has_time():
+            return
         tried = [
             planned
             for planned in self._sites_with(SiteStatus.TRIED)
             if planned.client == client and planned.has_socket
         ]
         tried.sort(key=lambda planned: planned.candidates[0])
-        questions = {AdviceKind.NO_TIMEOUT: SiteExperiments.try_timeout}
+        questions = [ClientExperiments.try_timeout]
         # Django checks its connections between requests, but not under test.
         if client[1] != "django" and not tried[0].is_in_process:
-            questions[AdviceKind.DEAD_CONNECTIONS] = SiteExperiments.try_dead_connections
-        for kind, try_question in questions.items():
+            questions += [ClientExperiments.try_dead_connections, ClientExperiments.try_leaks]
+        for try_question in questions:
             untried = tried
             for _ in range(ADVICE_SITES_MAX):
                 if not untried:
@@ -255,9 +283,10 @@ class FaultPhase:
                 with suppress(NotRepeatable), self._experiments(worker, planned, candidate) as trial:
                     if try_question(trial):  # The client of another server may have other settings.
                         untried = [other for other in untried if other.site.server != planned.site.server]
-                    if run := trial.outcome.advice.get(kind):
+                    for kind, run in trial.outcome.advice.items():
                         self.advice.append(self._writer.advice(kind, run, candidate.fault_key, client[1]))
-                        break
+                        untried = []
+        self._tried_clients.add(client)
 
     def _options(self, occasion: Occasion, *, keeps_fixtures: bool) -> RunOptions:
         usual = self._plan.timings[occasion.test]
@@ -271,19 +300,22 @@ class FaultPhase:
     @contextmanager
     def _experiments(
         self, worker: Worker, planned: PlannedSite, candidate: Candidate, *, needs_new_process: bool = False
-    ) -> Iterator[SiteExperiments]:
+    ) -> Iterator[ClientExperiments]:
         occasion, is_deep = candidate.occasion, self._settings.is_deep
         # A fault on a socket may break a connection that belongs to the fixture of a module.
         options = self._options(occasion, keeps_fixtures=planned.is_in_process and not is_deep)
         test = RepeatedTest(
             worker,
-            self._project,
             self.histories[worker],
             occasion,
             options,
             needs_new_process=needs_new_process,
         )
-        with self._pool.exclusively(self._pool.workers[0].tests[occasion.test]):
-            yield SiteExperiments(
-                candidate, test, self._plan.housekeeping, self.findings.is_known, is_deep=is_deep
-            )
+        experiments = ClientExperiments(
+            candidate, test, self._plan.housekeeping, self.findings.is_known, is_deep=is_deep
+        )
+        try:
+            with self._pool.exclusively(self._pool.workers[0].tests[occasion.test]):
+                yield experiments
+        finally:
+            self.findings.add(experiments.outcome.confirmed, experiments.outcome.unconfirmed, candidate.site)

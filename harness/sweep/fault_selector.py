@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 
 from cutheal._compat.sweep_keys import released_site_keys
 from cutheal.harness.sweep.call_sites import project_callers, statement_of
+from cutheal.harness.sweep.interception.records import CONNECT_LABEL
 from cutheal.harness.sweep.results import FaultKind, Frame
 from cutheal.harness.sweep.runs import Run, SentRequest
 
@@ -38,7 +39,8 @@ class FaultSelector:
 
     def matches(self, request: SentRequest) -> bool:
         """Return whether a request meets all conditions other than `occurrence`."""
-        if request.site is None:
+        is_connect = request.record.label == CONNECT_LABEL
+        if request.site is None or is_connect != (self.kind is FaultKind.REFUSE_ONCE):
             return False
         return (
             (self.site_key is None or self._has_key(request))
@@ -54,7 +56,9 @@ class FaultSelector:
 
     def matches_in(self, run: Run) -> list[SentRequest]:
         """Return the requests of a run that match."""
-        return [request for request in run.requests if self.matches(request)]
+        return list(
+            filter(self.matches, run.connects if self.kind is FaultKind.REFUSE_ONCE else run.requests)
+        )
 
 
 def _caller_locations(request: SentRequest) -> set[str]:
@@ -93,7 +97,9 @@ def selector_for_mark(run: Run, kind: FaultKind) -> FaultSelector:
     selector = FaultSelector(
         kind=kind,
         caller_location=f"{callers[0].frame.path}::{_outer_function(callers[0].frame)}" if callers else None,
-        request_label=statement_of(faulted.record.protocol, faulted.record.label),
+        request_label=statement_of(faulted.record.protocol, faulted.record.label)
+        if kind is not FaultKind.REFUSE_ONCE
+        else None,
         app_route=faulted.site.endpoint if is_route_known else None,
     )
     # The label of a Redis transaction changes whenever a command is added to it.

@@ -35,6 +35,17 @@ _SERIOUSNESS = {kind: rank for rank, kind in enumerate(FindingKind)}
 _KEY_KINDS = {FindingKind.DUPLICATE_WRITE: FindingKind.UNSAFE_RETRY}
 """Whether a test notices a duplicate depends on the test. It is the same bug, and keeps the same key."""
 
+_PACING_KINDS = (FindingKind.RETRY_STORM, FindingKind.EARLY_RETRY)
+"""These are bugs of one retry loop, whichever request it repeats."""
+
+_RELEASED_KINDS = (
+    FindingKind.UNSAFE_RETRY,
+    FindingKind.PARTIAL_WRITE,
+    FindingKind.WRONG_STATUS,
+    FindingKind.MISDELIVERED_REPLY,
+    FindingKind.NO_RECOVERY,
+)
+
 _NO_TRANSACTIONS = (
     "no view of this application runs in one transaction; "
     "commit once for each request (Django: ATOMIC_REQUESTS)"
@@ -47,6 +58,10 @@ _OUTCOMES = {
     FaultKind.HALF_OPEN: RequestOutcome.REPLY_WITHHELD,
     FaultKind.LATE_REPLY: RequestOutcome.REPLY_LATE,
     FaultKind.DEAD_CONNECTION: RequestOutcome.REQUEST_LOST,
+    FaultKind.REFUSE: RequestOutcome.REQUEST_LOST,
+    FaultKind.REFUSE_ONCE: RequestOutcome.REFUSED,
+    FaultKind.RESPOND_503: RequestOutcome.ERROR_RESPONSE,
+    FaultKind.RESPOND_429: RequestOutcome.ERROR_RESPONSE,
 }
 
 ReproduceCommand = Callable[[str, Sequence[str]], str]
@@ -178,8 +193,14 @@ def finding_key(suspect: Suspect) -> str:
     """Return a key that two suspects share if they are in one endpoint, and one change fixes both."""
     family, faulted = _family(suspect), suspect.faulted
     is_in_middleware = faulted.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
+    if suspect.subject is not None:
+        return stable_key(family, suspect.subject)
     if family is FindingKind.PARTIAL_WRITE:
-        return stable_key(family, faulted.operation.endpoint)
+        return stable_key(family, faulted.operation.endpoint or _function_of(suspect))
+    if family in _PACING_KINDS:
+        return stable_key(family, faulted.record.protocol, _function_of(suspect))
+    if is_in_middleware and faulted.site and faulted.site.frames:
+        return stable_key(family, faulted.site.frames[0].path, faulted.site.frames[0].function)
     if faulted.operation.number == BODY or is_in_middleware or suspect.needs_second_run:
         return stable_key(family, faulted.place_key)
     return stable_key(family, faulted.operation.endpoint, _function_of(suspect))
@@ -188,7 +209,7 @@ def finding_key(suspect: Suspect) -> str:
 def _earlier_keys(suspect: Suspect) -> set[str]:
     """Release 0.8 had a finding for each call site, where there is now one for the endpoint."""
     family = _family(suspect)
-    if family in (FindingKind.LOST_WRITE, FindingKind.FAILS_OPEN):
+    if family not in _RELEASED_KINDS or suspect.subject is not None:
         return set()
     requests = [suspect.faulted]
     if suspect.faulted.operation.number != BODY:
@@ -211,7 +232,7 @@ def _cause_of(suspect: Suspect, site: CallSite) -> tuple[Frame | None, str, str 
     """Return a finding's cause as a frame, as a name that its other findings share, and in words."""
     family = _family(suspect)
     cause = suspect.cause.frame if suspect.cause else next(iter(site.frames), None)
-    if family in (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY):
+    if family in (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY) and suspect.subject is None:
         # The state of a connection is the business of the client, wherever it is called from.
         cause = _sender(suspect.run) or cause
         return cause, f"{site.server.protocol} {cause.path if cause else ''}", None
@@ -239,6 +260,8 @@ def _mark(suspect: Suspect) -> str:
     arguments += [
         f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in keywords.items() if value
     ]
+    if parameter := parameter_of(suspect.run.test):
+        arguments.append(f"parameter={json.dumps(parameter, ensure_ascii=False)}")
     if selector.occurrence > 1:
         arguments.append(f"occurrence={selector.occurrence}")
     if suspect.ignored_writes:
@@ -246,6 +269,11 @@ def _mark(suspect: Suspect) -> str:
     if suspect.needs_second_run:
         arguments.append("check_recovery=True")
     return f"@pytest.mark.sweep_fault({', '.join(arguments)})"
+
+
+def parameter_of(test: str) -> str:
+    """Return the part of a node ID that is in brackets."""
+    return test.partition("::")[2].partition("[")[2].removesuffix("]")
 
 
 def describe_failure(run: Run, project: Project) -> str | None:
@@ -265,7 +293,11 @@ def requests_around_fault(run: Run, repeat: SentRequest | None = None) -> tuple[
     faulted = run.faulted
     if faulted is None or run.fault is None:
         return ()
-    requests = [request for request in faulted.operation.requests if request.effect > CommandEffect.HANDSHAKE]
+    requests = [
+        request
+        for request in faulted.operation.requests
+        if request.effect > CommandEffect.HANDSHAKE or request is faulted
+    ]
     position = requests.index(faulted)
     shown = requests[max(position - REQUESTS_BEFORE, 0) : position + 1 + REQUESTS_AFTER]
     if repeat is not None and repeat not in shown:
@@ -278,7 +310,9 @@ def requests_around_fault(run: Run, repeat: SentRequest | None = None) -> tuple[
             server=server_of(request.record.protocol, request.record.connection.server),
             label=request.record.label,
             frame=_innermost_own_frame(request),
-            outcome=_OUTCOMES[run.fault] if request is faulted else RequestOutcome.DELIVERED,
+            outcome=_OUTCOMES[run.fault]
+            if request is faulted or request.record.fault
+            else RequestOutcome.DELIVERED,
             is_repeat=request is repeat,
             body=request.record.preview,
         )

@@ -23,6 +23,9 @@ _LENGTH = struct.Struct("!I")
 BODY = 0
 """The number of the operation that is the body of a test. Its web requests are numbered from 1."""
 
+BODY_SCOPE, FIXTURE_SCOPE = "body", "fixtures"
+"""The scopes of what is sent while the body of a test runs, and at other times."""
+
 HIDDEN_SCOPE = "hidden"
 """Starts the scope of what the worker sends for itself. The names of the protocols that it uses follow."""
 
@@ -39,6 +42,7 @@ class WorkerSetup(msgspec.Struct, frozen=True):
         only_files: The files to collect, or none to collect what the command line selects.
         xdist_input: The `workerinput` of pytest-xdist, by which projects choose a database for each worker.
         keeps_bodies: Whether to report the start of each request that is made inside the process.
+        temporary_directory: pytest's `basetemp`, if its parent must be that of the other workers.
 
     """
 
@@ -46,6 +50,7 @@ class WorkerSetup(msgspec.Struct, frozen=True):
     only_files: tuple[str, ...] = ()
     xdist_input: dict[str, str | int] | None = None
     keeps_bodies: bool = False
+    temporary_directory: str | None = None
 
 
 class CollectedTest(msgspec.Struct, frozen=True):
@@ -175,6 +180,42 @@ class TransactionHidden(msgspec.Struct, frozen=True, tag=True):
     has_deferred_hook: bool = False
 
 
+class CallResult(msgspec.Struct, frozen=True, tag=True):
+    """A call from the body of a test into the project has ended.
+
+    Attributes:
+        call_id: The ID of its frame, as in `Request.call_ids`.
+        features: Digests that describe the returned value, or None if it has raised.
+
+    """
+
+    call_id: int
+    time_ns: int
+    features: frozenset[int] | None
+
+
+class SleepMocked(msgspec.Struct, frozen=True, tag=True):
+    """The test has replaced `time.sleep` or `asyncio.sleep`, so the pauses of its code cannot be measured."""
+
+
+class Background(msgspec.Struct, frozen=True, tag=True):
+    """A thread or a task that the project has started, at the end of the body of the test.
+
+    Attributes:
+        entry: The file, the line and the name of the function that it runs.
+        has_ended: Whether it has ended, unless some code has cancelled it or received its exception.
+        has_loop: Whether it is written to do more than one job.
+        exception: The class of the exception that has ended it.
+
+    """
+
+    kind: Literal["thread", "task"]
+    entry: tuple[str, int, str]
+    has_ended: bool
+    has_loop: bool
+    exception: str | None
+
+
 Event = (
     BodyChanged
     | RequestStarted
@@ -184,6 +225,9 @@ Event = (
     | CallStarted
     | CallEnded
     | TransactionHidden
+    | CallResult
+    | SleepMocked
+    | Background
 )
 
 

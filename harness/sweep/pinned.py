@@ -1,16 +1,16 @@
 """Runs one test with one given fault, for `--cutheal-fault` and the `sweep_fault` mark."""
 
+import math
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from cutheal.harness.sweep.call_sites import Project
 from cutheal.harness.sweep.checks import recovery
-from cutheal.harness.sweep.checks.effects import check_operation, depends_on_location
+from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY, Watch
-from cutheal.harness.sweep.repetition import keeps_failing
+from cutheal.harness.sweep.repetition import keeps_failing, repeat_fault
 from cutheal.harness.sweep.results import FaultKind
 from cutheal.harness.sweep.runs import Run
 from cutheal.harness.sweep.worker_process import RunOptions, Worker
@@ -44,7 +44,7 @@ class PinnedOutcome:
         return self.run.faulted is not None or self.run.closed_connections > 0
 
 
-def run_pinned(worker: Worker, project: Project, test: str, pinned: PinnedFault) -> PinnedOutcome:
+def run_pinned(worker: Worker, test: str, pinned: PinnedFault) -> PinnedOutcome:
     """Run a test with its fault, and check the run as a sweep would."""
     selector = pinned.selector
     if selector.kind is FaultKind.DEAD_CONNECTION:  # A first run fills the pool.
@@ -56,14 +56,39 @@ def run_pinned(worker: Worker, project: Project, test: str, pinned: PinnedFault)
         return outcome
     run_again = partial(worker.run, test, None, replace(options, is_reported=False))
     if pinned.checks_recovery and worker.is_running:
-        second_run = run_again()
-        if misdelivered := recovery.misdelivered_reply(run, second_run, [run]):
-            outcome.suspects.append(misdelivered)
-        elif second_run.outcome == "hung" or (second_run.has_failed and keeps_failing(run_again, project)):
-            outcome.suspects.append(recovery.no_recovery(run))
-    if run.faulted.operation.number != BODY or any(request.site for request in run.after_fault):
+        with_fault = partial(worker.run, test, selector, replace(options, is_reported=False))
+        outcome.suspects += filter(None, [_check_recovery(run, with_fault, run_again)])
+    if _needs_controls(run):
         outcome.suspects += _compare_with_controls(worker, run, run_again, pinned)
     return outcome
+
+
+def _check_recovery(run: Run, with_fault: Callable[[], Run], run_again: Callable[[], Run]) -> Suspect | None:
+    """One fault cannot drain a pool, so the quick ones are repeated."""
+    faults = 1
+    if run.fault in (FaultKind.LOSE_REQUEST, FaultKind.REFUSE_ONCE):
+        repeats, last_run = repeat_fault(with_fault, math.inf)
+        faults += len(repeats)
+        if last_run.outcome == "hung" and last_run.faulted is None:
+            return recovery.no_recovery(run, faults)
+    second_run = run_again()
+    if misdelivered := recovery.misdelivered_reply(run, second_run, [run]):
+        return misdelivered
+    is_broken = second_run.outcome == "hung" or (second_run.has_failed and keeps_failing(run_again, None))
+    return recovery.no_recovery(run, faults) if is_broken else None
+
+
+def _needs_controls(run: Run) -> bool:
+    """If the first write of a call raises and the project then does nothing, no check can find anything."""
+    faulted = run.faulted
+    assert faulted is not None
+    if faulted.operation.number != BODY or run.background or any(request.site for request in run.after_fault):
+        return True
+    call = run.call_of(faulted)
+    has_written = any(
+        request.site and request.may_change_data for request in run.requests if request is not faulted
+    )
+    return has_written or len(run.connects) > 1 or (call is not None and call.features is not None)
 
 
 def _run_with_fault(worker: Worker, test: str, selector: FaultSelector) -> tuple[Run, RunOptions]:
@@ -91,7 +116,7 @@ def _compare_with_controls(
     if not pinned.selector.matches_in(control):  # The fault has broken this process.
         worker.stop()
         control = run_again()
-    suspects = check_operation(run, [control], pinned.ignored_writes)
-    if suspects or depends_on_location(run, [control]):
-        return check_operation(run, [control, run_again()], pinned.ignored_writes)
+    suspects = check_run(run, [control], pinned.ignored_writes)
+    if suspects or needs_second_control(run, [control]):
+        return check_run(run, [control, run_again()], pinned.ignored_writes)
     return suspects

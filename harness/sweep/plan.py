@@ -28,6 +28,7 @@ EXCLUSION_REASONS = {
     "crashed": "crashes pytest without a fault",
     "not collected": "has a different ID in each process",
     "uses cutheal": "uses cutheal's own fixtures",
+    "no body": "is run by a class in which cutheal cannot tell the test from its setup",
 }
 
 
@@ -121,8 +122,9 @@ class Plan:
         """Add the run of one test."""
         self.tests += 1
         self.requests_outside_body += run.requests_outside_body
-        if run.outcome in EXCLUSION_REASONS:
-            self.excluded.append(ExcludedTest(run.test, EXCLUSION_REASONS[run.outcome]))
+        is_unseen = run.has_passed and not run.has_body and run.requests_outside_body
+        if reason := EXCLUSION_REASONS.get("no body" if is_unseen else run.outcome):
+            self.excluded.append(ExcludedTest(run.test, reason))
         if not run.has_passed:
             self.requests_of_unusable_tests += len(run.requests)
             return

@@ -7,24 +7,23 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from cutheal.clock import monotonic, monotonic_ns
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.protocols.commands import OPAQUE_PROTOCOLS, WireProtocol
 from cutheal.harness.protocols.exchange import Exchange
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Owner, Project
 from cutheal.harness.sweep.connection_faults import ConnectionFaults
 from cutheal.harness.sweep.effects.key_value_stores import KeyWatch, RedisCommands
 from cutheal.harness.sweep.fault_selector import FaultSelector
+from cutheal.harness.sweep.injection import Injection
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request, RequestFault
 from cutheal.harness.sweep.messages import BODY, Phase
-from cutheal.harness.sweep.results import RESETS, FaultKind
-from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, FaultKind
+from cutheal.harness.sweep.runs import KeyState, Operation, Run, SentRequest
 from cutheal.harness.sweep.site_finder import SiteFinder
 
 AWAITED_REQUESTS_MAX = 20
 """How far back to look for the request that a server inside the worker is responding to."""
-
-_OPAQUE_PROTOCOLS = (WireProtocol.TLS, WireProtocol.UNKNOWN)
 
 
 @dataclass(frozen=True)
@@ -45,6 +44,7 @@ class Recorder:
     ) -> None:
         self.run = Run(test, selector.kind if selector else None)
         self.connection_faults = ConnectionFaults(self.run, selector, recording.interceptor)
+        self._injection = Injection(self.run, selector, recording.interceptor)
         self._selector = selector
         self._watch = watch
         self._recording = recording
@@ -55,15 +55,15 @@ class Recorder:
         self._web_request: Operation | None = None
         self._key_watches: dict[Operation, KeyWatch] = {}
         self._test_statement: object = None
+        self._call_id = 0
         self._calls: dict[int, Request] = {}
         self._call_connections: dict[tuple[WireProtocol, str], ConnectionRecord] = {}
         self._call_connection_ids = count(-1, -1)
-        self._matches = 0
         self._is_armed = (selector or watch) is not None and self.run.fault is not FaultKind.DEAD_CONNECTION
         recording.sites.start_run()
         self._interceptor.take_requests()  # Background threads may have sent some since the last run.
         if self._is_armed:
-            self._interceptor.arm(self._choose_fault)
+            self._interceptor.arm(self._choose_fault, self._refuses)
 
     def handle(self, events: Sequence[messages.Event]) -> messages.Proceed:
         """Note the events of the worker, which is waiting for our response to the last."""
@@ -105,7 +105,7 @@ class Recorder:
     def _apply(self, event: messages.Event, *, is_last: bool) -> messages.Proceed:
         match event:
             case messages.BodyChanged(is_running=True):
-                self._body_started_at = monotonic()
+                self._body_started_at, self.run.has_body = monotonic(), True
                 self._start_watch(self.run.operations[BODY])
             case messages.BodyChanged():
                 self._end_body()
@@ -116,16 +116,30 @@ class Recorder:
             case messages.CallEnded():
                 if (record := self._calls.pop(event.call, None)) is not None:
                     record.reply = event.reply
+            case messages.PhaseChanged() | messages.RequestFinished():
+                self._advance_request(event)
+            case _:
+                self._note(event)
+        return messages.Proceed()
+
+    def _note(self, event: messages.Event) -> None:
+        run = self.run
+        match event:
             case messages.TablesRead():
-                operation = self.run.operations[event.operation]
+                operation = run.operations[event.operation]
                 operation.stored[operation.phase].update(dict(event.changes))
                 operation.problems.update(event.problems)
             case messages.TransactionHidden():
-                self.run.has_hidden_transaction = True
-                self.run.has_deferred_hook |= event.has_deferred_hook
-            case messages.PhaseChanged() | messages.RequestFinished():
-                self._advance_request(event)
-        return messages.Proceed()
+                run.has_hidden_transaction = True
+                run.has_deferred_hook |= event.has_deferred_hook
+            case messages.CallResult():
+                run.call_results[event.call_id] = event
+            case messages.Background():
+                run.background.append(event)
+            case messages.SleepMocked():
+                run.has_mocked_sleep = True
+            case _:
+                raise AssertionError(event)
 
     # ---- operations ----
 
@@ -143,8 +157,7 @@ class Recorder:
         if (operation := self._web_request) is None:
             return
         if isinstance(event, messages.RequestFinished):
-            self._read_keys(operation)
-            self._key_watches.pop(operation, None)
+            self._end_watch(operation)
             operation.response, self._web_request = event.response, None
             return
         if event.phase is Phase.BEFORE_VIEW:  # What came before the framework was middleware too.
@@ -160,24 +173,35 @@ class Recorder:
     def _end_body(self) -> None:
         if self._body_started_at is not None:
             self.run.body_real_s += monotonic() - self._body_started_at
-            self._read_keys(self.run.operations[BODY])
+            self._end_watch(self.run.operations[BODY])
         self._body_started_at, self._web_request, self._key_watches = None, None, {}
 
     def _start_watch(self, operation: Operation) -> None:
         if self._watch is not None and self._watch.covers(operation.number):
             self._key_watches[operation] = KeyWatch()
 
+    def _end_watch(self, operation: Operation) -> None:
+        self._read_keys(operation)
+        if (watch := self._key_watches.pop(operation, None)) is None:
+            return
+        for request in operation.requests:
+            if request.site and (value := watch.claimed_value(request.record)):
+                lasting = KeyState.EXPIRING if value.expires else KeyState.PERMANENT
+                request.claimed_key = KeyState.GONE if value.type == "none" else lasting
+
     def _read_keys(self, operation: Operation) -> None:
         if (watch := self._key_watches.get(operation)) is not None:
-            operation.stored[operation.phase] += watch.take_changes()
+            changes = watch.take_changes()
+            operation.stored[operation.phase] += changes
+            operation.key_changes[self._call_id] += changes
             operation.problems |= watch.problems
 
     def _watch_keys(self, request: SentRequest) -> None:
-        """A body is read after each of the test's statements, because a later one may consume a duplicate."""
+        """A body is read after each of the test's calls, because a later one may consume a duplicate."""
         statement = [location for location in request.stack if location.owner is Owner.TESTS]
-        if statement and statement != self._test_statement:
-            self._test_statement = statement
+        if statement and (statement, request.call_id) != (self._test_statement, self._call_id):
             self._read_keys(self.run.operations[BODY])
+            self._test_statement, self._call_id = statement, request.call_id
         for watch in self._key_watches.values():
             watch.note(request.record, request.effect)
 
@@ -199,15 +223,30 @@ class Recorder:
             if request is None:
                 return None
             self._watch_keys(request)
-            return RequestFault(self.run.fault) if self.run.fault and self._gets_fault(request) else None
+            fault = self._injection.fault_for(request)
+            return RequestFault(fault) if fault else None
+
+    def _refuses(self, record: Request) -> bool:
+        with self._lock:
+            if record.scope != messages.BODY_SCOPE or not self.is_in_body:
+                return False
+            attempt = self._describe(record)
+            if attempt.site is None:
+                return False
+            if self._injection.refuses(attempt):
+                record.fault, record.is_delivered = RequestFault.LOSE_REQUEST, False
+            self.run.connects.append(attempt)
+            if attempt is self.run.faulted:
+                self._append(attempt)
+            return not record.is_delivered
 
     def _add_call(self, call: messages.CallStarted, *, can_fault: bool) -> FaultKind | None:
         record = self._calls[call.call] = self._record_of(call)
         request = self._add(record, call)
-        fault = self.run.fault
-        if request is None or not can_fault or fault not in RESETS or not self._gets_fault(request):
+        if request is None or not can_fault or self.run.fault not in IN_PROCESS_FAULTS:
             return None
-        record.fault, record.is_delivered = RequestFault(fault), fault is not FaultKind.LOSE_REQUEST
+        if fault := self._injection.fault_for(request):
+            record.fault, record.is_delivered = RequestFault(fault), fault is FaultKind.LOSE_REPLY
         return fault
 
     def _record_of(self, call: messages.CallStarted) -> Request:
@@ -235,37 +274,33 @@ class Recorder:
             preview=call.preview,
         )
 
-    def _gets_fault(self, request: SentRequest) -> bool:
-        if self._selector is None or self.run.faulted or not self._selector.matches(request):
-            return False
-        self._matches += 1
-        if self._matches >= self._selector.occurrence:
-            self.run.faulted = request
-        return self.run.faulted is request
-
     def _add(self, record: Request, call: messages.CallStarted | None = None) -> SentRequest | None:
         if _is_hidden(record):
             return None
-        if self._body_started_at is None:
+        if self._body_started_at is None or record.scope == messages.FIXTURE_SCOPE:
             self.run.requests_outside_body += 1
             return None
+        request = self._describe(record)
+        if call is not None:
+            request.is_in_process, request.has_socket = True, call.has_socket
+            request.is_forkable = call.is_forkable
+        self._append(request)
+        return request
+
+    def _describe(self, record: Request) -> SentRequest:
+        """A program that is not Python acts for the code that has started it."""
         recording = self._recording
         operation = self._web_request or self.run.operations[BODY]
-        stack = recording.project.locate_stack(record.stack)
-        request = SentRequest(
-            record, recording.redis_commands.effect_of(record), stack, operation, operation.phase
-        )
-        if call is not None:
-            request.is_in_process, request.has_socket, request.is_forkable = (
-                True,
-                call.has_socket,
-                call.is_forkable,
-            )
+        stack = recording.project.locate_stack(record.stack or record.connection.started_by)
+        effect = recording.redis_commands.effect_of(record)
+        request = SentRequest(record, effect, stack, operation, operation.phase)
         recording.sites.assign(request)
+        return request
+
+    def _append(self, request: SentRequest) -> None:
         self.run.requests.append(request)
         if self._web_request is not None:
             self._web_request.requests.append(request)
-        return request
 
 
 def _awaits_server(request: SentRequest) -> bool:
@@ -278,5 +313,5 @@ def _awaits_server(request: SentRequest) -> bool:
 def _is_hidden(record: Request) -> bool:
     """Return whether the worker has sent a request for itself, or has reported it as a call already."""
     marker, *protocols = record.scope.split(" ")
-    is_its_protocol = record.protocol in protocols or record.protocol in _OPAQUE_PROTOCOLS
+    is_its_protocol = record.protocol in protocols or record.protocol in OPAQUE_PROTOCOLS
     return marker == messages.HIDDEN_SCOPE and is_its_protocol

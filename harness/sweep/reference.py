@@ -25,7 +25,8 @@ def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Pl
         SweepInconclusive: pytest could not collect the tests, or selected none.
 
     """
-    pool.on_each(Worker.start)
+    with show_progress(console, "workers", len(pool.workers), pool.activities):
+        pool.on_each(Worker.start)
     tests = list(pool.workers[0].tests.values())
     if not tests:
         raise SweepInconclusive("pytest selected no tests")
@@ -34,7 +35,7 @@ def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Pl
         if test.uses_cutheal:
             plan.add(Run(test.node_id, outcome="uses cutheal"))
     usable = [test for test in tests if not test.uses_cutheal]
-    with show_progress(console, "reference run", len(usable)) as advance:
+    with show_progress(console, "reference run", len(usable), pool.activities) as advance:
 
         def run_batch(worker: Worker, batch: list[CollectedTest]) -> None:
             for test, next_test in zip_longest(batch, batch[1:]):

@@ -2,10 +2,12 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 
+from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.processes import waiting
-from cutheal.harness.sweep.call_sites import Owner, Project
+from cutheal.harness.protocols.commands import WireProtocol
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.plan import Occasion
 from cutheal.harness.sweep.runs import Run
@@ -15,6 +17,11 @@ RECOVERY_REAL_S = 3.0
 """How long a client may take to recover, for example because its pool backs off before it reconnects."""
 
 RECOVERY_POLL_REAL_S = 1.0
+
+REPEATED_FAULTS_MAX = 16
+"""How many faults in a row are used to drain a pool. SQLAlchemy's has 15 connections by default."""
+
+REPEATED_FAULTS_REAL_S = 2.0
 
 CONTROLS_KEPT = 2
 """Two controls show what varies by itself. Older ones may have begun with other data."""
@@ -53,7 +60,6 @@ class RepeatedTest:
     def __init__(
         self,
         worker: Worker,
-        project: Project,
         history: RunHistory,
         occasion: Occasion,
         options: RunOptions,
@@ -61,7 +67,6 @@ class RepeatedTest:
         needs_new_process: bool,
     ) -> None:
         self._worker = worker
-        self._project = project
         self._history = history
         self._occasion = occasion
         self._options = options
@@ -123,7 +128,7 @@ class RepeatedTest:
             history.not_repeatable.add(self._test)
             self._worker.stop()
             raise NotRepeatable
-        history.controls, history.is_clean = [*history.controls, run][-CONTROLS_KEPT:], True
+        self._keep_control(run)
 
     def _control_in_new_process(self) -> Run:
         """Tell a process that an earlier fault has broken from a test that cannot run twice."""
@@ -144,17 +149,40 @@ class RepeatedTest:
         return self._run(selector)
 
     def run_again(self) -> Run:
-        """Run the test without a fault in the state that the last run has left."""
-        return self._run(None)
+        """Run the test without a fault in the state that the last run has left. A pass is a control."""
+        run = self._run(None)
+        if run.has_passed:
+            self._keep_control(run)
+        return run
 
-    def recovers(self) -> bool:
-        """Return False if the project's code keeps failing after the last fault, but not in a new process."""
+    def recovers(self, cut_off_from: WireProtocol | None) -> bool:
+        """Return False if the client stays broken after the last fault, but works in a new process.
+
+        `is_broken` describes the argument.
+        """
         if self.is_single_use or not self._worker.is_running:
             return True
-        if not keeps_failing(self.run_again, self._project):
-            return True
+        return not (keeps_failing(self.run_again, cut_off_from) and self._passes_in_new_process())
+
+    def repeat_fault(self, selector: FaultSelector) -> tuple[list[Run], bool]:
+        """Inject a fault into run after run. Return these runs, and whether the client recovers."""
+        runs, last_run = repeat_fault(partial(self._run, selector), monotonic() + REPEATED_FAULTS_REAL_S)
+        if not runs or runs[0].faulted is None:
+            return [], True
+        protocol = runs[0].faulted.record.protocol
+        if (
+            last_run.outcome == "hung" and last_run.faulted is None
+        ):  # The process is gone, so it cannot recover.
+            return runs, not (is_broken(last_run, protocol) and self._passes_in_new_process())
+        return runs, self.recovers(protocol)
+
+    def _passes_in_new_process(self) -> bool:
         self._worker.stop()
-        return not self._run(None).has_passed
+        return self.run_again().has_passed
+
+    def _keep_control(self, run: Run) -> None:
+        history = self._history
+        history.controls, history.is_clean = [*history.controls, run][-CONTROLS_KEPT:], True
 
     def _run(self, selector: FaultSelector | None) -> Run:
         history, worker = self._history, self._worker
@@ -199,25 +227,45 @@ class ForkedOperation:
         return self._run_in_fork(selector)
 
 
-def keeps_failing(run_again: Callable[[], Run], project: Project) -> bool:
+def repeat_fault(run_with_fault: Callable[[], Run], deadline: float) -> tuple[list[Run], Run]:
+    """Repeat a run while its fault fires. Return the runs in which it did, and the last run."""
+    runs = []
+    while (run := run_with_fault()).faulted is not None:
+        runs.append(run)
+        if (
+            len(runs) == REPEATED_FAULTS_MAX
+            or run.outcome not in ("passed", "failed")
+            or monotonic() > deadline
+        ):
+            break
+    return runs, run
+
+
+def keeps_failing(run_again: Callable[[], Run], cut_off_from: WireProtocol | None) -> bool:
     """Repeat a test without a fault, and return whether its client is still broken after a few seconds."""
     try:
         last_run = waiting.wait_for(
             "the client to recover",
             run_again,
-            lambda run: run.outcome == "hung" or not _fails_in_project(run, project),
+            lambda run: run.outcome == "hung" or not is_broken(run, cut_off_from),
             RECOVERY_REAL_S,
             RECOVERY_POLL_REAL_S,
             describe=lambda run: run.outcome,
         )
     except waiting.WaitTimeout:
         return True
-    return last_run.outcome == "hung"
+    return is_broken(last_run, cut_off_from)
 
 
-def _fails_in_project(run: Run, project: Project) -> bool:
-    """A failed assertion of the test does not count, because it may only mean leftover data."""
-    if run.outcome != "failed" or not run.failures:
+def is_broken(run: Run, cut_off_from: WireProtocol | None) -> bool:
+    """Return whether a run hangs or fails in the project. A failed assertion may only mean leftover data.
+
+    So may an error of the project. With `cut_off_from`, the project must also get no reply in that protocol.
+    """
+    if not (run.outcome == "hung" or run.has_failed_in_project):
         return False
-    owners = [project.locate(path, line, "").owner for path, line in run.failures[0].traceback]
-    return Owner.PROJECT in owners and owners[0] is not Owner.TESTS
+    if cut_off_from is None:
+        return True
+    replies = (request.record for request in run.requests if request.site and request.record.reply)
+    has_reply = any(record.protocol is cut_off_from for record in replies)
+    return not (has_reply or (run.requests_outside_body and not run.has_body))

@@ -21,9 +21,19 @@ class FaultKind(StrEnum):
     """The reply arrives only after the client has stopped waiting for it."""
     DEAD_CONNECTION = "dead_connection"
     """The server has closed the pooled connections while they were idle."""
+    REFUSE = "refuse"
+    """A short outage begins: the project's connections to the server are reset, and new ones are refused."""
+    REFUSE_ONCE = "refuse_once"
+    """One attempt to connect is refused."""
+    RESPOND_503 = "respond_503"
+    """The request and its repeats get Service Unavailable for a short time, and never reach the server."""
+    RESPOND_429 = "respond_429"
+    """Likewise, but they get Too Many Requests, with a `Retry-After` header."""
 
 
 RESETS = (FaultKind.LOSE_REQUEST, FaultKind.LOSE_REPLY)
+ERROR_STATUSES = (FaultKind.RESPOND_503, FaultKind.RESPOND_429)
+IN_PROCESS_FAULTS = (*RESETS, *ERROR_STATUSES)
 """The faults that can also be injected inside the process."""
 
 
@@ -31,9 +41,13 @@ class FindingKind(StrEnum):
     """The kinds of bugs that a sweep reports, most serious first."""
 
     LOST_WRITE = "lost_write"
-    """An endpoint reported success, and did less than it does without the fault."""
+    """An endpoint or a call reported success, and did less than it does without the fault."""
     UNSAFE_RETRY = "unsafe_retry"
     DUPLICATE_WRITE = "duplicate_write"
+    ALTERED_RETRY = "altered_retry"
+    """A retry sent less than the request that it repeats."""
+    ERROR_AS_SUCCESS = "error_as_success"
+    """A call returned the body of an error response as its result."""
     FAILS_OPEN = "fails_open"
     """An endpoint accepted a request that it refuses without the fault."""
     PARTIAL_WRITE = "partial_write"
@@ -42,7 +56,11 @@ class FindingKind(StrEnum):
     MISDELIVERED_REPLY = "misdelivered_reply"
     """A late reply reached the wrong caller. Only a deep sweep looks for this."""
     NO_RECOVERY = "no_recovery"
-    """The client keeps failing after the fault has ended. Only a deep sweep looks for this."""
+    """After the fault, the client keeps failing, a thread or a task is gone, or a lock is still held."""
+    RETRY_STORM = "retry_storm"
+    """The client tried to connect again and again during an outage, without a pause."""
+    EARLY_RETRY = "early_retry"
+    """The client repeated a request sooner than `Retry-After` allowed."""
 
     @property
     def heading(self) -> str:
@@ -81,6 +99,8 @@ class RequestOutcome(StrEnum):
     REPLY_LOST = "reply_lost"
     REPLY_WITHHELD = "reply_withheld"
     REPLY_LATE = "reply_late"
+    REFUSED = "refused"
+    ERROR_RESPONSE = "error_response"
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -316,6 +336,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
         groups: The confirmed findings by cause, most serious first.
         advice: At most one of each kind for each client.
         unconfirmed: Suspected findings that did not appear again. They are not counted as findings.
+        untried_clients: The clients whose timeouts and pools were not tried, because the time ran out.
         fault_runs: How many runs had a fault, confirmations included.
         control_runs: How many fault-free runs followed the reference run.
         reference_real_s: The wall-clock duration of the reference run.
@@ -334,6 +355,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     groups: tuple[FindingGroup, ...] = ()
     advice: tuple[Advice, ...] = ()
     unconfirmed: tuple[Finding, ...] = ()
+    untried_clients: tuple[str, ...] = ()
     fault_runs: int = 0
     control_runs: int = 0
     reference_real_s: float = 0.0
@@ -347,7 +369,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_complete(self) -> bool:
         """Whether every test could be used, every call site was tried, and every check could look."""
-        has_gaps = self.is_interrupted or self.excluded_tests or self.unconfirmed
+        has_gaps = self.is_interrupted or self.excluded_tests or self.unconfirmed or self.untried_clients
         has_untried_sites = len(self.sites_with(SiteStatus.TRIED)) < len(self.sites)
         return not (has_gaps or has_untried_sites) and all(
             operation.is_complete for operation in self.operations

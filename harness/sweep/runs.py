@@ -3,14 +3,16 @@
 from collections import Counter, defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import cached_property
+from itertools import chain
 from typing import Literal
 
 from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.call_sites import Location
+from cutheal.harness.sweep.call_sites import Location, Owner
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.interception.records import Request
-from cutheal.harness.sweep.messages import BODY, Failure, Outcome, Phase, Response
+from cutheal.harness.sweep.messages import BODY, Background, CallResult, Failure, Outcome, Phase, Response
 from cutheal.harness.sweep.results import CallSite, FaultKind
 
 SAFE_METHODS = ("GET ", "HEAD ", "OPTIONS ")
@@ -30,6 +32,7 @@ class Operation:
         requests: What it has sent to servers. Those of a body include those of its web requests.
         stored: For a watched operation, what each phase has changed on the servers that can be read.
         problems: Why some of them could not be read.
+        key_changes: The part of `stored` that is in Redis or memcached, by `SentRequest.call_id`.
 
     """
 
@@ -41,6 +44,7 @@ class Operation:
     requests: list["SentRequest"] = field(default_factory=list)
     stored: dict[Phase, Effect] = field(default_factory=lambda: defaultdict(Counter))
     problems: set[str] = field(default_factory=set)
+    key_changes: dict[int, Effect] = field(default_factory=lambda: defaultdict(Counter))
 
     @property
     def has_safe_method(self) -> bool:
@@ -57,7 +61,7 @@ class Operation:
         seen = set()
         for request in self.writes(phases):
             record = request.record
-            if not record.is_delivered or (record.reply and record.reply.is_error):
+            if not request.is_accepted:
                 continue
             for command in record.commands:
                 identity = _identity_of_message(record.protocol, command)
@@ -81,6 +85,14 @@ def _identity_of_message(protocol: WireProtocol, command: Command) -> object:
     return command.digest if command.verb in ("PUT", "DELETE") else object()
 
 
+class KeyState(Enum):
+    """What has become of a key by the end of an operation."""
+
+    GONE = auto()
+    EXPIRING = auto()
+    PERMANENT = auto()
+
+
 @dataclass(eq=False)
 class SentRequest:
     """A request that was sent while the body of a test ran.
@@ -96,6 +108,9 @@ class SentRequest:
         site: Its call site, or None for a handshake and for a request of the test itself.
         place_key: Identifies the code that sent it, whichever operation has called that.
         fault_key: The start of the ID of a fault at this site in this operation of the test.
+        guards: Identifies the project's `try` and `with` blocks that its error would pass.
+        is_skipped: Whether it is in a protocol that cannot be read, and too many before it look the same.
+        claimed_key: If it has set a Redis key that did not exist, as a lock does, the state of that key.
 
     """
 
@@ -110,6 +125,30 @@ class SentRequest:
     site: CallSite | None = None
     place_key: str | None = None
     fault_key: str | None = None
+    guards: str = ""
+    is_skipped: bool = False
+    claimed_key: KeyState | None = None
+
+    @cached_property
+    def call_id(self) -> int:
+        """Identifies the test's call into the project that has sent it, or is 0 if that is not known."""
+        outermost = 0
+        for location, call_id in zip(self.stack, self.record.call_ids, strict=False):
+            if location.owner is Owner.TESTS:
+                return outermost
+            outermost = call_id if location.owner is Owner.PROJECT else outermost
+        return 0
+
+    def may_be_repeated_by(self, other: "SentRequest") -> bool:
+        """Return whether another request of the project has the same label or comes from the same place."""
+        return other.site is not None and (
+            other.record.label == self.record.label or other.place_key == self.place_key
+        )
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether the server has received it, and has not rejected it."""
+        return self.record.is_delivered and not (self.record.reply and self.record.reply.is_error)
 
     @property
     def is_commit(self) -> bool:
@@ -135,6 +174,16 @@ class SentRequest:
         return self.may_change_data or bool(self.called_functions)
 
 
+@dataclass(frozen=True)
+class Call:
+    """A call from the body of a test into the project. `CallResult` describes `features`."""
+
+    run: "Run"
+    features: frozenset[int] | None
+    requests: list[SentRequest]
+    key_changes: Effect
+
+
 @dataclass(eq=False)
 class Run:
     """One run of a test.
@@ -142,7 +191,13 @@ class Run:
     Attributes:
         outcome: As in `RunFinished`, or `hung` or `crashed`.
         operations: The operations by number.
-        faulted: The request that got the fault, or None if the fault never fired.
+        faulted: The request that got the fault first, or None if the fault never fired.
+        connects: The project's attempts to connect, if the run had a fault or a watch.
+        call_results: How the calls into the project have ended, if the body was watched.
+        background: The project's threads and tasks, if the run had a watch.
+        has_body: Whether the worker has seen the body of the test begin.
+        has_mocked_sleep: As in `SleepMocked`.
+        has_failed_in_project: Whether the test has failed with an error that came through the project.
         endless_wait: How the client waited on a silent connection, if it showed no sign of a timeout.
         kept_silent_connection: Whether the client stopped waiting on it, but did not close it.
         closed_connections: How many idle connections `DEAD_CONNECTION` has closed.
@@ -160,6 +215,12 @@ class Run:
     operations: dict[int, Operation] = field(default_factory=lambda: {BODY: Operation()})
     requests_outside_body: int = 0
     faulted: SentRequest | None = None
+    connects: list[SentRequest] = field(default_factory=list)
+    call_results: dict[int, CallResult] = field(default_factory=dict)
+    background: list[Background] = field(default_factory=list)
+    has_body: bool = False
+    has_mocked_sleep: bool = False
+    has_failed_in_project: bool = False
     endless_wait: str | None = None
     kept_silent_connection: bool = False
     closed_connections: int = 0
@@ -191,7 +252,16 @@ class Run:
 
     def first_with(self, fault_key: str) -> SentRequest | None:
         """Return the request that a fault would hit, or None if the run did not reach its call site."""
-        return next((request for request in self.requests if request.fault_key == fault_key), None)
+        requests = chain(self.requests, self.connects)
+        return next((request for request in requests if request.fault_key == fault_key), None)
+
+    def call_of(self, request: SentRequest) -> Call | None:
+        """Return the call that has waited for a request. One that is sent in the background has none."""
+        result = self.call_results.get(request.call_id)
+        if result is None or result.time_ns < request.record.time_ns or request.operation.number != BODY:
+            return None
+        requests = [other for other in self.requests if other.call_id == request.call_id]
+        return Call(self, result.features, requests, self.operations[BODY].key_changes[request.call_id])
 
     def counterpart(self, operation: Operation) -> Operation | None:
         """Return this run's version of an operation in another run of the same test."""

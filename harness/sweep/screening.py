@@ -10,7 +10,13 @@ from functools import partial
 from cutheal.harness.sweep.checks.responses import reports_success
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.effects.comparison import compare
-from cutheal.harness.sweep.experiments import Evidence, inject_resets
+from cutheal.harness.sweep.experiments import (
+    Evidence,
+    inject_error_responses,
+    inject_resets,
+    is_http,
+    unexplained,
+)
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY
 from cutheal.harness.sweep.plan import Occasion, PlannedSite
@@ -48,12 +54,16 @@ def screen(
         key = planned.candidates[0].fault_key
         if first_control.first_with(key) is None or not has_time():
             continue
-        evidence = inject_resets(partial(_inject, forks, key), lambda _run: [])
-        is_contained = all(request.is_forkable for run in evidence.runs for request in run.requests)
-        if evidence.runs and is_contained:
-            faults = tuple(run.fault for run in evidence.runs if run.fault and run.faulted)
-            suspects = evidence.checked(forks, housekeeping)
-            screened[planned] = Screened(faults, suspects, _needs_assertions(evidence, first_control))
+        inject = partial(_inject, forks, key)
+        resets = inject_resets(inject, lambda _run: [])
+        responses = inject_error_responses(inject) if is_http(planned.candidates[0]) else Evidence()
+        runs = resets.runs + responses.runs
+        if resets.runs and all(request.is_forkable for run in runs for request in run.requests):
+            faults = tuple(run.fault for run in runs if run.fault and run.faulted)
+            suspects = resets.checked(forks, housekeeping)
+            kinds = {suspect.kind for suspect in suspects}
+            suspects += unexplained(responses.checked(forks, housekeeping), kinds)
+            screened[planned] = Screened(faults, suspects, _needs_assertions(resets, first_control))
     forks.add_control()
     return screened if _is_same(first_control, forks.controls[-1], occasion.number) else {}
 

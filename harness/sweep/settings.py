@@ -16,6 +16,7 @@ class SweepSettings:
         workers: The value of `-n`. With 0, one worker runs and does not pose as an xdist worker.
         distribution: The value of `--dist`.
         budget_real_s: No call site is begun this long after the reference run.
+        temporary_directory: The value of `--basetemp`.
         only: Selects the call sites whose description contains any of these texts.
 
     """
@@ -28,3 +29,4 @@ class SweepSettings:
     is_deep: bool = False
     budget_real_s: float = 600.0
     only: tuple[str, ...] = ()
+    temporary_directory: Path | None = None

@@ -2,15 +2,20 @@
 
 The same line of a shared helper can be handled well by one endpoint and badly by another, so a site in a view
 belongs to its endpoint. To make up for that, SQL reads whose errors take the same path are one site.
+
+One call in a protocol that cannot be read may be several round trips, or one thread may send for all callers.
+Each of its first few round trips is therefore a site of its own.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+from itertools import takewhile
 
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.protocols.commands import OPAQUE_PROTOCOLS, SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import (
     SITE_KEY_LENGTH,
     Location,
+    Owner,
     call_site,
     is_preparation,
     is_sent_by_test,
@@ -19,9 +24,16 @@ from cutheal.harness.sweep.call_sites import (
     stable_key,
 )
 from cutheal.harness.sweep.error_handlers import guards_at
+from cutheal.harness.sweep.interception.records import CONNECT_LABEL
 from cutheal.harness.sweep.messages import BODY, Phase
 from cutheal.harness.sweep.results import CallSite
 from cutheal.harness.sweep.runs import Operation, SentRequest
+
+NO_GUARDS = stable_key()
+"""`SentRequest.guards`, if the project has none."""
+
+OPAQUE_TURNS_MAX = 8
+"""How many requests that look the same get a site each."""
 
 
 @dataclass(frozen=True)
@@ -31,6 +43,7 @@ class _Origin:
     Attributes:
         callers: Identifies all of the project's frames.
         guards: Identifies the `try` and `with` blocks around them.
+        senders: Identifies the functions inside of the innermost one.
 
     """
 
@@ -38,6 +51,7 @@ class _Origin:
     callers: str
     guards: str
     entry_point: str
+    senders: str
 
 
 @dataclass
@@ -46,6 +60,7 @@ class _Progress:
 
     writes: set[str] = field(default_factory=set)
     has_uncommitted_write: bool = False
+    turns: Counter[tuple[object, ...]] = field(default_factory=Counter)
 
 
 class SiteFinder:
@@ -69,10 +84,14 @@ class SiteFinder:
         if (origin := self._origins[key]) is None:
             return
         base = origin.site
-        parts = self._identity(request, origin)
-        site_key = stable_key(base.server.protocol, *parts, length=SITE_KEY_LENGTH) if parts else base.key
+        if record.label == CONNECT_LABEL:  # The protocol is not known before the first connection.
+            site_key = stable_key(CONNECT_LABEL, origin.callers or origin.senders, length=SITE_KEY_LENGTH)
+        elif parts := self._identity(request, origin):
+            site_key = stable_key(base.server.protocol, *parts, length=SITE_KEY_LENGTH)
+        else:
+            site_key = base.key
         request.site = CallSite(site_key, base.server, base.label, base.frames, operation.endpoint)
-        request.place_key = base.key
+        request.place_key, request.guards = base.key, origin.guards
         request.fault_key = (
             site_key if is_in_body else stable_key(site_key, operation.number, length=SITE_KEY_LENGTH)
         )
@@ -81,7 +100,11 @@ class SiteFinder:
         """Return what identifies a request's site, or nothing if that is only the place of its call."""
         record, operation = request.record, request.operation
         is_in_body = operation.number == BODY
-        if not is_in_body and request.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW):
+        is_in_middleware = not is_in_body and request.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
+        if record.protocol in OPAQUE_PROTOCOLS:
+            in_view = () if is_in_body or is_in_middleware else (operation.endpoint, origin.callers)
+            return *in_view, *self._turn(request, origin)
+        if is_in_middleware:
             return ()
         progress = self._progress[operation]
         is_sql = record.protocol in SQL_PROTOCOLS
@@ -108,21 +131,32 @@ class SiteFinder:
             progress.writes.add(place)
         return () if is_in_body else (operation.endpoint, place, is_repeated)
 
+    def _turn(self, request: SentRequest, origin: _Origin) -> tuple[object, ...]:
+        first_words = [command.arguments for command in request.record.commands[:1]]
+        look = origin.site.key, origin.senders, str(first_words)
+        turns = self._progress[request.operation].turns
+        turns[look] += 1
+        request.is_skipped = turns[look] > OPAQUE_TURNS_MAX
+        return *look, min(turns[look], OPAQUE_TURNS_MAX)
+
 
 def _origin_of(request: SentRequest) -> _Origin | None:
     record, stack = request.record, request.stack
     is_in_body = request.operation.number == BODY
-    if request.effect <= CommandEffect.HANDSHAKE or (is_in_body and is_sent_by_test(stack)):
+    is_handshake = request.effect <= CommandEffect.HANDSHAKE and record.label != CONNECT_LABEL
+    if is_handshake or (is_in_body and is_sent_by_test(stack)):
         return None
     if is_preparation(stack, record.commands, is_in_body=is_in_body):
         return None
     site = call_site(server_of(record.protocol, record.connection.server), record.label, stack)
     callers = project_callers(stack)
+    inner = takewhile(lambda location: location.owner not in (Owner.PROJECT, Owner.TESTS), stack)
     return _Origin(
         site,
         callers=stable_key(*(caller.identity for caller in callers)),
         guards=stable_key(*map(_guard_identity, filter(_is_guarded, callers))),
         entry_point=f"{callers[-1].frame.path}::{callers[-1].frame.function}" if callers else "",
+        senders=stable_key(*(location.frame.function for location in inner)),
     )
 
 

@@ -6,14 +6,17 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from pathlib import Path
 
 from rich.console import Console
 
 from cutheal.clock import monotonic
+from cutheal.harness.processes.run_directories import temporary_directory
 from cutheal.harness.sweep.call_sites import Project, server_of
 from cutheal.harness.sweep.errors import SweepInconclusive
 from cutheal.harness.sweep.fault_phase import FaultPhase
 from cutheal.harness.sweep.interception.records import ServerRecord
+from cutheal.harness.sweep.output.terminal import print_line
 from cutheal.harness.sweep.plan import Plan, PlannedSite
 from cutheal.harness.sweep.reference import explain_no_sites, run_reference
 from cutheal.harness.sweep.results import (
@@ -22,7 +25,7 @@ from cutheal.harness.sweep.results import (
 )
 from cutheal.harness.sweep.settings import SweepSettings
 from cutheal.harness.sweep.worker_pool import WorkerPool
-from cutheal.harness.sweep.worker_process import Worker
+from cutheal.harness.sweep.worker_process import Worker, WorkerSettings
 
 
 def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
@@ -35,7 +38,7 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
     """
     started_at = monotonic()
     project = Project(settings.root)
-    with _start_pool(settings, project) as pool:
+    with _start_pool(settings, project, console) as pool:
         plan = run_reference(pool, settings.only, console)
         reference_real_s = monotonic() - started_at
         servers = [server for worker in pool.workers for server in worker.interceptor.servers()]
@@ -59,6 +62,7 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
         groups=faults.findings.groups(has_view_transaction=plan.has_view_transaction),
         advice=tuple(sorted(faults.advice, key=lambda advice: (advice.kind, advice.site.server))),
         unconfirmed=faults.findings.unconfirmed(),
+        untried_clients=faults.untried_clients(),
         fault_runs=sum(history.fault_runs for history in faults.histories.values()),
         control_runs=sum(history.control_runs for history in faults.histories.values()),
         reference_real_s=reference_real_s,
@@ -67,18 +71,38 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
 
 
 @contextmanager
-def _start_pool(settings: SweepSettings, project: Project) -> Iterator[WorkerPool]:
-    worker_settings = [settings.worker]
-    if settings.workers:
-        shared: dict[str, str | int] = {"workercount": settings.workers, "testrunuid": uuid.uuid4().hex}
-        inputs = [shared | {"workerid": f"gw{number}"} for number in range(settings.workers)]
-        worker_settings = [replace(settings.worker, xdist_input=xdist_input) for xdist_input in inputs]
+def _start_pool(settings: SweepSettings, project: Project, console: Console) -> Iterator[WorkerPool]:
     stopping = threading.Event()
     with ExitStack() as stack:
+        worker_settings = [settings.worker]
+        if settings.workers:
+            worker_settings = _like_xdist(settings, stack.enter_context(temporary_directory("sweep-tests")))
         workers = [stack.enter_context(Worker(item, project, stopping)) for item in worker_settings]
         pool = WorkerPool(workers, stopping, settings.distribution)
         stack.callback(pool.on_each, Worker.stop)
-        yield pool
+        try:
+            yield pool
+        finally:
+            for activity in pool.activities():
+                print_line(
+                    console, f"stopping {activity.name} after {monotonic() - activity.started_at:,.0f} s"
+                )
+
+
+def _like_xdist(settings: SweepSettings, directory: Path) -> list[WorkerSettings]:
+    """Fixtures that run once share files through the parent of their temporary directories."""
+    run_id = uuid.uuid4().hex
+    parent = (
+        settings.temporary_directory / f"sweep-{run_id[:8]}" if settings.temporary_directory else directory
+    )
+    return [
+        replace(
+            settings.worker,
+            xdist_input={"workerid": f"gw{number}", "workercount": settings.workers, "testrunuid": run_id},
+            temporary_directory=str(parent / f"popen-gw{number}"),
+        )
+        for number in range(settings.workers)
+    ]
 
 
 def _select_sites(plan: Plan, servers: Sequence[ServerRecord], only: Sequence[str]) -> list[PlannedSite]:

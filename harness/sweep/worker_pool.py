@@ -9,6 +9,7 @@ from typing import TypeVar
 
 from cutheal.harness.sweep.errors import SweepInterrupted
 from cutheal.harness.sweep.messages import CollectedTest
+from cutheal.harness.sweep.progress import Activity
 from cutheal.harness.sweep.worker_process import Worker
 
 Task = TypeVar("Task")
@@ -36,6 +37,10 @@ class WorkerPool:
     def exclusively(self, test: CollectedTest) -> AbstractContextManager[object]:
         """Return the lock of a test's group."""
         return self._locks.setdefault(self.group_of(test), threading.Lock())
+
+    def activities(self) -> list[Activity]:
+        """Return what the workers are busy with."""
+        return list(filter(None, (worker.activity for worker in self.workers)))
 
     def on_each(self, action: Callable[[Worker], object]) -> None:
         """Call a function for all workers in parallel. An exception or Ctrl-C stops them all."""

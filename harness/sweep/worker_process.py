@@ -26,13 +26,14 @@ from cutheal.errors import CuthealError
 from cutheal.harness.processes import process_tree
 from cutheal.harness.processes.run_directories import temporary_directory
 from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Project
+from cutheal.harness.sweep.call_sites import Owner, Project
 from cutheal.harness.sweep.connection_faults import PATIENCE_REAL_S
-from cutheal.harness.sweep.errors import SweepInconclusive, SweepInterrupted
+from cutheal.harness.sweep.errors import OutOfTime, SweepInconclusive, SweepInterrupted
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
+from cutheal.harness.sweep.progress import Activity
 from cutheal.harness.sweep.recorder import Recorder, Recording
-from cutheal.harness.sweep.results import RESETS, FaultKind
+from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, FaultKind
 from cutheal.harness.sweep.runs import Run
 
 FIXTURE_LIMIT_REAL_S = 600.0
@@ -62,6 +63,7 @@ class WorkerSettings:
         keeps_bodies: Whether the start of each request is recorded.
         uses_terminal: Whether the worker shares our terminal, for a debugger. It then has no time limits.
         xdist_input: pytest-xdist's description of this worker, if there are several.
+        temporary_directory: As in `WorkerSetup`.
 
     """
 
@@ -71,6 +73,7 @@ class WorkerSettings:
     keeps_bodies: bool = False
     uses_terminal: bool = False
     xdist_input: Mapping[str, str | int] = field(default_factory=dict)
+    temporary_directory: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -100,7 +103,13 @@ class ForkFailed(CuthealError):
 
 
 class Worker:
-    """Runs tests one at a time, and starts its process whenever it has none."""
+    """Runs tests one at a time, and starts its process whenever it has none.
+
+    Attributes:
+        activity: What the process is busy with.
+        out_of_time_at: From this moment on, each method that waits for the process raises `OutOfTime`.
+
+    """
 
     def __init__(self, settings: WorkerSettings, project: Project, stopping: threading.Event) -> None:
         self.interceptor = Interceptor(
@@ -109,6 +118,8 @@ class Worker:
             late_reply_s=PATIENCE_REAL_S * 1.5,
         )
         self.tests: dict[str, messages.CollectedTest] = {}
+        self.activity: Activity | None = None
+        self.out_of_time_at = math.inf
         self._settings = settings
         self._project = project
         self._recording = Recording(project, self.interceptor)
@@ -156,6 +167,7 @@ class Worker:
                 ours.detach(), msgspec.msgpack.Decoder(messages.FromWorker)
             )
         self._is_busy = self._is_new = True
+        self.activity = Activity("the collection of the tests", monotonic())
         message = None
         with suppress(TimeoutError):
             message = self._receive(self._deadline(FIXTURE_LIMIT_REAL_S))
@@ -163,14 +175,18 @@ class Worker:
             self._is_busy = not self._is_readable(0)  # It is exiting if it has closed the channel.
             self.stop()
             raise SweepInconclusive(f"pytest stopped before it ran a test{self.log_tail()}")
-        self._is_busy = False
+        self._is_busy, self.activity = False, None
         self.tests |= {test.node_id: test for test in message.tests}
         self._project.add_test_files(test.path for test in message.tests)
 
     def _spawn(self, channel_fd: int, lifeline_fd: int) -> "subprocess.Popen[bytes]":
         settings = self._settings
         setup = messages.WorkerSetup(
-            channel_fd, self._only_files, dict(settings.xdist_input), settings.keeps_bodies
+            channel_fd,
+            self._only_files,
+            dict(settings.xdist_input),
+            settings.keeps_bodies,
+            settings.temporary_directory,
         )
         environment = os.environ | {messages.WORKER_VARIABLE: msgspec.json.encode(setup).decode()}
         if xdist := settings.xdist_input:
@@ -230,6 +246,7 @@ class Worker:
     ) -> Run:
         recorder = self._recorder_at(test, operation, selector, options.watch)
         recorder.run.defers_commit_hooks = options.defers_commit_hooks
+        self.activity = Activity(test, monotonic())
         self._channel.send(messages.Fork(selector is not None))
         try:
             has_ended = isinstance(self._follow(recorder, options.usual), messages.RunFinished)
@@ -271,15 +288,17 @@ class Worker:
             watch=options.watch,
             fork_at=fork_at,
             keeps_fixtures=options.keeps_fixtures,
-            uses_sockets=options.uses_sockets or (selector is not None and selector.kind not in RESETS),
+            uses_sockets=options.uses_sockets
+            or (selector is not None and selector.kind not in IN_PROCESS_FAULTS),
             defers_commit_hooks=options.defers_commit_hooks,
         )
-        self._is_busy = True
+        self._is_busy, self.activity = True, Activity(test, monotonic())
         self._channel.send(command)
         return recorder
 
     def _end_run(self, last_message: messages.FromWorker | None) -> None:
         self._is_new, self._is_busy = False, not isinstance(last_message, messages.RunFinished)
+        self.activity = None
         self._needs_reset = (
             not isinstance(last_message, messages.RunFinished) or last_message.has_failed_reset
         )
@@ -316,7 +335,12 @@ class Worker:
         if isinstance(message, messages.RunFinished):
             run = recorder.run
             run.outcome, run.failures, run.reports = message.outcome, message.failures, message.reports
+            run.has_failed_in_project = run.outcome == "failed" and self._is_in_project(message.failures[:1])
         return message
+
+    def _is_in_project(self, failures: Sequence[messages.Failure]) -> bool:
+        owners = [self._project.owner_of(path) for failure in failures for path, _line in failure.traceback]
+        return Owner.PROJECT in owners and owners[0] is not Owner.TESTS
 
     def _deadline(self, limit_real_s: float) -> float:
         return math.inf if self._settings.uses_terminal else monotonic() + limit_real_s
@@ -324,6 +348,8 @@ class Worker:
     def _receive(self, deadline: float, recorder: Recorder | None = None) -> messages.FromWorker | None:
         assert self._process is not None
         while not self._stopping.is_set():
+            if monotonic() > self.out_of_time_at:
+                raise OutOfTime
             if self._is_readable(POLL_REAL_S):
                 return self._channel.receive()
             if self._process.poll() is not None:  # A forked child can keep the channel open.

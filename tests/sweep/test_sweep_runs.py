@@ -195,6 +195,38 @@ def test_sites_beyond_the_time_budget_are_listed_as_untried(shop: SampleProject)
     assert (set(run.statuses), run.report["fault_runs"], run.exit_code) == ({"out_of_time"}, 0, 3)
 
 
+@pytest.mark.slow
+def test_a_run_that_would_hang_for_minutes_is_ended_soon_after_the_time_budget(shop: SampleProject) -> None:
+    write_tests(
+        shop,
+        """
+        RUNS = []
+        @pytest.fixture
+        def hanging():
+            RUNS.append(1)
+            yield
+            if len(RUNS) > 1: threading.Event().wait()
+        def test_a(hanging): stock.correct_count_view("a")
+        """,
+    )
+    run = shop.sweep(OWN, "--cutheal-sweep-budget=1s")
+    assert (run.statuses, run.report["control_runs"]) == (
+        ["out_of_time"],
+        0,
+    )  # No run has reached its own limit.
+
+
+@pytest.mark.slow
+def test_a_test_that_hangs_in_the_reference_run_is_named_in_the_log(shop: SampleProject) -> None:
+    write_tests(shop, "def test_stalls(): threading.Event().wait()")
+    with shop.start(OWN, "--cutheal-sweep") as process:
+        line = next(line for line in process.stdout if line.startswith("reference run"))
+        process.send_signal(signal.SIGINT)
+        output, _ = process.communicate(timeout=START_REAL_S)
+    assert f"{OWN}::test_stalls" in line
+    assert f"{OWN}::test_stalls" in output
+
+
 CALLS_THROUGH_PAGES = """
 from shop import pages
 def test_a(): pages.show_item()
@@ -232,14 +264,19 @@ READS_ONLY = "def test_a(): assert orders.correct_login() == 200\n"
     [
         ("", True),
         ("def test_b(): assert False", False),
-        ("def test_b(): stock.correct_count_view('a')", False),
+        ("def test_b(): stock.correct_count_view('a')", True),
+        (
+            "def test_b():\n    thread = threading.Thread(target=stock.correct_count_view, args='a')\n"
+            "    thread.start()\n    thread.join()",
+            False,
+        ),
         (
             "def test_b():\n    if not os.path.exists('done'): orders.buggy_login()\n"
             "    pathlib.Path('done').touch()",
             False,
         ),
     ],
-    ids=["all checked", "test left out", "write without a response", "site not tried"],
+    ids=["all checked", "test left out", "direct call", "write in the background", "site not tried"],
 )
 def test_a_strict_sweep_is_inconclusive_if_anything_is_unchecked(
     shop: SampleProject, other_test: str, is_complete: bool
@@ -251,7 +288,8 @@ def test_a_strict_sweep_is_inconclusive_if_anything_is_unchecked(
 
 
 def test_a_strict_sweep_with_a_new_finding_fails_as_any_other(shop: SampleProject) -> None:
-    run = shop.sweep("checks/stock_checks.py::test_buggy_lock", "--cutheal-sweep-strict")
+    write_tests(shop, "def test_a(): assert stock.buggy_lock('a')\ndef test_left_out(): assert False")
+    run = shop.sweep(OWN, "--cutheal-sweep-strict")
     assert (run.report["is_complete"], run.exit_code) == (False, 1)
 
 
@@ -278,7 +316,7 @@ def test_parallel_workers_pose_as_xdist_workers(shop: SampleProject) -> None:
         """,
     )
     run = shop.sweep("checks/stock_checks.py", "-n2", "--basetemp=scratch")
-    assert (len(run.findings), set(run.statuses)) == (6, {"tried"})
+    assert (len(run.findings), set(run.statuses)) == (7, {"tried"})
     assert sorted(path.name for path in shop.path.glob("gw*")) == ["gw0", "gw1"]
 
 
@@ -302,6 +340,7 @@ def test_ctrl_c_reports_what_was_found_and_leaves_no_process(shop: SampleProject
         output, _ = process.communicate(timeout=START_REAL_S)
     assert process.returncode == 130
     assert "buggy_lock" in output
+    assert f"stopping {OWN}::test_b" in output
     assert psutil.wait_procs(children, START_REAL_S)[1] == []
 
 

@@ -20,6 +20,13 @@ OPTIONS = (
         ("--dsn=postgresql://ann:hunter2@db/shop", "--dsn=postgresql://ann:***@db/shop"),
         ("--db-password=hunter2", "--db-password=***"),
         ("--db-password hunter2", "--db-password ***"),
+        ("--db-password=1234", "--db-password=***"),
+        ("--dsn=hunter2", "--dsn=***"),
+        ("-o dsn=hunter2", "-o dsn=***"),
+        ("--dsn=postgresql://db/shop?password=hunter2", "--dsn=postgresql://db/shop?***"),
+        ("--dsn=postgresql://ann:hun/ter@2@db", "--dsn=postgresql://ann:***@db"),
+        ("--dsn=https://hunter2@hooks.test/hunter", "--dsn=https://***@hooks.test/***"),
+        ("--dsn=conftest.py --tb=short -p no:logging -sl", "--dsn=conftest.py --tb=short -p no:logging -sl"),
     ],
 )
 def test_it_keeps_the_options_of_the_project_but_not_their_passwords(

@@ -3,17 +3,27 @@
 from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.checks.effects import is_session_write
 from cutheal.harness.sweep.effects.changes import Store
-from cutheal.harness.sweep.messages import BODY
+from cutheal.harness.sweep.messages import BODY, Phase
 from cutheal.harness.sweep.results import EFFECT_CHECKS, STATUS_CHECKS, BlindSpot, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.site_finder import OPAQUE_TURNS_MAX
 
 _UNREADABLE_PROTOCOLS = {
     WireProtocol.TLS: "encrypted requests",
     WireProtocol.UNKNOWN: "requests in an unknown protocol",
+    WireProtocol.HTTP2: "HTTP/2 requests",
 }
 _OF_RESPONSES = (FindingKind.LOST_WRITE, FindingKind.PARTIAL_WRITE)
 
-NO_RESPONSE = BlindSpot(_OF_RESPONSES, "only a web application's response tells success from failure")
+_NO_RESULT = BlindSpot(_OF_RESPONSES, "no call of the test waits for its writes, so none reports success")
+_MOCKED_SLEEP = BlindSpot((FindingKind.RETRY_STORM, FindingKind.EARLY_RETRY), "the test mocks sleep()")
+_RETRY_CHECKS = (FindingKind.UNSAFE_RETRY,)
+_NO_CALLER = BlindSpot(
+    _RETRY_CHECKS, "its requests have no call site, so only the first of each kind got a fault"
+)
+_SHARED_SITE = BlindSpot(
+    _RETRY_CHECKS, f"many requests share one call site, and only the first {OPAQUE_TURNS_MAX} got a fault"
+)
 
 
 def blind_spots(run: Run, number: int) -> set[BlindSpot]:
@@ -23,11 +33,19 @@ def blind_spots(run: Run, number: int) -> set[BlindSpot]:
         return set()
     spots = set()
     if number == BODY:
-        spots |= {NO_RESPONSE} if any(map(_is_own_write, operation.requests)) else set()
+        if any(_is_own_write(request) and run.call_of(request) is None for request in operation.requests):
+            spots.add(_NO_RESULT)
     elif operation.response is None:
         spots.add(
             BlindSpot((*_OF_RESPONSES, *STATUS_CHECKS), "the test makes several requests at the same time")
         )
+    own = [request for request in operation.requests if request.site and request.operation is operation]
+    if any(request.is_skipped for request in own):
+        spots.add(_SHARED_SITE)
+    if any(not request.stack for request in own):
+        spots.add(_NO_CALLER)
+    if run.has_mocked_sleep:
+        spots.add(_MOCKED_SLEEP)
     if run.has_deferred_hook:
         spots.add(
             BlindSpot(EFFECT_CHECKS, "the test fails if its on_commit hooks run, so they were left out")
@@ -42,7 +60,8 @@ def _is_own_write(request: SentRequest) -> bool:
 
 
 def _unseen_effects(operation: Operation) -> set[str]:
-    writes = [request for request in operation.writes() if request.site and request.operation is operation]
+    own_writes = operation.writes([Phase.VIEW, Phase.AFTER_VIEW, Phase.BACKGROUND])
+    writes = [request for request in own_writes if request.site and request.operation is operation]
     reasons = {
         f"cutheal cannot tell what {_UNREADABLE_PROTOCOLS[request.record.protocol]} change"
         for request in writes

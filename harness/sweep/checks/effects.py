@@ -15,10 +15,8 @@ from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.checks.retries import describe_retry, find_repeated_write
 from cutheal.harness.sweep.checks.suspects import (
     Suspect,
-    catching_frame,
-    describe_fault,
     enclosing_frame,
-    place_of,
+    lost_write_cause,
     shared_frame,
 )
 from cutheal.harness.sweep.effects.changes import Action, Effect, Store
@@ -33,21 +31,14 @@ _SCHEMA = re.compile(r"(?<= )\w+\.")
 
 
 def check_operation(run: Run, control_runs: Sequence[Run], housekeeping: Collection[str]) -> list[Suspect]:
-    """Check the operation that got a run's fault.
-
-    Args:
-        run: The run with the fault.
-        control_runs: Runs of the same test without a fault.
-        housekeeping: The labels of writes that are not the purpose of any request, such as a visit counter's.
-
-    """
+    """Check the operation that got a run's fault. `check_run` describes the arguments."""
     if run.faulted is None:
         return []
     operation = run.faulted.operation
     controls = [control for other in control_runs if (control := other.counterpart(operation))]
     if not controls:
         return []
-    check = _Check(run, run.faulted, controls, {without_schema(label) for label in housekeeping})
+    check = _Check(run, run.faulted, controls, set(housekeeping))
     return [suspect for suspect in (check.duplicate_write(), *check.by_response()) if suspect is not None]
 
 
@@ -69,6 +60,11 @@ def without_schema(label: str) -> str:
 def is_session_write(label: str) -> bool:
     """Return whether a write saves a user's session."""
     return _SESSION_TABLE.search(label) is not None
+
+
+def is_log(label: str) -> bool:
+    """Return whether a write only records what has happened."""
+    return _LOG_TABLE.search(label) is not None
 
 
 @dataclass
@@ -125,7 +121,7 @@ class _Check:
         usual = [control.response for control in self.controls if control.response is not None]
         if response is None or {other.status for other in usual} != {usual[-1].status if usual else None}:
             return []
-        new_writes = select(self._own.novel, lambda change: change.is_countable and not _is_log(change.label))
+        new_writes = select(self._own.novel, lambda change: change.is_countable and not is_log(change.label))
         suspects = [
             responses.wrong_status(self.run, response, self.control, usual[-1]),
             responses.fails_open(self.run, response, self.control, usual[-1], describe(new_writes)),
@@ -178,7 +174,7 @@ class _Check:
             and request.record.digest not in usual_digests
             and request.effect is CommandEffect.WRITE
             and request.phase is Phase.VIEW
-            and not _is_log(request.record.label)
+            and not is_log(request.record.label)
             for request in self.operation.requests[self._fault_position + 1 :]
         )
 
@@ -195,12 +191,11 @@ class _Check:
     def _lost_write(self, response: Response) -> Suspect | None:
         if not (missing := self._missing()):
             return None
-        cause = catching_frame(self.faulted)
-        caught = f", and {place_of(cause)} caught the error" if cause else ""
+        cause, fault = lost_write_cause(self.run)
         not_done = describe(missing, has_happened=False)
         explanation = (
             f"{self.control.endpoint} responded with {response.status} as usual, but {not_done}",
-            f"{describe_fault(self.run)}{caught}",
+            fault,
         )
         return self._suspect(FindingKind.LOST_WRITE, explanation, cause)
 
@@ -238,7 +233,3 @@ class _Check:
 
 def _labels(requests: Sequence[SentRequest]) -> set[str]:
     return {without_schema(command.label) for request in requests for command in request.record.commands}
-
-
-def _is_log(label: str) -> bool:
-    return _LOG_TABLE.search(label) is not None

@@ -8,7 +8,7 @@ import msgspec
 
 from cutheal.harness.sweep.call_sites import Location, Owner, project_callers
 from cutheal.harness.sweep.error_handlers import guards_at
-from cutheal.harness.sweep.results import FaultKind, FindingKind
+from cutheal.harness.sweep.results import ERROR_STATUSES, FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 _VIEW_CALLERS = ("BaseHandler._get_response", "Flask.full_dispatch_request", "run_endpoint_function")
@@ -19,6 +19,10 @@ FAULT_PHRASES = {
     FaultKind.HALF_OPEN: "got no reply",
     FaultKind.LATE_REPLY: "got a late reply",
     FaultKind.DEAD_CONNECTION: "was sent on a dead connection",
+    FaultKind.REFUSE: "met a short outage",
+    FaultKind.REFUSE_ONCE: "was refused",
+    FaultKind.RESPOND_503: "got status 503",
+    FaultKind.RESPOND_429: "got status 429",
 }
 
 
@@ -34,6 +38,8 @@ class Suspect:
         ignored_writes: The housekeeping writes that the check did not count.
         needs_second_run: Whether the bug shows only when the test runs again after the fault.
         is_sql_only: For a partial write, whether one database transaction would prevent it.
+        is_evident: Whether a server shows the bug, which leaves the test unable to run again.
+        subject: What tells it from other findings of its kind, if that is not the place of the fault.
 
     """
 
@@ -46,6 +52,8 @@ class Suspect:
     ignored_writes: tuple[str, ...] = ()
     needs_second_run: bool = False
     is_sql_only: bool = False
+    is_evident: bool = False
+    subject: str | None = None
 
     @property
     def faulted(self) -> SentRequest:
@@ -59,15 +67,28 @@ def describe_fault(run: Run) -> str:
     assert run.faulted is not None
     assert run.fault is not None
     record = run.faulted.record
-    return f"the request {record.label} {FAULT_PHRASES[run.fault]}"
+    what = "a connection" if run.fault is FaultKind.REFUSE_ONCE else f"the request {record.label}"
+    return f"{what} {FAULT_PHRASES[run.fault]}"
+
+
+def lost_write_cause(run: Run) -> tuple[Location | None, str]:
+    """Return the frame that has kept a fault from its caller, and a sentence about both."""
+    assert run.faulted is not None
+    if run.fault in ERROR_STATUSES:
+        cause, deed = next(iter(project_callers(run.faulted.stack)), None), "took that for success"
+    else:
+        cause, deed = catching_frame(run.faulted), "caught the error"
+    return cause, describe_fault(run) + (f", and {place_of(cause)} {deed}" if cause else "")
 
 
 def shared_frame(original: SentRequest, other: SentRequest) -> Location | None:
     """Return the innermost invocation that sent both requests. For a retry, it has caught the error."""
     shared = set(other.record.call_ids) - {0}
     for location, call_id in zip(original.stack, original.record.call_ids, strict=False):
+        if location.owner is Owner.TESTS:
+            break
         if call_id in shared and location.owner is not Owner.STANDARD_LIBRARY:
-            return None if location.owner is Owner.TESTS else location
+            return location
     return None
 
 

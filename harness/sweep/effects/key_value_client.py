@@ -12,7 +12,7 @@ from cutheal.harness.sweep.interception.records import ConnectionRecord
 
 TIMEOUT_REAL_S = 2.0
 ELEMENTS_MAX = 1000
-"""Of a larger value, only the number of elements is read. A larger database is never read whole."""
+"""A larger value is only counted, and a larger database is never read whole."""
 
 _Words = Sequence[bytes | str]
 

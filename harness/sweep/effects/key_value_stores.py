@@ -44,6 +44,15 @@ class RedisCommands:
         return self._effects.get(key, parsed)
 
 
+def claimed_key(record: Request) -> bytes | None:
+    """Return the key that a request sets only if it does not exist, which is how a lock is taken."""
+    for command in record.commands if record.protocol is WireProtocol.REDIS else ():
+        options = [word.upper() for word in command.arguments[2:]]
+        if command.arguments and (command.verb == "SETNX" or (command.verb == "SET" and b"NX" in options)):
+            return command.arguments[0]
+    return None
+
+
 class KeyWatch:
     """Follows the keys that one operation uses.
 
@@ -89,6 +98,15 @@ class KeyWatch:
                     effect += self._changes(database, key, known.get(key, Value()), after)
         self._before, self._whole_databases = {}, set()
         return effect
+
+    def claimed_value(self, record: Request) -> Value | None:
+        """If a request has set a key on the condition that it did not exist, return what it holds now."""
+        if (key := claimed_key(record)) is None or not record.is_delivered:
+            return None
+        values = {}
+        with self._reading(Database.of(record.connection)) as server:
+            values = server.values([key])
+        return values.get(key)
 
     def _changes(self, database: Database, key: bytes, before: Value, after: Value) -> Effect:
         """A cache entry is a string that expires, or that is filled after a lookup has missed it."""

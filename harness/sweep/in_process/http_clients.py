@@ -10,6 +10,7 @@ import os
 import sys
 from collections.abc import Callable, Mapping
 from functools import partial
+from io import SEEK_END, IOBase
 from pathlib import Path
 from traceback import walk_tb
 from types import ModuleType
@@ -19,8 +20,10 @@ from urllib.parse import urlsplit
 from cutheal.harness.protocols.commands import Reply, WireProtocol
 from cutheal.harness.protocols.exchange import new_hasher
 from cutheal.harness.protocols.http1 import http_command
+from cutheal.harness.sweep.in_process import client_responses
 from cutheal.harness.sweep.in_process.calling import Method, Perform, after_init, as_awaitable, run_blocking
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter
+from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES, ErrorResponse
 from cutheal.harness.sweep.results import FaultKind
 
 __tracebackhide__ = True
@@ -31,6 +34,13 @@ _IDEMPOTENT_METHODS = ("GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE")
 
 class _Reset(Exception):
     """The fault has fired. Each client turns this into its own exception."""
+
+
+class _Rejected(Exception):
+    """The fault is an error response. Each client turns this into its own kind of response."""
+
+    def __init__(self, response: ErrorResponse) -> None:
+        self.response = response
 
 
 class _Request(NamedTuple):
@@ -46,6 +56,7 @@ class HttpHooks:
     def __init__(self, reporter: Reporter) -> None:
         self._reporter = reporter
         self._lost_responses: dict[tuple[int, str, str], object] = {}
+        self._real_aiohttp_request: Method | None = None
 
     def _is_ours(self, is_mocked: Callable[[], bool]) -> bool:
         """A test may use the same client to call the application."""
@@ -58,11 +69,14 @@ class HttpHooks:
         digest = new_hasher(
             f"{request.method} {request.url} {request.body!r}".encode(errors="replace")
         ).digest()
-        command = http_command(request.method, target, headers)._replace(digest=digest)
+        command = http_command(request.method, target, headers)
+        command = command._replace(digest=digest, body_bytes=_size_of(request.body))
         destination = Destination(WireProtocol.HTTP, url.netloc.rpartition("@")[2], is_forkable=True)
         call = self._reporter.announce(destination, [command], f"{request.method} {target}")
-        if call.fault is FaultKind.LOSE_REQUEST:
-            raise _Reset
+        if call.fault is not None and call.fault is not FaultKind.LOSE_REPLY:
+            if isinstance(request.body, IOBase):
+                request.body.read()  # The real client has sent it by the time that it notices the fault.
+            raise _Rejected(ERROR_RESPONSES[call.fault]) if call.fault in ERROR_RESPONSES else _Reset
         key = self._reporter.epoch, request.method, request.url
         try:
             with self._reporter.hiding(WireProtocol.HTTP):
@@ -96,18 +110,25 @@ class HttpHooks:
             return send(request, **options)
         errors = sys.modules["urllib3.exceptions"]
         retries = getattr(_mounted_adapter(session, request.url), "max_retries", None)
+        retries = retries or module.adapters.Retry(0, read=False)
+        start = request.body.tell() if isinstance(request.body, IOBase) and request.body.seekable() else None
         described = _Request(request.method, request.url, request.headers, request.body)
-        while True:
+        while True:  # urllib3's retries lie below the mock, so they are applied here.
             try:
                 return run_blocking(self._send(described, as_awaitable(send, request, **options)))
             except _Reset:
                 error = errors.ProtocolError("Connection aborted.", ConnectionResetError(*_RESET))
-            try:  # urllib3's retries lie below the mock, so they are applied here.
-                retries = (retries or module.adapters.Retry(0, read=False)).increment(
-                    request.method, request.url, error=error
-                )
-            except errors.HTTPError as last_error:
-                raise module.ConnectionError(last_error, request=request) from None
+                try:
+                    retries = retries.increment(request.method, request.url, error=error)
+                except errors.HTTPError as last_error:
+                    raise module.ConnectionError(last_error, request=request) from None
+                retries.sleep()
+            except _Rejected as rejected:
+                response = client_responses.for_requests(module, rejected.response, request)
+                if (retries := _retries_after(module, retries, response)) is None:
+                    return module.hooks.dispatch_hook("response", request.hooks, response, **options)
+            if start is not None:
+                request.body.seek(start)
 
     def hook_httpx(self, module: ModuleType) -> None:
         """Intercept the transports, which lie above respx, pytest-httpx and vcrpy, and below any retries."""
@@ -148,9 +169,12 @@ class HttpHooks:
             return await self._send(described, perform)
         except _Reset:
             raise module.ReadError(str(ConnectionResetError(*_RESET)), request=request) from None
+        except _Rejected as rejected:
+            return client_responses.for_httpx(module, rejected.response)
 
     def hook_aiohttp(self, module: ModuleType) -> None:
         """Intercept `ClientSession._request`, which vcrpy and aioresponses replace."""
+        self._real_aiohttp_request = vars(module.ClientSession)["_request"]
         send = partial(self._send_with_aiohttp, module)
         after_init(module.ClientSession, lambda session: _shadow(session, "_request", send))
 
@@ -168,6 +192,33 @@ class HttpHooks:
             if described.method in _IDEMPOTENT_METHODS and getattr(session, "_retry_connection", False):
                 return await self._send(described, perform)  # aiohttp repeats these once.
             raise module.ClientOSError(*_RESET) from None
+        except _Rejected as rejected:
+            assert self._real_aiohttp_request is not None
+            request = partial(self._real_aiohttp_request, session, method)
+            with self._reporter.hiding(WireProtocol.HTTP):
+                return await client_responses.for_aiohttp(rejected.response, request, options)
+
+
+def _retries_after(module: ModuleType, retries: Any, response: Any) -> Any:
+    """Wait as urllib3 does before it repeats a request, and return what is left of its retries, or None."""
+    request = response.request
+    if not retries.is_retry(request.method, response.status_code, "Retry-After" in response.headers):
+        return None
+    try:
+        retries = retries.increment(request.method, request.url, response=response.raw)
+    except sys.modules["urllib3.exceptions"].MaxRetryError as error:
+        if retries.raise_on_status:
+            raise module.exceptions.RetryError(error, request=request) from None
+        return None
+    retries.sleep(response.raw)
+    return retries
+
+
+def _size_of(body: object) -> int | None:
+    if isinstance(body, IOBase) and body.seekable():
+        start = body.tell()
+        return body.seek(0, SEEK_END) - body.seek(start)
+    return len(body) if isinstance(body, bytes | str) else None
 
 
 def _withdraw_unexpected_request(error: Exception) -> None:

@@ -51,7 +51,10 @@ def _client_hooks(reporter: Reporter, databases: Databases) -> list[_Hook]:
     connections, http = ConnectionHooks(reporter, databases), HttpHooks(reporter)
     postgresql, sqlalchemy = PostgresqlHooks(reporter, databases), SqlalchemyHooks(reporter, databases)
     return [
-        *((name, lambda _module: install_hooks()) for name in ("psycopg", "psycopg2", "uvloop")),
+        *(
+            (name, lambda _module: install_hooks())
+            for name in ("grpc._channel", "grpc.aio._channel", "psycopg", "psycopg2", "uvloop")
+        ),
         ("psycopg", connections.hook_psycopg),
         ("psycopg", postgresql.hook_psycopg),
         ("psycopg2", connections.hook_psycopg2),

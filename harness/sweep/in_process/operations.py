@@ -1,5 +1,6 @@
 """Marks where the body of a test and each request to its web application begin and end."""
 
+import gc
 import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -10,10 +11,13 @@ from threading import active_count, current_thread, main_thread
 import msgspec
 
 from cutheal.harness.sweep import messages
+from cutheal.harness.sweep.in_process.background import BackgroundWork
+from cutheal.harness.sweep.in_process.call_results import CallResults
 from cutheal.harness.sweep.in_process.calling import run_blocking
 from cutheal.harness.sweep.in_process.databases import Databases, Observation
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.in_process.responses import ResponseParts
+from cutheal.harness.sweep.interception.hooks import observe
 from cutheal.harness.sweep.messages import BODY, Phase
 
 __tracebackhide__ = True
@@ -70,6 +74,8 @@ class Operations:
         self._databases = databases
         self._in_production_state = in_production_state
         self._undoing_fork = undoing_fork
+        self._call_results, self._background = CallResults(reporter), BackgroundWork(reporter)
+        observe(self._call_results.follow, self._background.add_task)
         self._body_resources = ExitStack()
         self._body_observation: Observation | None = None
         self._request: WebRequest | None = None
@@ -88,15 +94,21 @@ class Operations:
 
     @contextmanager
     def body(self) -> Iterator[None]:
-        """Mark the body of the test."""
+        """Mark the body of the test, unless an outer context has done that."""
+        if self._reporter.is_in_body:
+            yield
+            return
         if active_count() == 1:  # A fork has none of the other threads, which the body may need.
             self._offer_forks(BODY)
         has_failed = True
+        self._background.forget_ended()
         self._begin_body()
         try:
             yield
             has_failed = False
         finally:
+            if self.is_watching:
+                self._background.report()
             self._end_body(has_failed=has_failed)
             if self._is_fork:
                 self._end_fork(has_failed=has_failed)
@@ -120,6 +132,7 @@ class Operations:
         self._body_observation = run_blocking(self._databases.begin(BODY))
 
     def _end_body(self, *, has_failed: bool) -> None:
+        self._call_results.stop()
         with self._body_resources:
             run_blocking(self._databases.end(self._body_observation, has_failed=has_failed))
         self._reporter.epoch += 1
@@ -181,6 +194,7 @@ class Operations:
                 undo.enter_context(self._undoing_fork())
                 if (pid := _fork()) == 0:
                     undo.pop_all()  # Only the worker undoes it.
+                    gc.freeze()  # A collection would copy every page that the fork has inherited.
                     self._is_fork = True
                     reporter.adopt_fork(
                         msgspec.structs.replace(reporter.command, has_fault=response.has_fault)

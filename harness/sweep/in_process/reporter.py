@@ -12,7 +12,7 @@ from typing import NamedTuple
 from cutheal.clock import monotonic_ns
 from cutheal.harness.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Project, project_callers
+from cutheal.harness.sweep.call_sites import Owner, Project, project_callers
 from cutheal.harness.sweep.interception.hooks import capture_stack, set_scope
 from cutheal.harness.sweep.results import FaultKind
 
@@ -72,6 +72,12 @@ class Reporter:
         return self._is_in_body and self._getpid() == self._pid
 
     @property
+    def is_watching_body(self) -> bool:
+        """Whether the body is running, and the sweep needs its effect."""
+        watch = self.command.watch
+        return self.is_in_body and watch is not None and watch.covers(messages.BODY)
+
+    @property
     def is_recording(self) -> bool:
         """Whether a hook should report a request. One client may be built on another that has hooks too."""
         return self.is_in_body and not _IS_INSIDE_CLIENT.get()
@@ -97,6 +103,10 @@ class Reporter:
         self._pid = self._getpid()
         self._lock = threading.RLock()
         self.command = command
+
+    def owner_of(self, filename: str) -> Owner | None:
+        """Return whose code a file is. That is not known until the tests have been collected."""
+        return self.project.owner_of(filename) if self.project else None
 
     def is_called_by_application(self) -> bool:
         """Return whether the current call comes from the project's code, and not from a test or a fixture."""
@@ -190,7 +200,7 @@ class Reporter:
                 self._publish_scope()
 
     def _publish_scope(self) -> None:
-        scope = "body" if self._is_in_body else "fixtures"
+        scope = messages.BODY_SCOPE if self._is_in_body else messages.FIXTURE_SCOPE
         if hidden := list(+self._hidden):
             scope = " ".join([messages.HIDDEN_SCOPE, *hidden])
         set_scope(scope, stacks=self._is_in_body, call_ids=self.command.watch is not None)

@@ -5,6 +5,7 @@ on timing, so a test makes the same requests in every run. The bytes are carried
 """
 
 import socket
+import zlib
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -14,7 +15,7 @@ from random import Random
 from cutheal.clock import monotonic_ns
 from cutheal.harness.forwarding.event_loop import CHUNK_BYTES, READ, EventLoop
 from cutheal.harness.forwarding.preview import preview
-from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.protocols.commands import OPAQUE_PROTOCOLS, CommandEffect, Reply, WireProtocol
 from cutheal.harness.protocols.conversation import Conversation
 from cutheal.harness.protocols.exchange import Exchange
 from cutheal.harness.server_link.proxy.closing import LingeringClose
@@ -22,8 +23,10 @@ from cutheal.harness.server_link.proxy.commands import Message
 from cutheal.harness.server_link.proxy.pipe import End
 from cutheal.harness.server_link.proxy.relay import Relay, Side
 from cutheal.harness.server_link.proxy.transcript import HEAD_BYTES
+from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES, ErrorResponse
 from cutheal.harness.sweep.interception.journal_reader import JournalReader
 from cutheal.harness.sweep.interception.records import (
+    ConnectChooser,
     ConnectionRecord,
     FaultChooser,
     Request,
@@ -50,6 +53,7 @@ class ProxyState:
     late_reply_s: float
     on_closed: Callable[["ProxiedConnection"], None]
     chooser: FaultChooser | None = None
+    connect_chooser: ConnectChooser | None = None
     requests: list[Request] = field(default_factory=list)
     lingering: set[LingeringClose] = field(default_factory=set)
 
@@ -269,6 +273,8 @@ class ProxiedConnection:
         for command in exchange.commands:
             if command.effect is CommandEffect.HANDSHAKE:
                 self.record.handshake[command.verb] = command.arguments
+        if exchange.commands and request.protocol is WireProtocol.HTTP2:
+            self._find_rpc_caller(request)
         if not exchange.commands:
             request.label, request.effect = "bytes", CommandEffect.UNKNOWN
         if pending.held is None:
@@ -279,6 +285,11 @@ class ProxiedConnection:
         finally:  # A chooser that raises must not leave the client waiting.
             for piece in held if request.is_delivered else ():
                 self._relay.forward(self._relay.client, piece)
+
+    def _find_rpc_caller(self, request: Request) -> None:
+        method = (request.commands[0].target or "").encode()
+        if call := self._state.journal.rpcs.get(zlib.crc32(method)):
+            request.stack, request.call_ids = call.stack, call.call_ids
 
     # ---- faults ----
 
@@ -295,9 +306,20 @@ class ProxiedConnection:
             if fault is RequestFault.LOSE_REQUEST:
                 request.fault, request.is_delivered = fault, False
                 self.reset_client()
+            elif fault is not None and fault in ERROR_RESPONSES:
+                request.fault, request.is_delivered = fault, False
+                self._respond(request, ERROR_RESPONSES[fault])
             elif fault is not None and request.expects_reply:
                 request.fault = fault
                 self._reply_fault = self._reply_fault_for(request)
+
+    def _respond(self, request: Request, response: ErrorResponse) -> None:
+        request.reply = Reply(is_error=True, status=response.status)
+        with suppress(OSError):
+            self._relay.client.socket.send(response.encode())
+        self._detach()
+        for side in (self._relay.client, self._relay.server):
+            LingeringClose(self._state.loop, side.socket, self._state.lingering)
 
     def _reply_fault_for(self, request: Request) -> ReplyFault:
         if request.fault is RequestFault.LATE_REPLY:
@@ -345,7 +367,7 @@ class ProxiedConnection:
             self._unanswered.clear()  # The new parser cannot tell when they are answered.
 
     def _can_see_end_of_reply(self) -> bool:
-        return self._conversation.parser.protocol not in (WireProtocol.TLS, WireProtocol.UNKNOWN)
+        return self._conversation.parser.protocol not in OPAQUE_PROTOCOLS
 
     def _collect_replies(self) -> None:
         unanswered = self._unanswered

@@ -8,24 +8,33 @@ library sends without passing one of them gets its stack from `faulthandler` (se
 import _socket
 import asyncio
 import ctypes
+import errno
 import faulthandler
 import gc
 import os
 import socket
 import ssl
+import subprocess
 import sys
+import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache, wraps
+from threading import get_native_id
+from types import FrameType
 from typing import Any
 
 from cutheal.harness.sweep.interception import journal_format
 from cutheal.harness.sweep.interception.journal_format import (
     ANNOUNCED_FLAG,
+    CONNECT,
     ENTER,
     LEAVE,
+    NEXT_PROCESS,
+    RPC,
     SEND,
+    SPAWN,
     UNKNOWN_SIZE,
     UNSENT,
 )
@@ -53,6 +62,7 @@ def install_hooks() -> None:
     methods: list[tuple[type, str, Wrap]] = [
         (asyncio.BaseEventLoop, "create_task", _wrap_create_task),
         (ThreadPoolExecutor, "submit", _wrap_submit),
+        (subprocess.Popen, "__init__", _wrap_popen),
     ]
     for owner, name, wrap in _SOCKET_METHODS:
         if owner.__module__ in ("socket", "ssl"):  # gevent and others put their own classes in these modules.
@@ -88,6 +98,13 @@ def capture_stack() -> CapturedStack:
     journal = _journal()
     assert journal is not None
     return journal.capture(sys._getframe(1))  # noqa: SLF001
+
+
+def observe(on_frames: Callable[[list[FrameType]], None], on_task: Callable[[Any], None]) -> None:
+    """Set the callbacks that `JournalWriter` describes."""
+    journal = _journal()
+    assert journal is not None
+    journal.on_frames, journal.on_task = on_frames, on_task
 
 
 @cache
@@ -145,6 +162,41 @@ def _wrap_send_of_unknown_size(journal: JournalWriter, original: Method) -> Meth
     return send
 
 
+def _wrap_connect(journal: JournalWriter, original: Method) -> Method:
+    """A signal can interrupt a suspended connect() before it has begun. Python takes that for a success."""
+
+    def connect(sock: socket.socket, address: Any, /) -> Any:
+        while True:
+            if journal.wants_stacks:
+                journal.append_stack(CONNECT, get_native_id())
+            try:
+                error = original(sock, address)
+            except InterruptedError:
+                continue
+            if not (error == errno.EINTR if error else _has_no_port(sock)):
+                return error
+
+    return connect
+
+
+def _has_no_port(sock: socket.socket) -> bool:
+    is_tcp = _socket_type(sock) == socket.SOCK_STREAM and sock.family in (socket.AF_INET, socket.AF_INET6)
+    return is_tcp and _socket.socket.getsockname(sock)[1] == 0
+
+
+def _wrap_popen(journal: JournalWriter, original: Method) -> Method:
+    """The new process may connect before its ID is known here."""
+
+    def initialize(process: "subprocess.Popen[Any]", /, *args: Any, **kwargs: Any) -> None:
+        journal.append_stack(SPAWN, NEXT_PROCESS)
+        try:
+            original(process, *args, **kwargs)
+        finally:
+            journal.append_stack(SPAWN, getattr(process, "pid", None) or os.getpid())
+
+    return initialize
+
+
 def _wrap_create_task(journal: JournalWriter, original: Method) -> Method:
     """`wait_for`, `gather` and `shield` send from a task whose own stack has none of the project's frames."""
 
@@ -152,6 +204,7 @@ def _wrap_create_task(journal: JournalWriter, original: Method) -> Method:
         task = original(loop, *args, **kwargs)
         with suppress(TypeError):  # A task factory may return something that cannot be a weak key.
             journal.task_origins[task] = journal.capture(sys._getframe(1))  # noqa: SLF001
+        journal.on_task(task)
         return task
 
     return create_task
@@ -214,7 +267,21 @@ def _wrap_async_driver_call(journal: JournalWriter, original: Method) -> Method:
     return call
 
 
+def _wrap_rpc(journal: JournalWriter, original: Method) -> Method:
+    def call(stub: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if isinstance(method := getattr(stub, "_method", None), bytes):
+            journal.append_stack(RPC, zlib.crc32(method))
+        return original(stub, *args, **kwargs)
+
+    return call
+
+
+_RPC_CLASSES = [
+    f"{sent}{received}MultiCallable" for sent in ("Unary", "Stream") for received in ("Unary", "Stream")
+]
 _SOCKET_METHODS: list[tuple[type, str, Wrap]] = [
+    (socket.socket, "connect", _wrap_connect),
+    (socket.socket, "connect_ex", _wrap_connect),
     (socket.socket, "send", _wrap_send),
     (socket.socket, "sendall", _wrap_send),
     (socket.socket, "sendmsg", _wrap_send_of_unknown_size),
@@ -230,4 +297,6 @@ _LIBRARY_METHODS: list[tuple[str, str, str, Wrap]] = [
     ("psycopg", "AsyncConnection", "wait", _wrap_async_driver_call),
     ("psycopg2.extensions", "cursor", "execute executemany", _wrap_driver_call),
     ("psycopg2.extensions", "connection", "commit rollback", _wrap_driver_call),
+    *(("grpc._channel", f"_{name}", "__call__ with_call future", _wrap_rpc) for name in _RPC_CLASSES),
+    *(("grpc.aio._channel", name, "__call__", _wrap_rpc) for name in _RPC_CLASSES),
 ]

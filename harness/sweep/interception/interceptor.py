@@ -1,7 +1,7 @@
 """The supervising process's interface to interception."""
 
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Self
 
@@ -10,6 +10,7 @@ from cutheal.harness.sweep.interception.connection import ProxiedConnection
 from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.records import (
     BlockedWait,
+    ConnectChooser,
     ConnectionRecord,
     FaultChooser,
     Request,
@@ -64,7 +65,7 @@ class Interceptor:
         self.close()
 
     def close(self) -> None:
-        """Kill the started processes and their descendants, and reset all connections."""
+        """Kill the started processes and their descendants, except daemons, and reset all connections."""
         if self._is_open:
             self._is_open = False
             self._supervisor.close()
@@ -75,13 +76,13 @@ class Interceptor:
         """Start a process under the filter. The options are those of `subprocess.Popen`."""
         return self._supervisor.start(command, env, popen_options)
 
-    def arm(self, chooser: FaultChooser) -> None:
-        """Hold each later request until `chooser` has returned its fault, or None."""
-        self._set_chooser(chooser)
+    def arm(self, chooser: FaultChooser, connect_chooser: ConnectChooser | None = None) -> None:
+        """Hold each later request until `chooser` has returned its fault, and likewise each connect()."""
+        self._set_choosers(chooser, connect_chooser)
 
     def disarm(self) -> None:
         """Start no more faults. A connection that is half-open stays so."""
-        self._set_chooser(None)
+        self._set_choosers(None, None)
 
     def take_requests(self) -> list[Request]:
         """Return the requests since the last call, in the order in which they began."""
@@ -124,6 +125,15 @@ class Interceptor:
 
         self._supervisor.call(close)
 
+    def reset_soon(self, connection_ids: Collection[int]) -> None:
+        """Reset the connections that are still open, without waiting for that. A chooser may call this."""
+
+        def reset() -> None:
+            for connection in filter(None, map(self._connection, connection_ids)):
+                connection.reset_client()
+
+        self._supervisor.post(reset)
+
     def blocked_wait(self, request: Request) -> BlockedWait | None:
         """Return how the client waits on the connection of a request, or None if it is not waiting."""
         connection = self._supervisor.call(lambda: self._connection(request.connection.id))
@@ -133,12 +143,12 @@ class Interceptor:
             connection.sends.pid, connection.redirection.inode, connection.redirection.options
         )
 
-    def _set_chooser(self, chooser: FaultChooser | None) -> None:
-        def set_chooser() -> None:
+    def _set_choosers(self, chooser: FaultChooser | None, connect_chooser: ConnectChooser | None) -> None:
+        def set_choosers() -> None:
             self._proxy.drain()
-            self._proxy.state.chooser = chooser
+            self._proxy.state.chooser, self._proxy.state.connect_chooser = chooser, connect_chooser
 
-        self._supervisor.call(set_chooser)
+        self._supervisor.call(set_choosers)
 
     def _connection(self, connection_id: int) -> ProxiedConnection | None:
         connections = self._proxy.connections.values()

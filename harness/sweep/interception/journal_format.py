@@ -34,6 +34,13 @@ UNSENT = 4
 ENTER = 5
 """Like SEND, for all that a C library sends until LEAVE."""
 LEAVE = 6
+CONNECT = 7
+"""The thread whose ID is in the place of the inode is about to connect. The payload is the call IDs."""
+SPAWN = 8
+"""The process whose ID is in the place of the inode has been started. `NEXT_PROCESS` is about to be."""
+RPC = 9
+"""gRPC's own threads are about to call the method whose CRC-32 is in the place of the inode."""
 
 UNKNOWN_SIZE = -1
 NO_STACK = 0
+NEXT_PROCESS = 0

@@ -31,6 +31,9 @@ class JournalReader:
         stacks: The stacks that the processes have captured, by their IDs.
         scope: The last scope that a process has set.
         hooked_pids: The processes that have installed the hooks.
+        connects: For each thread, the connect() that it has announced last.
+        spawns: For each process that a hook has seen start, the stack that started it.
+        rpcs: The last call of each gRPC method, by the CRC-32 of its name.
     """
 
     def __init__(self, sends_of: Callable[[int], AnnouncedSends | None]) -> None:
@@ -45,6 +48,9 @@ class JournalReader:
         self.scope = ""
         self.wants_stacks = True
         self.hooked_pids: set[int] = set()
+        self.connects: dict[int, Send] = {}
+        self.rpcs: dict[int, Send] = {}
+        self.spawns: dict[int, Stack] = {}
 
     def read(self) -> None:
         """Apply all entries that have been appended since the last call."""
@@ -83,6 +89,12 @@ class JournalReader:
                 self.scope, self.wants_stacks = payload.decode(errors="surrogatepass"), bool(size)
             elif kind == journal_format.PROCESS:
                 self.hooked_pids.add(pid)
+            elif kind in (journal_format.CONNECT, journal_format.RPC):
+                calls = self.connects if kind == journal_format.CONNECT else self.rpcs
+                calls[inode] = self._send_of(size, stack_id, payload)
+            elif kind == journal_format.SPAWN:
+                self.spawns.pop(journal_format.NEXT_PROCESS, None)
+                self.spawns[inode] = self.stacks.get(stack_id, ())
             elif (sends := self._sends_of(inode)) is not None:
                 sends.pid = pid
                 self._apply(sends, kind, size, stack_id, payload)
@@ -93,5 +105,8 @@ class JournalReader:
         if kind == journal_format.UNSENT:
             sends.subtract_unsent(size)
         elif kind != journal_format.LEAVE:
-            call_ids = tuple(array("Q", payload)) if payload else ()
-            sends.add(Send(size, self.scope, self.stacks.get(stack_id, ()), call_ids))
+            sends.add(self._send_of(size, stack_id, payload))
+
+    def _send_of(self, size: int, stack_id: int, payload: bytes) -> Send:
+        call_ids = tuple(array("Q", payload)) if payload else ()
+        return Send(size, self.scope, self.stacks.get(stack_id, ()), call_ids)

@@ -7,7 +7,7 @@ import resource
 import sys
 from array import array
 from asyncio import _get_running_loop, current_task
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import count
 from threading import local
@@ -39,11 +39,19 @@ class CapturedStack(NamedTuple):
 _EMPTY_STACK = CapturedStack(NO_STACK, ())
 
 
-class _CallId(int):
-    """Stored as a frame's trace function, which is its only writable slot, and so ends with the call."""
+class CallId(int):
+    """Stored as a frame's trace function, which is its only writable slot, and so ends with the call.
 
-    def __call__(self, *_event: object) -> None:
-        """Ignore the events that a debugger's tracing would deliver."""
+    Attributes:
+        on_return: Called with the frame and its return value, if the thread is being traced.
+    """
+
+    on_return: Callable[[FrameType, object], None] | None = None
+
+    def __call__(self, frame: FrameType, event: str, value: object) -> None:
+        """Receive an event of tracing."""
+        if event == "return" and self.on_return is not None:
+            self.on_return(frame, value)
 
 
 def open_inherited(path: str) -> int:
@@ -77,6 +85,8 @@ class JournalWriter:
     Attributes:
         task_origins: The stack that created each asyncio task.
         thread_origin: Its attribute `stack` is the stack that submitted this thread's current job.
+        on_frames: Called with the frames of each stack, once they have call IDs.
+        on_task: Called with each new asyncio task.
     """
 
     def __init__(self, path: str, hidden_file: str) -> None:
@@ -92,6 +102,8 @@ class JournalWriter:
         self.thread_origin = local()
         self.wants_stacks = True
         self.wants_call_ids = False
+        self.on_frames: Callable[[list[FrameType]], None] = lambda _frames: None
+        self.on_task: Callable[[Any], None] = lambda _task: None
         self.announce_process()
 
     def announce_process(self) -> None:
@@ -117,10 +129,15 @@ class JournalWriter:
             inode = self._fstat(descriptor).st_ino
         except OSError:  # The socket is closed, and the send is about to raise the proper error.
             return 0
-        stack = self.capture(sys._getframe(1).f_back)  # noqa: SLF001
-        call_ids = array("Q", stack.call_ids).tobytes() if stack.call_ids else b""
-        self.append(kind, inode, size_bytes, stack.id, call_ids)
+        self.append_stack(kind, inode, size_bytes)
         return inode
+
+    def append_stack(self, kind: int, subject: int, size_bytes: int = 0) -> None:
+        """Append an entry with the stack outside of the hooks."""
+        frame = sys._getframe(1)  # noqa: SLF001
+        stack = self.capture(frame if frame.f_code.co_filename == self._hidden_file else frame.f_back)
+        call_ids = array("Q", stack.call_ids).tobytes() if stack.call_ids else b""
+        self.append(kind, subject, size_bytes, stack.id, call_ids)
 
     def capture(self, frame: FrameType | None) -> CapturedStack:
         """Return the stack from this frame outward, followed by the origin of the current task or job."""
@@ -138,6 +155,7 @@ class JournalWriter:
         if not self.wants_call_ids:
             return stack
         call_ids = (*map(self._call_id, frames), *(origin.call_ids or [0] * len(origin.frames)))
+        self.on_frames(frames)
         return stack._replace(call_ids=call_ids[:FRAMES_MAX])
 
     def _origin(self) -> tuple[CapturedStack, FrameType | None]:
@@ -164,6 +182,6 @@ class JournalWriter:
     def _call_id(self, frame: FrameType) -> int:
         if frame.f_trace is None:
             with suppress(TypeError, ValueError):
-                frame.f_trace = _CallId(next(self._ids))
+                frame.f_trace, frame.f_trace_lines = CallId(next(self._ids)), False
         marker = frame.f_trace
-        return int(marker) if isinstance(marker, _CallId) else 0
+        return int(marker) if isinstance(marker, CallId) else 0

@@ -5,20 +5,38 @@ Everything here runs in the thread of one event loop.
 
 import socket
 import struct
+from contextlib import suppress
 from functools import partial
 from itertools import count
 
+from cutheal.clock import monotonic_ns
 from cutheal.harness.forwarding.event_loop import EventLoop
 from cutheal.harness.processes.seccomp import Notification, Rule
+from cutheal.harness.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception import journal_format
 from cutheal.harness.sweep.interception.caller_sockets import Handlers, caller_sockets
 from cutheal.harness.sweep.interception.connection import ProxiedConnection, ProxyState
 from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.journal_reader import JournalReader
+from cutheal.harness.sweep.interception.records import (
+    CONNECT_LABEL,
+    ConnectionRecord,
+    Request,
+    ServerRecord,
+    Stack,
+)
 from cutheal.harness.sweep.interception.redirector import Redirection, Redirector
 from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
 from cutheal.harness.sweep.interception.stack_dumps import Frames, StackDumps
-from cutheal.harness.sweep.interception.threads import inode_of, read_memory, thread_status, write_memory
+from cutheal.harness.sweep.interception.threads import (
+    ThreadStatus,
+    busy_ns,
+    inode_of,
+    read_memory,
+    runs_python,
+    thread_status,
+    write_memory,
+)
 
 _SOCKLEN = struct.Struct("I")
 _ALL_BITS = 0xFFFFFFFF
@@ -51,6 +69,7 @@ class Proxy:
             Rule("sendto", 3, journal_format.ANNOUNCED_FLAG, 0): self._on_unannounced_send,
             Rule("connect"): self._on_connect,
             Rule("getpeername"): self._on_getpeername,
+            Rule("getsockopt", 2, _ALL_BITS, socket.SO_PEERCRED): self._on_getsockopt,
             Rule("setsockopt", 1, _ALL_BITS, socket.SOL_SOCKET): self._on_setsockopt,
             **self._sockets.handlers(),
         }
@@ -97,7 +116,22 @@ class Proxy:
 
     def _on_redirected(self, redirection: Redirection) -> None:
         connection = ProxiedConnection(self.state, next(self._connection_ids), redirection)
+        connection.record.scope = self._journal.scope
+        connection.record.started_by = self._starter_of(redirection.pid)
         self.connections[redirection.inode] = connection
+
+    def _starter_of(self, pid: int) -> Stack:
+        """A Python program may be the project itself, whoever has started it."""
+        journal = self._journal
+        with suppress(OSError):
+            if pid in journal.hooked_pids or runs_python(pid):
+                return ()
+            while pid not in journal.spawns:
+                pid = thread_status(pid).parent_pid
+                if pid in journal.hooked_pids:
+                    return journal.spawns.get(journal_format.NEXT_PROCESS, ())
+            return journal.spawns[pid]
+        return ()
 
     def _on_closed(self, connection: ProxiedConnection) -> None:
         self.connections.pop(connection.redirection.inode, None)
@@ -117,27 +151,54 @@ class Proxy:
             raise
 
     def _answer_connect(self, call: Notification) -> None:
+        is_restarted = self._dumps.complete(call)
+        self._journal.read()
+        announced = self._journal.connects.pop(call.thread_id, None)
         connection = self._connection_of(call)
         if connection is None:
-            self.redirector.on_connect(call)
+            needs_stack = self.state.connect_chooser is not None and not (announced or is_restarted)
+            if needs_stack and self._can_dump(status := thread_status(call.thread_id)):
+                self._dumps.request(call, status.pid, partial(self._announce_connect, call.thread_id))
+            else:
+                self.redirector.on_connect(call, partial(self._is_refused, call.thread_id, announced))
         elif connection.redirection.was_interrupted:
             connection.redirection.was_interrupted = not call.finish()
         else:  # Some clients call connect() again to learn how the first call has ended.
             call.proceed()
 
+    def _announce_connect(self, thread_id: int, frames: Frames) -> None:
+        self._journal.connects[thread_id] = Send(0, None, self._journal.shared_stack(frames))
+
+    def _is_refused(self, thread_id: int, announced: Send | None, server: ServerRecord) -> bool:
+        if self.state.connect_chooser is None:
+            return False
+        pid, now_ns = thread_status(thread_id).pid, monotonic_ns()
+        attempt = Request(
+            ConnectionRecord(0, server.address, pid, now_ns, started_by=self._starter_of(pid)),
+            now_ns,
+            self._journal.scope,
+            announced.stack if announced else (),
+            announced.call_ids if announced else (),
+            protocol=server.protocol,
+            label=CONNECT_LABEL,
+            effect=CommandEffect.HANDSHAKE,
+            busy_ns=busy_ns(thread_id),
+        )
+        return self.state.connect_chooser(attempt)
+
     def _on_getpeername(self, call: Notification) -> None:
         """Report the address that the caller connected to, and not the proxy's."""
-        connection = self._connection_of(call)
-        if connection is None:
+        if (connection := self._connection_of(call)) is None:
             call.proceed()
-            return
-        sockaddr = connection.redirection.destination.sockaddr
-        _, address_pointer, size_pointer, *_ = call.arguments
-        (capacity_bytes,) = _SOCKLEN.unpack(read_memory(call.thread_id, size_pointer, _SOCKLEN.size))
-        if call.is_waiting():
-            write_memory(call.thread_id, address_pointer, sockaddr[:capacity_bytes])
-            write_memory(call.thread_id, size_pointer, _SOCKLEN.pack(len(sockaddr)))
-            call.finish()
+        else:
+            _return_buffer(call, 1, connection.redirection.destination.sockaddr)
+
+    def _on_getsockopt(self, call: Notification) -> None:
+        """Report the credentials of the server, and not the proxy's."""
+        if call.int_argument(1) != socket.SOL_SOCKET or (connection := self._connection_of(call)) is None:
+            call.proceed()
+        else:
+            _return_buffer(call, 3, connection.redirection.server_credentials)
 
     def _on_setsockopt(self, call: Notification) -> None:
         if (connection := self._connection_of(call)) is not None:
@@ -146,6 +207,7 @@ class Proxy:
 
     def _on_unannounced_send(self, call: Notification) -> None:
         if self._dumps.complete(call):
+            call.proceed()
             return
         connection = self._connection_of(call)
         if connection is not None:
@@ -159,15 +221,26 @@ class Proxy:
             return
         status = thread_status(call.thread_id)
         connection.sends.pid = status.pid
-        can_dump = status.pid in self._journal.hooked_pids and status.handles(
-            journal_format.STACK_DUMP_SIGNAL
-        )
-        if can_dump and self._journal.wants_stacks:
+        if self._can_dump(status):
             self._dumps.request(call, status.pid, partial(self._announce, connection))
         else:
             self._announce(connection, [])
             call.proceed()
 
+    def _can_dump(self, status: ThreadStatus) -> bool:
+        has_handler = status.handles(journal_format.STACK_DUMP_SIGNAL)
+        return self._journal.wants_stacks and has_handler and status.pid in self._journal.hooked_pids
+
     def _announce(self, connection: ProxiedConnection, frames: Frames) -> None:
         stack = self._journal.shared_stack(frames)
         connection.sends.add(Send(journal_format.UNKNOWN_SIZE, self._journal.scope, stack))
+
+
+def _return_buffer(call: Notification, position: int, content: bytes) -> None:
+    """Answer a call whose arguments at this position are the addresses of a buffer and of its size."""
+    buffer_address, size_address = call.arguments[position : position + 2]
+    (capacity_bytes,) = _SOCKLEN.unpack(read_memory(call.thread_id, size_address, _SOCKLEN.size))
+    if call.is_waiting():
+        write_memory(call.thread_id, buffer_address, content[:capacity_bytes])
+        write_memory(call.thread_id, size_address, _SOCKLEN.pack(len(content)))
+        call.finish()

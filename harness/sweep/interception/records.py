@@ -36,6 +36,9 @@ class RequestFault(StrEnum):
     """The server executes the request, and the connection is silent from then on."""
     LATE_REPLY = "late_reply"
     """The reply is held until the client sends another request on this connection, or a delay has passed."""
+    RESPOND_503 = "respond_503"
+    RESPOND_429 = "respond_429"
+    """The HTTP server never receives the request, and the client gets this status."""
 
 
 class ClientReaction(StrEnum):
@@ -70,6 +73,8 @@ class ConnectionRecord:
     Attributes:
         server: The address, as in `ServerRecord`.
         pid: The process that opened it.
+        scope: As in `Request`, when it was opened.
+        started_by: The stack that started the program that opened it, unless that program is Python.
         first_protocol: The protocol before the connection switched to another, as PostgreSQL does to TLS.
         handshake: The arguments of the last handshake command of each verb, such as Redis's AUTH and SELECT.
         is_idle: No reply is outstanding, and it has no subscription.
@@ -80,6 +85,8 @@ class ConnectionRecord:
     pid: int
     opened_ns: int
     protocol: WireProtocol = WireProtocol.UNKNOWN
+    scope: str = ""
+    started_by: Stack = field(default=(), repr=False)
     first_protocol: WireProtocol | None = None
     handshake: dict[str, tuple[bytes, ...]] = field(default_factory=dict, repr=False)
     is_idle: bool = True
@@ -103,6 +110,7 @@ class Request:
         reply: None until the server has sent all of it, even if the client never received it.
         reaction: Set after `HALF_OPEN` or `LATE_REPLY`, once the client has stopped waiting.
         preview: The start of the request without credentials, if the interceptor keeps previews.
+        busy_ns: For an attempt to connect, how long its thread has run or waited for a CPU in its life.
     """
 
     connection: ConnectionRecord
@@ -123,10 +131,15 @@ class Request:
     reply: Reply | None = None
     reaction: ClientReaction | None = None
     preview: str | None = None
+    busy_ns: int = 0
 
 
 FaultChooser = Callable[[Request], RequestFault | None]
 """Called in the proxy's thread with each request, before any of it is forwarded. All connections wait."""
+
+CONNECT_LABEL = "connect"
+ConnectChooser = Callable[[Request], bool]
+"""Called likewise with each attempt to connect, as a request with `CONNECT_LABEL`. True refuses it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,7 @@ CONNECT_TIMEOUT_S = 0.5
 UNKNOWN_ADDRESS = "an unknown address"
 
 _SOCKADDR_BYTES_MAX = 128
+_UCRED_BYTES = 12
 _TCP_CLOSE = 7
 _PROTOCOL_ATTRIBUTE = "system.sockprotoname"
 
@@ -56,6 +57,8 @@ class Redirection:
     options: SocketOptions
     client: socket.socket
     server: socket.socket
+    server_credentials: bytes
+    """What SO_PEERCRED says about the server."""
     was_interrupted: bool
     """A signal has interrupted the connect(), which is possible before Linux 5.19. It may be restarted."""
 
@@ -89,8 +92,8 @@ class Redirector:
         self._connecting: dict[socket.socket, _Attempt] = {}
         self.servers: dict[str, ServerRecord] = {}
 
-    def on_connect(self, call: Notification) -> None:
-        """Answer a connect(), now or when the server has accepted."""
+    def on_connect(self, call: Notification, is_refused: Callable[[ServerRecord], bool]) -> None:
+        """Answer a connect(), now or when the server has accepted. A bypassed one is never refused."""
         thread_id, descriptor = call.thread_id, call.int_argument(0)
         size_bytes = min(call.int_argument(2), _SOCKADDR_BYTES_MAX)
         destination = parse_sockaddr(read_memory(thread_id, call.arguments[1], size_bytes))
@@ -102,6 +105,9 @@ class Redirector:
         status = thread_status(thread_id)
         if reason := self._reason_to_bypass(destination, thread_id, status):
             self._bypass(call, inode, destination, reason)
+            return
+        if is_refused(self.servers.get(str(destination)) or ServerRecord(str(destination))):
+            call.finish(errno.ECONNREFUSED)
             return
         try:
             self._start(call, inode, status.pid, destination)
@@ -187,6 +193,7 @@ class Redirector:
                 options=options,
                 client=client,
                 server=server,
+                server_credentials=server.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED_BYTES),
                 was_interrupted=was_interrupted,
             )
         )

@@ -9,7 +9,12 @@ from cutheal.harness.server_link.proxy.relay import Relay
 from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
 
 _REPLY_S_MAX = 10.0
-_REPLY_S_MAX_BY_PROTOCOL = {WireProtocol.HTTP: 1.0, WireProtocol.TLS: 0.1, WireProtocol.UNKNOWN: 0.1}
+_REPLY_S_MAX_BY_PROTOCOL = {
+    WireProtocol.HTTP: 1.0,
+    WireProtocol.HTTP2: 1.0,
+    WireProtocol.TLS: 0.1,
+    WireProtocol.UNKNOWN: 0.1,
+}
 """An HTTP response may be an endless stream, and in the other two, the end of a reply cannot be seen."""
 _FIRST_TLS_REPLY_S_MAX = 1.0
 """What looks like the start of this reply is often a session ticket, sent before the request has run."""

@@ -1,8 +1,8 @@
-"""Gets the Python stack of a thread that is suspended in send(), called by a C library that has no hook.
+"""Gets the Python stack of a thread that is suspended in a C library's send() or connect().
 
 No other thread can read that stack, because the sender may hold the GIL. The sender is therefore sent a
 signal that `faulthandler` handles without the GIL, and its call is restarted. When the same thread
-arrives in send() again, the dump is complete.
+arrives there again, the dump is complete.
 """
 
 import os
@@ -49,17 +49,16 @@ class StackDumps:
         self.path = f"/proc/{os.getpid()}/fd/{self._descriptor}"
 
     def request(self, call: Notification, pid: int, on_stack: Callable[[Frames], None]) -> None:
-        """Answer a call, and pass its stack to `on_stack` first. The thread must handle the signal."""
+        """Restart a call, so that `complete` passes its stack on. The thread must handle the signal."""
         self._waiting.append(_Sender(call, pid, on_stack))
         self._start_next()
 
     def complete(self, call: Notification) -> bool:
-        """If this call is the restart of the one whose stack is being dumped, answer it and return True."""
+        """Return whether this call, which is left unanswered, is the one whose stack is being dumped."""
         if self._current is None or self._current.call.thread_id != call.thread_id:
             return False
         sender, self._current = self._current, None
         sender.on_stack(_parse(os.pread(self._descriptor, _DUMP_BYTES_MAX, 0).decode("latin-1")))
-        call.proceed()
         self._start_next()
         return True
 

@@ -20,6 +20,7 @@ from cutheal.harness.forwarding.event_loop import READ, EventLoop
 from cutheal.harness.processes import linux, process_tree, seccomp
 from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
+from cutheal.harness.sweep.interception.keeper import keep_daemons_working
 from cutheal.harness.sweep.interception.proxy import Proxy
 
 T = TypeVar("T")
@@ -81,18 +82,23 @@ class Supervisor:
             except Exception as error:  # noqa: BLE001 - it is raised in the calling thread
                 future.set_exception(error)
 
+        self.post(job)
+        return future.result()
+
+    def post(self, job: Callable[[], None]) -> None:
+        """Run a function in the proxy's thread, without waiting for it."""
         self._jobs.put(job)
         os.eventfd_write(self._doorbell.fileno(), 1)
-        return future.result()
 
     def close(self) -> None:
         """Kill the processes and their descendants, and stop the threads."""
         self._launcher.submit(self._kill_processes).result()
         self.call(self._loop.stop)
         self._thread.join()
-        self._listener.close()
         self._doorbell.close()
         self._release()
+        with self._listener:
+            keep_daemons_working(self._listener.fileno())
 
     def _install_filter(self) -> int:
         seccomp.give_up_new_privileges()

@@ -11,6 +11,7 @@ class ThreadStatus(NamedTuple):
     """Part of /proc/TID/status. In a signal mask, bit 0 stands for signal 1."""
 
     pid: int
+    parent_pid: int
     effective_uid: int
     blocked_signals: int
     caught_signals: int
@@ -34,10 +35,26 @@ def thread_status(thread_id: int) -> ThreadStatus:
 
     return ThreadStatus(
         pid=int(field(b"\nTgid:")[0]),
+        parent_pid=int(field(b"\nPPid:")[0]),
         effective_uid=int(field(b"\nUid:")[1]),
         blocked_signals=int(field(b"\nSigBlk:")[0], 16),
         caught_signals=int(field(b"\nSigCgt:")[0], 16),
     )
+
+
+def busy_ns(thread_id: int) -> int:
+    """Return how long a thread has run or waited for a CPU, or 0 if the kernel keeps no such statistics."""
+    try:
+        with open(f"/proc/{thread_id}/schedstat", "rb") as statistics:  # noqa: PTH123
+            running_ns, waiting_ns, _ = statistics.read().split()
+    except FileNotFoundError:
+        return 0
+    return int(running_ns) + int(waiting_ns)
+
+
+def runs_python(pid: int) -> bool:
+    """Return whether the executable of a process is a Python interpreter."""
+    return os.readlink(f"/proc/{pid}/exe").rpartition("/")[2].startswith(("python", "pypy"))  # noqa: PTH115
 
 
 def inode_of(thread_id: int, descriptor: int) -> int:

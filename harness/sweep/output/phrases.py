@@ -14,10 +14,13 @@ from cutheal.harness.sweep.results import (
     FindingKind,
     RequestOutcome,
     RequestRecord,
+    Server,
     ServerTraffic,
     SiteStatus,
     SweepResult,
 )
+
+LISTED_PORTS_MAX = 3
 
 WHY_NOT_TRIED = {
     SiteStatus.NOT_REACHED: "not reached again after the reference run",
@@ -25,11 +28,16 @@ WHY_NOT_TRIED = {
     SiteStatus.NOT_REPEATABLE: "no test that passes reliably without a fault",
 }
 
+_NOT_AT_SITE = (FindingKind.PARTIAL_WRITE, FindingKind.RETRY_STORM)
+"""The call site of these findings is only where the fault began, and not what has to change."""
+
 _OUTCOMES = {
     RequestOutcome.REQUEST_LOST: "request lost",
     RequestOutcome.REPLY_LOST: "executed, reply lost",
     RequestOutcome.REPLY_WITHHELD: "executed, no reply",
     RequestOutcome.REPLY_LATE: "executed, reply late",
+    RequestOutcome.REFUSED: "refused",
+    RequestOutcome.ERROR_RESPONSE: "not executed, error status",
 }
 
 
@@ -65,11 +73,31 @@ def verdict(review: Review) -> str:
 
 def traffic_lines(result: SweepResult) -> list[str]:
     """Describe the traffic of the reference run in one line for each server, and count the other runs."""
-    lines = [_describe_traffic(traffic) for traffic in result.servers]
+    lines = list(map(_describe_traffic, merge_ports(result.servers)))
     runs = f"{pluralize(result.fault_runs, 'run')} with a fault"
     if len(lines) == 1 and result.servers[0].is_faulted:
         return [f"{lines[0]}; {runs}"]
     return [*lines, runs]
+
+
+def merge_ports(servers: Sequence[ServerTraffic]) -> list[ServerTraffic]:
+    """Count as one the servers that tests start on a new port each time."""
+    by_host = defaultdict(list)
+    for traffic in servers:
+        host = traffic.server.address.rpartition(":")[0] or traffic.server.address
+        by_host[traffic.server.protocol, host, traffic.is_faulted].append(traffic)
+    merged = []
+    for (protocol, host, is_faulted), group in by_host.items():
+        if len(group) <= LISTED_PORTS_MAX:
+            merged += group
+            continue
+        requests, call_sites = sum(item.requests for item in group), sum(item.call_sites for item in group)
+        merged.append(
+            ServerTraffic(
+                Server(protocol, f"{host} ({len(group):,} ports)"), requests, call_sites, is_faulted
+            )
+        )
+    return merged
 
 
 def title(finding: Finding) -> str:
@@ -81,9 +109,8 @@ def subject(finding: Finding) -> str:
     """Name the call site of a finding, or its endpoint and the function that has to change."""
     site = finding.site
     if site.endpoint is None:
-        return str(site)
-    # The site of a partial write is only the write that did not happen, and not what has to change.
-    site_frames = () if finding.kind is FindingKind.PARTIAL_WRITE else site.frames
+        return str(finding.cause if finding.kind in _NOT_AT_SITE and finding.cause else site)
+    site_frames = () if finding.kind in _NOT_AT_SITE else site.frames
     frames = (frame for frame in (finding.cause, *site_frames) if frame is not None and frame.in_project)
     frame = next(frames, finding.cause)
     return f"{frame} ({site.endpoint})" if frame else site.endpoint
@@ -95,7 +122,7 @@ def describe_group(group: FindingGroup, findings: Sequence[Finding], others_max:
     lines = list(example.explanation)
     if group.summary:
         lines.append(f"cause: {group.summary}")
-    if example.site.endpoint:
+    if example.site.endpoint or example.kind in _NOT_AT_SITE:
         lines.append(f"fault at: {_site_item(example.site)}")
     else:
         lines += [f"called from: {frame}" for frame in example.site.frames[1:]]
@@ -129,6 +156,9 @@ def gaps(result: SweepResult) -> list[Listing]:
     for status, reason in WHY_NOT_TRIED.items():
         if sites := [_untried_item(outcome.site) for outcome in result.sites_with(status)]:
             listings.append(Listing(f"{pluralize(len(sites), 'call site')} not tried: {reason}", sites))
+    if clients := result.untried_clients:
+        heading = f"{pluralize(len(clients), 'client')} not checked for timeouts and pools: the time ran out"
+        listings.append(Listing(heading, list(clients)))
     names_by_spot = defaultdict(list)
     for operation in result.operations:
         for spot in operation.blind_spots:

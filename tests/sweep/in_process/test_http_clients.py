@@ -20,6 +20,10 @@ VERDICTS = {
     "retry:lose_request": None,
     "retry:lose_reply": "duplicate_write",
     "retry_with_key:lose_reply": None,
+    "post:respond_503": None,
+    "ignore_status:respond_503": "lost_write",
+    "ignore_status:respond_429": "lost_write",
+    "retry_at_once:respond_429": "early_retry",
 }
 MOCKS = {
     "requests": ["responses", "requests_mock", "vcr"],

@@ -70,3 +70,11 @@ async def retry(send, headers=None):
 
 async def retry_with_key(send):
     await retry(send, {"Idempotency-Key": uuid.uuid4().hex})
+
+
+async def ignore_status(send):
+    assert send("POST", {}) in (201, 429, 503)
+
+
+async def retry_at_once(send):
+    assert any(send("POST", {}) == 201 for _ in range(2))
