@@ -84,7 +84,9 @@ GRPC_CLIENT = """
 import grpc
 
 def call(address, method):
-    options = [("grpc.enable_http_proxy", 0), ("grpc.enable_retries", 0)]
+    # In the global pool, a new channel can still find the connection that has just been reset.
+    options = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
+    options.append(("grpc.enable_retries", 0))
     with grpc.insecure_channel(address, options) as channel:
         channel.unary_unary(f"/bank.Bank/{method}")(b"ann", timeout=30)
 
