@@ -14,6 +14,7 @@ from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import selector_for_mark
 from cutheal.harness.sweep.messages import BODY, Phase
 from cutheal.harness.sweep.results import (
+    ERROR_STATUSES,
     Advice,
     AdviceKind,
     CallSite,
@@ -192,18 +193,27 @@ def _function_of(suspect: Suspect) -> str:
 def finding_key(suspect: Suspect) -> str:
     """Return a key that two suspects share if they are in one endpoint, and one change fixes both."""
     family, faulted = _family(suspect), suspect.faulted
-    is_in_middleware = faulted.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
     if suspect.subject is not None:
         return stable_key(family, suspect.subject)
     if family is FindingKind.PARTIAL_WRITE:
         return stable_key(family, faulted.operation.endpoint or _function_of(suspect))
     if family in _PACING_KINDS:
         return stable_key(family, faulted.record.protocol, _function_of(suspect))
+    return stable_key(family, *_scope_of(suspect))
+
+
+def _scope_of(suspect: Suspect) -> tuple[object, ...]:
+    """Return the endpoint or the place within which the findings of one kind are one bug."""
+    faulted = suspect.faulted
+    is_in_body = faulted.operation.number == BODY
+    is_in_middleware = faulted.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
+    if is_in_body and suspect.kind is FindingKind.LOST_WRITE and suspect.run.fault not in ERROR_STATUSES:
+        return (_function_of(suspect) or faulted.place_key,)  # One handler swallows them all.
     if is_in_middleware and faulted.site and faulted.site.frames:
-        return stable_key(family, faulted.site.frames[0].path, faulted.site.frames[0].function)
-    if faulted.operation.number == BODY or is_in_middleware or suspect.needs_second_run:
-        return stable_key(family, faulted.place_key)
-    return stable_key(family, faulted.operation.endpoint, _function_of(suspect))
+        return faulted.site.frames[0].path, faulted.site.frames[0].function
+    if is_in_body or is_in_middleware or suspect.needs_second_run:
+        return (faulted.place_key,)
+    return faulted.operation.endpoint, _function_of(suspect)
 
 
 def _earlier_keys(suspect: Suspect) -> set[str]:

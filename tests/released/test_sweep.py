@@ -73,7 +73,10 @@ def test_accepted_findings_stay_accepted_and_the_report_keeps_its_fields(
     released = released_sweep(suite)
     shutil.copy(RECORDED / suite / "cutheal-accepted.toml", project.path)
     run = project.sweep(f"checks/{suite}_checks.py")
-    assert (run.exit_code, run.report["new_findings"]) == (0, 0)
+    # `buggy_restock` returns as usual once its retries are used up, which only an outage shows.
+    expected = [("lost_write", "refuse")] if suite == "stock" else []
+    assert [(item["kind"], item["fault"]["kind"]) for item in run.findings if item["is_new"]] == expected
+    assert (run.exit_code, run.report["new_findings"]) == (len(expected), len(expected))
     assert (run.report["stale_accepted"], run.report["unchecked_accepted"]) == ([], [])
     kinds = {
         key: finding["kind"] for finding in run.findings for key in (finding["key"], *finding["earlier_keys"])

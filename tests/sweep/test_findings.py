@@ -62,9 +62,11 @@ def test_the_safety_notice_precedes_the_findings(stock_sweep: PytestRun) -> None
 
 @pytest.mark.slow
 def test_a_transaction_counts_as_a_duplicate_only_if_it_commits_twice(sql_shop: SampleProject) -> None:
+    """`buggy_pay` also gives up silently during an outage."""
     run = sql_shop.sweep("checks/payment_checks.py")
     assert [(item["kind"], item["site"]["label"], item["test"]) for item in run.findings] == [
-        ("duplicate_write", "COMMIT", "checks/payment_checks.py::test_buggy_pay")
+        ("lost_write", "INSERT payments", "checks/payment_checks.py::test_buggy_pay"),
+        ("duplicate_write", "COMMIT", "checks/payment_checks.py::test_buggy_pay"),
     ]
     assert [advice["kind"] for advice in run.report["advice"]] == ["no_timeout"]
 
@@ -109,11 +111,12 @@ def test_advice_about_a_client_does_not_fail_the_sweep(
         ("never_reconnecting", ["no_recovery"]),
     ],
 )
-def test_only_a_deep_sweep_finds_late_replies_and_clients_that_do_not_recover(
+def test_any_sweep_finds_clients_that_do_not_recover_and_only_a_deep_one_finds_late_replies(
     shop: SampleProject, client: str, kinds: list[str]
 ) -> None:
     test = f"checks/client_checks.py::test_echo[{client}]"
-    assert shop.sweep(test).findings == []
+    by_default = [kind for kind in kinds if kind != "misdelivered_reply"]
+    assert [finding["kind"] for finding in shop.sweep(test).findings] == by_default
     run = shop.sweep(test, "--cutheal-sweep-deep")
     assert [finding["kind"] for finding in run.findings] == kinds
     assert [shop.reproduce(finding).exit_code for finding in run.findings] == [1] * len(kinds)
