@@ -4,6 +4,8 @@ httptools is not used because its response parser cannot be told that a response
 """
 
 import re
+from collections.abc import Mapping
+from http import HTTPStatus
 from typing import NamedTuple
 
 from cutheal.harness.protocols.byte_stream import ByteStream, Hasher, Reading
@@ -28,6 +30,7 @@ _POST_THAT_MAY_BE_HARMLESS = re.compile(
     r"|[?&](?:delete|uploadId)\b"
 )
 """POST also serves for searches, logins, checks, deletions, completing an S3 upload, and remote calls."""
+_FRAMING_HEADERS = ("content-length", "connection")
 _EFFECTS = {
     **dict.fromkeys(("GET", "HEAD", "OPTIONS", "TRACE", "QUERY", "PROPFIND"), CommandEffect.READ),
     **dict.fromkeys(("PUT", "DELETE", "POST", "PATCH"), CommandEffect.WRITE),
@@ -68,6 +71,15 @@ def http_command(method: str, target: str, headers: dict[bytes, bytes]) -> Comma
     if method == "POST" and (_POST_THAT_MAY_BE_HARMLESS.search(template) or b"x-amz-target" in headers):
         effect = CommandEffect.UNKNOWN
     return Command(method, template, effect, b"", keys)
+
+
+def encode_response(status: int, headers: Mapping[str, object], body: bytes) -> bytes:
+    """Return a response as a server sends it before it closes the connection."""
+    reason = HTTPStatus(status).phrase if status in list(HTTPStatus) else "Unknown"
+    lines = [f"HTTP/1.1 {status:d} {reason}"]
+    lines += [f"{name}: {value}" for name, value in headers.items() if name.lower() not in _FRAMING_HEADERS]
+    lines += [f"Content-Length: {len(body)}", "Connection: close", "", ""]
+    return "\r\n".join(lines).encode() + body
 
 
 class HttpParser(MessageParser[str]):

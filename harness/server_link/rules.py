@@ -3,12 +3,12 @@
 import math
 import re
 from collections.abc import Mapping
-from http import HTTPStatus
 from typing import Literal
 
 from cutheal.harness.faults.cut import PACKET_KINDS, Cut, CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, Effect, EffectKind, Effects, Stream, effect_of
 from cutheal.harness.faults.selector import Selector
+from cutheal.harness.protocols.http1 import encode_response
 from cutheal.harness.server_link.proxy.active_rule import DROPPING_KINDS
 from cutheal.harness.server_link.proxy.commands import Flapping, Rule
 
@@ -63,16 +63,10 @@ def response_rule(
     """Return the rule for `ServerLink.respond`."""
     if status not in range(200, 600):
         raise ValueError(f"status: expected an HTTP status code from 200 to 599, got {status!r}")
-    content = body.encode() if isinstance(body, str) else body
-    reason = HTTPStatus(status).phrase if status in list(HTTPStatus) else "Unknown"
-    lines = [f"HTTP/1.1 {status:d} {reason}"]
     for name, value in headers.items():
         if not _HEADER_NAME.fullmatch(name) or not str(value).isprintable():
             raise ValueError(f"headers: {name!r} has a name or a value that HTTP does not allow")
-        if name.lower() not in ("content-length", "connection"):
-            lines.append(f"{name}: {value}")
-    lines += [f"Content-Length: {len(content)}", "Connection: close", "", ""]
-    response = "\r\n".join(lines).encode() + content
+    response = encode_response(status, headers, body.encode() if isinstance(body, str) else body)
     if len(response) > RESPONSE_BYTES_MAX:
         raise ValueError(
             f"body: the response may have {RESPONSE_BYTES_MAX:,} bytes, but has {len(response):,}"

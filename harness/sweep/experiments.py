@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from cutheal.harness.protocols.commands import WireProtocol
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
-from cutheal.harness.sweep.checks.retries import is_repeated, unsafe_retry
+from cutheal.harness.sweep.checks.retries import unsafe_retry
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.errors import OutOfTime
 from cutheal.harness.sweep.fault_selector import FaultSelector
@@ -111,7 +111,7 @@ def _has_given_up(run: Run) -> bool:
     assert run.faulted is not None
     operation = run.faulted.operation
     if operation.number == BODY or operation.response is None:
-        return run.has_failed and not is_repeated(run)
+        return run.has_failed and not any(map(run.faulted.may_be_repeated_by, run.after_fault))
     later = [request for request in run.after_fault if request.operation is operation]
     return operation.response.status >= 500 and not any(request.may_be_unsafe_to_repeat for request in later)
 

@@ -270,7 +270,7 @@ def _mark(suspect: Suspect) -> str:
     arguments += [
         f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in keywords.items() if value
     ]
-    if parameter := parameter_of(suspect.run.test):
+    if parameter := _parameter_of(suspect.run.test):
         arguments.append(f"parameter={json.dumps(parameter, ensure_ascii=False)}")
     if selector.occurrence > 1:
         arguments.append(f"occurrence={selector.occurrence}")
@@ -281,7 +281,7 @@ def _mark(suspect: Suspect) -> str:
     return f"@pytest.mark.sweep_fault({', '.join(arguments)})"
 
 
-def parameter_of(test: str) -> str:
+def _parameter_of(test: str) -> str:
     """Return the part of a node ID that is in brackets."""
     return test.partition("::")[2].partition("[")[2].removesuffix("]")
 

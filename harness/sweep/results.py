@@ -31,9 +31,8 @@ class FaultKind(StrEnum):
     """Likewise, but they get Too Many Requests, with a `Retry-After` header."""
 
 
-RESETS = (FaultKind.LOSE_REQUEST, FaultKind.LOSE_REPLY)
 ERROR_STATUSES = (FaultKind.RESPOND_503, FaultKind.RESPOND_429)
-IN_PROCESS_FAULTS = (*RESETS, *ERROR_STATUSES)
+IN_PROCESS_FAULTS = (FaultKind.LOSE_REQUEST, FaultKind.LOSE_REPLY, *ERROR_STATUSES)
 """The faults that can also be injected inside the process."""
 
 

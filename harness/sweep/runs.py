@@ -179,9 +179,18 @@ class Call:
     """A call from the body of a test into the project. `CallResult` describes `features`."""
 
     run: "Run"
+    call_id: int
     features: frozenset[int] | None
-    requests: list[SentRequest]
-    key_changes: Effect
+
+    @cached_property
+    def requests(self) -> list[SentRequest]:
+        """What it has sent to servers."""
+        return [request for request in self.run.requests if request.call_id == self.call_id]
+
+    @property
+    def key_changes(self) -> Effect:
+        """What it has changed in Redis and memcached."""
+        return self.run.operations[BODY].key_changes[self.call_id]
 
 
 @dataclass(eq=False)
@@ -260,8 +269,13 @@ class Run:
         result = self.call_results.get(request.call_id)
         if result is None or result.time_ns < request.record.time_ns or request.operation.number != BODY:
             return None
-        requests = [other for other in self.requests if other.call_id == request.call_id]
-        return Call(self, result.features, requests, self.operations[BODY].key_changes[request.call_id])
+        return Call(self, request.call_id, result.features)
+
+    @property
+    def has_faulted_call_raised(self) -> bool:
+        """Whether the test's call that got the fault has raised an error."""
+        call = self.call_of(self.faulted) if self.faulted else None
+        return call is not None and call.features is None
 
     def counterpart(self, operation: Operation) -> Operation | None:
         """Return this run's version of an operation in another run of the same test."""

@@ -85,7 +85,7 @@ class SiteFinder:
             return
         base = origin.site
         if record.label == CONNECT_LABEL:  # The protocol is not known before the first connection.
-            site_key = stable_key(CONNECT_LABEL, origin.callers or origin.senders, length=SITE_KEY_LENGTH)
+            site_key = stable_key(CONNECT_LABEL, origin.callers, length=SITE_KEY_LENGTH)
         elif parts := self._identity(request, origin):
             site_key = stable_key(base.server.protocol, *parts, length=SITE_KEY_LENGTH)
         else:

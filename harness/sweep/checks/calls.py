@@ -86,7 +86,7 @@ class _Check:
     def partial_write(self) -> Suspect | None:
         """The call raised between the writes to two tables. Elsewhere, no transaction could prevent that."""
         applied = _applied_writes(self.call)
-        done = select(self._whole.done, lambda change: change.is_countable and _target(change) in applied)
+        done = select(self._whole.done, lambda change: _target(change) in applied)
         missing = select(self.missing, lambda change: _target(change) not in applied)
         done, missing = (select(part, lambda change: change.store is Store.SQL) for part in (done, missing))
         if not (done and missing) or self._is_handled():

@@ -73,8 +73,7 @@ def _holder(control: Run, claim: SentRequest) -> Location | None:
 def ended_background_work(run: Run, controls: Sequence[Run]) -> Suspect | None:
     """The fault has ended a thread or a task with a loop, and nothing has noticed or replaced it."""
     assert run.faulted is not None
-    call = run.call_of(run.faulted)
-    if run.has_failed_in_project or (call is not None and call.features is None):
+    if run.has_failed_in_project or run.has_faulted_call_raised:
         return None
     for work in run.background:
         usual = [_with_entry(control, work) for control in controls]

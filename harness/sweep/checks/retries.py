@@ -46,13 +46,6 @@ def unsafe_retry(lost_request: Run, lost_reply: Run) -> Suspect | None:
     return Suspect(FindingKind.UNSAFE_RETRY, lost_reply, explanation, repeat, retrier)
 
 
-def is_repeated(run: Run) -> bool:
-    """Return whether anything that follows the faulted request may be a retry of it."""
-    faulted = run.faulted
-    assert faulted is not None
-    return any(map(faulted.may_be_repeated_by, run.after_fault))
-
-
 def _find_repeat(original: SentRequest, later: Sequence[SentRequest]) -> SentRequest | None:
     """Other threads may send the same request, so one from the same invocation is preferred."""
     equal = [
@@ -118,9 +111,9 @@ def find_repeated_write(run: Run, control: Operation) -> SentRequest | None:
 def _before_test_retries(run: Run, later: list[SentRequest]) -> list[SentRequest]:
     """Once the error has reached the test, any retry is the test's own, or that of Hypothesis."""
     assert run.faulted is not None
-    call = run.call_of(run.faulted)
-    has_reached_test = call is not None and call.features is None
-    return [request for request in later if not has_reached_test or request.call_id == run.faulted.call_id]
+    if not run.has_faulted_call_raised:
+        return later
+    return [request for request in later if request.call_id == run.faulted.call_id]
 
 
 def _polls(control: Operation) -> set[bytes]:

@@ -3,6 +3,8 @@
 from http import HTTPStatus
 from typing import NamedTuple
 
+from cutheal.harness.protocols.http1 import encode_response
+
 RETRY_AFTER_S = 1
 ERROR_BODY = b"cutheal has injected this error response.\n"
 """Plain text, as from a load balancer, so that no client can mistake it for its API's own format."""
@@ -16,9 +18,7 @@ class ErrorResponse(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the response as a server sends it before it closes the connection."""
-        headers = self.headers | {"Content-Length": str(len(ERROR_BODY)), "Connection": "close"}
-        lines = [f"HTTP/1.1 {self.status:d} {self.status.phrase}", *map(": ".join, headers.items()), "", ""]
-        return "\r\n".join(lines).encode() + ERROR_BODY
+        return encode_response(self.status, self.headers, ERROR_BODY)
 
 
 _PLAIN_TEXT = {"Content-Type": "text/plain; charset=utf-8"}

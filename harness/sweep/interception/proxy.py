@@ -121,7 +121,7 @@ class Proxy:
         self.connections[redirection.inode] = connection
 
     def _starter_of(self, pid: int) -> Stack:
-        """A Python program may be the project itself, whoever has started it."""
+        """A Python program may be the project itself, even if a test has started it."""
         journal = self._journal
         with suppress(OSError):
             if pid in journal.hooked_pids or runs_python(pid):

@@ -73,14 +73,14 @@ def verdict(review: Review) -> str:
 
 def traffic_lines(result: SweepResult) -> list[str]:
     """Describe the traffic of the reference run in one line for each server, and count the other runs."""
-    lines = list(map(_describe_traffic, merge_ports(result.servers)))
+    lines = list(map(_describe_traffic, _merge_ports(result.servers)))
     runs = f"{pluralize(result.fault_runs, 'run')} with a fault"
     if len(lines) == 1 and result.servers[0].is_faulted:
         return [f"{lines[0]}; {runs}"]
     return [*lines, runs]
 
 
-def merge_ports(servers: Sequence[ServerTraffic]) -> list[ServerTraffic]:
+def _merge_ports(servers: Sequence[ServerTraffic]) -> list[ServerTraffic]:
     """Count as one the servers that tests start on a new port each time."""
     by_host = defaultdict(list)
     for traffic in servers:
