@@ -17,7 +17,7 @@ STORM_FACTOR = 10
 """A loop over many items makes an attempt or several for each of them, and is no loop of retries."""
 
 PAUSE_MIN_NS = 4_000_000
-"""A thread that sleeps for less between two attempts has only been waiting for the proxy."""
+"""A thread that sleeps for less between two attempts has only been waiting for other threads."""
 
 
 class _Loop(NamedTuple):
@@ -28,7 +28,7 @@ class _Loop(NamedTuple):
 
 
 def retry_storms(run: Run, control: Run) -> list[Suspect]:
-    """Some code kept connecting without a pause. Time that it spent waiting for a CPU is not a pause."""
+    """Some code kept connecting without a pause. Waiting for a CPU or for the proxy is not a pause."""
     if run.fault is not FaultKind.REFUSE or run.has_mocked_sleep:
         return []
     by_place = defaultdict(list)

@@ -8,6 +8,7 @@ import struct
 from contextlib import suppress
 from functools import partial
 from itertools import count
+from threading import get_native_id
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.forwarding.event_loop import EventLoop
@@ -182,7 +183,7 @@ class Proxy:
             protocol=server.protocol,
             label=CONNECT_LABEL,
             effect=CommandEffect.HANDSHAKE,
-            busy_ns=busy_ns(thread_id),
+            busy_ns=busy_ns(thread_id) + busy_ns(get_native_id()),
         )
         return self.state.connect_chooser(attempt)
 

@@ -110,7 +110,7 @@ class Request:
         reply: None until the server has sent all of it, even if the client never received it.
         reaction: Set after `HALF_OPEN` or `LATE_REPLY`, once the client has stopped waiting.
         preview: The start of the request without credentials, if the interceptor keeps previews.
-        busy_ns: For an attempt to connect, how long its thread has run or waited for a CPU in its life.
+        busy_ns: For an attempt to connect, how long its thread and the proxy's have run or waited for a CPU.
     """
 
     connection: ConnectionRecord
