@@ -130,6 +130,23 @@ class CheckedWorkload(ThreadedAsyncContext):
         """The number of operations other than reads that have been acknowledged so far."""
         return self._workload.acknowledged
 
+    def stop(self) -> None:
+        """Stop the clients before the block ends, so that the system can settle before the final read.
+
+        It returns when the operations in flight have ended.
+
+        Example:
+            with cluster.check("set", add=submit_job, read=read_results) as clients:
+                with cluster.nemesis(for_s=30):
+                    pass
+                clients.stop()
+                cluster.wait_until(count_unfinished_jobs, 0, within_s=60)
+
+        Raises:
+            WorkloadStuck: A client did not stop.
+        """
+        self._workload.stop()
+
     def history(self) -> History:
         """Return the history that has been recorded so far."""
         return self._recording.history()

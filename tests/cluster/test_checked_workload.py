@@ -77,6 +77,28 @@ def test_a_lagging_replica_gets_time_to_catch_up(cluster: Cluster) -> None:
     assert stale_reads == []
 
 
+def test_a_write_that_is_applied_again_after_the_clients_have_stopped_is_a_duplicate(
+    cluster: Cluster,
+) -> None:
+    elements: list[int] = []
+    with (  # noqa: PT012
+        pytest.raises(AssertionError, match="duplicated"),
+        cluster.check(
+            "set",
+            plan=WorkloadPlan(clients=2, keys=["k"], mix={"add": 1}, think_real_s=0.001),
+            connect=lambda node: node.name,
+            add=lambda _, __, number: elements.append(number),
+            read=lambda _, __: list(elements),
+        ) as clients,
+    ):
+        cluster.wait_until(lambda: clients.acknowledged, bool, within_s=600)
+        clients.stop()
+        settled = list(elements)
+        cluster.run_for(1)
+        assert elements == settled
+        elements.append(settled[0])
+
+
 def test_a_node_that_is_still_cut_off_need_not_have_every_write(cluster: Cluster) -> None:
     contacted = []
 
