@@ -1,0 +1,167 @@
+"""A web service with Celery workers, Redis and PostgreSQL: a job that runs twice must credit only once.
+
+Copy this file as it is. It needs `apt install redis-server postgresql` and
+`pip install celery flask redis "psycopg[binary]"`.
+
+With `acks_late`, Celery delivers a job again if its worker dies before it has acknowledged it. To let a
+search find what that does to the job that is not idempotent, run:
+
+    JOB=credit cutheal explore test_celery.py::test_every_payment_is_credited_once --budget 2m
+"""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from cutheal import Command, ExternalProgram, HttpOk, LogLine, WorkloadPlan
+
+psycopg = pytest.importorskip("psycopg", reason='no psycopg (pip install "psycopg[binary]")')
+redis = pytest.importorskip("redis", reason="no Python package redis (pip install redis)")
+pytest.importorskip("celery", reason="no Celery (pip install celery)")
+pytest.importorskip("flask", reason="no Flask (pip install flask)")
+
+# Debian and Ubuntu do not put PostgreSQL's servers on PATH.
+PATH = ":".join([*map(str, Path("/usr/lib/postgresql").glob("*/bin")), os.environ["PATH"]])
+if not shutil.which("initdb", path=PATH) or not shutil.which("redis-server"):
+    pytest.skip("no PostgreSQL or Redis (apt install postgresql redis-server)", allow_module_level=True)
+
+JOBS = '''
+import psycopg
+from celery import Celery
+
+app = Celery("jobs", broker="redis://queue")
+app.conf.task_acks_late = True
+app.conf.worker_prefetch_multiplier = 1
+app.conf.broker_transport_options = dict(visibility_timeout=20, unacked_mutex_expire=10)
+job = app.task(autoretry_for=[psycopg.OperationalError], max_retries=None, default_retry_delay=1)
+
+
+def connect():
+    return psycopg.connect("host=db user=postgres", autocommit=True)
+
+
+def send_receipt(database, payment):
+    """This stands for any slow step after the credit."""
+    database.execute("INSERT INTO receipts SELECT %s FROM pg_sleep(1)", [payment])
+
+
+@job
+def credit(account, payment):
+    with connect() as database:
+        database.execute("INSERT INTO credits VALUES (%s, %s)", [account, payment])
+        send_receipt(database, payment)
+
+
+@job
+def credit_once(account, payment):
+    """The payment is the idempotency key, and is recorded in the same transaction as its effect."""
+    with connect() as database:
+        with database.transaction():
+            if database.execute("INSERT INTO seen VALUES (%s) ON CONFLICT DO NOTHING", [payment]).rowcount:
+                database.execute("INSERT INTO credits VALUES (%s, %s)", [account, payment])
+        send_receipt(database, payment)
+'''
+
+WEB = """
+import flask, jobs
+
+app = flask.Flask("web")
+
+
+@app.post("/<job>/<account>/<int:payment>")
+def submit(job, account, payment):
+    getattr(jobs, job).delay(account, payment)
+    return "", 202
+
+
+@app.get("/<account>")
+def list_payments(account):
+    with jobs.connect() as database:
+        rows = database.execute("SELECT payment FROM credits WHERE account = %s", [account])
+        return [payment for (payment,) in rows]
+"""
+
+POSTGRESQL = """
+if [ ! -e data ]; then
+    initdb -D data -U postgres --auth trust --no-sync
+    echo 'host all all all trust' >> data/pg_hba.conf
+    postgres --single -F -D data postgres <<END
+CREATE TABLE credits (account text, payment bigint)
+CREATE TABLE receipts (payment bigint)
+CREATE TABLE seen (payment bigint PRIMARY KEY)
+END
+fi
+exec postgres -F -D data -h '*' -k ''
+"""
+
+
+def program(argv, *, port=0, user=None, **options):
+    files = {"jobs.py": JOBS, "web.py": WEB}
+    command = Command(argv, netns=True, port=port, files=files, env={"PATH": PATH}, user=user)
+    return ExternalProgram(command, boot_real_s=120, timeout_s=20, **options)
+
+
+CELERY = "-m celery -A jobs worker -c 2 -l info --without-mingle --without-gossip"
+FLASK = "-m flask -A web run -h 0.0.0.0"
+WORKER = program([sys.executable, *CELERY.split()], ready=LogLine(r"celery@\w+ ready"))
+NODES = {
+    "db": program(
+        ["sh", "-ec", POSTGRESQL],
+        port=5432,
+        user="postgres",
+        ready=LogLine("ready to accept connections"),
+        connect=lambda node: psycopg.connect(
+            host=node.host, port=node.port, user="postgres", autocommit=True
+        ),
+        no_answer=(psycopg.OperationalError,),
+    ),
+    "queue": program(
+        ["redis-server", "--protected-mode", "no", "--save", ""],
+        port=6379,
+        connect=lambda node: redis.Redis(node.host, node.port, socket_timeout=5),
+        no_answer=(redis.RedisError,),
+    ),
+    "web": program([sys.executable, *FLASK.split()], port=5000, ready=HttpOk("/anna")),
+    "worker1": WORKER,
+    "worker2": WORKER,
+}
+WORKERS = ["worker1", "worker2"]
+
+pytestmark = pytest.mark.cluster(nodes=NODES, speed=10)
+
+
+def unfinished_jobs(cluster):
+    """Count the jobs that are queued, and those that a worker has taken but not acknowledged."""
+    return sum(cluster["queue"].api.pipeline().llen("celery").hlen("unacked").execute())
+
+
+@pytest.mark.parametrize(("job", "credited"), [("credit", [7, 7]), ("credit_once", [7])])
+def test_a_job_runs_again_if_its_worker_dies_before_the_acknowledgement(cluster, job, credited):
+    web, database = cluster["web"].api, cluster["db"].api
+    with database.transaction():
+        database.execute("LOCK TABLE receipts")  # This holds the job between its two steps.
+        web.post(f"/{job}/anna/7")
+        cluster.wait_until(lambda: web.get("/anna").json(), [7], within_s=600)
+        for name in WORKERS:
+            cluster[name].kill()
+    cluster["worker1"].restart()
+    cluster.wait_until(lambda: unfinished_jobs(cluster), 0, within_s=600)
+    assert web.get("/anna").json() == credited
+
+
+def test_every_payment_is_credited_once(cluster):
+    job = os.environ.get("JOB", "credit_once")
+    with cluster.check(
+        "set",
+        nodes=["web"],
+        plan=WorkloadPlan(clients=1, mix={"add": 1}, think_real_s=0.05),
+        add=lambda web, account, payment: web.post(f"/{job}/{account}/{payment}").close(),
+        read=lambda web, account: web.get(f"/{account}").json(),
+    ) as clients:
+        with cluster.nemesis(nodes=WORKERS, for_s=40):
+            pass
+        clients.stop()
+        cluster.wait_until(lambda: unfinished_jobs(cluster), 0, within_s=600)
