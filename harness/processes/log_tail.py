@@ -4,6 +4,7 @@ import os
 import re
 import resource
 import shutil
+from itertools import takewhile
 from pathlib import Path
 
 from cutheal.harness.excerpt import excerpt
@@ -17,6 +18,8 @@ _STACK_TRACE_BYTES = 8 * 1024 * 1024
 _REQUESTED_STACK_DUMP = re.compile(rb"^Thread \d+:\n(?:  [^\n]*\n)+", re.MULTILINE)
 """Matches a stack dump that cutheal requested (see `cutheal.stacks`), which is not the process's own output.
 """
+
+_TRACEBACK_START = "Traceback (most recent call last):"
 
 _DISK_FULL = "(the disk is full, so later output could not be written)"
 
@@ -46,6 +49,19 @@ def crash_message(path: Path, begin_bytes: int = 0) -> str | None:
     except FileNotFoundError:
         return None
     return excerpt(crash.message) if crash else None
+
+
+def last_traceback(path: Path, count: int, begin_bytes: int = 0) -> tuple[str, ...]:
+    """Return the last Python traceback after an offset, with at most `count` lines of its inner frames."""
+    lines = _tail(path, begin_bytes, _STACK_TRACE_BYTES).decode(errors="backslashreplace").splitlines()
+    start = max((index for index, line in enumerate(lines) if line.endswith(_TRACEBACK_START)), default=None)
+    if start is None:
+        return ()
+    frames = list(takewhile(lambda line: line.startswith(" "), lines[start + 1 :]))
+    message = lines[start + 1 + len(frames) :][:1]
+    if len(frames) > count:
+        frames = ["  ...", *frames[-count:]]
+    return tuple(excerpt(line) for line in (lines[start], *frames, *message))
 
 
 def _read_lines(path: Path, begin_bytes: int) -> list[str]:

@@ -45,6 +45,10 @@ class NodeLog(LogFile):
         if len(self.arrivals) > ARRIVALS_MAX:  # Halve the resolution of the older half.
             del self.arrivals[: ARRIVALS_MAX // 2 : 2]
 
+    def size_at(self, time_ns: int) -> int:
+        """Return how many bytes the log is known to have had at a CLOCK_MONOTONIC time."""
+        return max((size for arrived_ns, size in self.arrivals if arrived_ns <= time_ns), default=0)
+
     def since(self, mark: Mark) -> str:
         """Return all complete lines after the mark."""
         return "\n".join(self.lines(mark))
