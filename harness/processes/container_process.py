@@ -73,6 +73,10 @@ class ContainerProcess(Process):
 
         Thread(target=stop, name=f"stop {self.name}", daemon=True).start()
 
+    def terminate_parents_first(self) -> None:
+        """Terminate the container. The engine signals only its PID 1 anyway."""
+        self.terminate()
+
     def pause(self) -> None:
         """Freeze the container. Raises EngineRefused if it is not running."""
         self._engine.output_of("pause", self._container)

@@ -6,7 +6,6 @@ before it returns. Every wait ends immediately if the process or its launcher di
 
 import signal
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from enum import StrEnum
 from typing import Protocol, TypeVar
 
@@ -121,6 +120,13 @@ class Process:
         """Send SIGTERM to the whole tree, unless it has exited. A paused process receives it on resume."""
         self._owner.signal_process(self._number, signal.SIGTERM)
 
+    def terminate_parents_first(self) -> None:
+        """Send SIGTERM like `terminate`, but leave it to each parent to stop its own children."""
+        if self.root_pid == self.pid:  # There is no supervisor that could adopt orphans.
+            self.terminate()
+        else:
+            self._owner.signal_process(self._number, process_tree.TERMINATE_PARENTS_FIRST)
+
     def pause(self) -> None:
         """Send SIGSTOP to the whole tree, and wait until every thread has stopped. Raises ProcessDied."""
         self._signal_and_verify(signal.SIGSTOP, "stopped", stopped=True)
@@ -200,8 +206,10 @@ def wait_until_reachable(process: Process, connect: Callable[[], T], not_yet: ty
 
 
 def stop_processes(processes: Iterable[Process], within_real_s: float) -> None:
-    """Kill processes and wait for them. Under coverage they get SIGTERM first, so that they can save their
-    data.
+    """Kill processes and wait for them.
+
+    Under coverage they get SIGTERM first, so that they can save their data. Parents come first, because a
+    worker in a pool such as Celery's dies at once if it gets one SIGTERM from us and another from its parent.
 
     Raises:
         WaitTimeout: A process outlived SIGKILL by more than `within_real_s`.
@@ -209,12 +217,22 @@ def stop_processes(processes: Iterable[Process], within_real_s: float) -> None:
     processes = list(processes)
     if coverage_is_active():
         for process in processes:
-            process.terminate()
+            process.terminate_parents_first()
             process.wake()
-        with suppress(WaitTimeout):  # A process that ignores SIGTERM is killed below.
+        if not _have_exited(processes, within_real_s):
             for process in processes:
-                process.wait(within_real_s)
+                process.terminate()
+            _have_exited(processes, within_real_s)  # A process that ignores SIGTERM is killed below.
     for process in processes:
         process.kill()
     for process in processes:
         process.wait(within_real_s)
+
+
+def _have_exited(processes: Iterable[Process], within_real_s: float) -> bool:
+    try:
+        for process in processes:
+            process.wait(within_real_s)
+    except WaitTimeout:
+        return False
+    return True

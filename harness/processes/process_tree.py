@@ -20,6 +20,9 @@ from cutheal.harness.processes import linux, waiting
 TREE_SIGNALS = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP, signal.SIGCONT})
 """The signals that go to all processes of a node. Any other signal goes only to its main process."""
 
+TERMINATE_PARENTS_FIRST = 255
+"""Not a signal, but a request to a supervisor: send each process SIGTERM only once its parent has exited."""
+
 _PARENT_STOP_TIMEOUT_REAL_S = 1.0
 """After this long, the children are stopped anyway, because the parent may be blocked on a disk."""
 
@@ -38,6 +41,12 @@ def without_tracers(pids: list[int]) -> list[int]:
     """Return the processes that trace none of the others."""
     tracers = tracers_of(pids)
     return [pid for pid in pids if pid not in tracers]
+
+
+def topmost(pids: list[int]) -> list[int]:
+    """Return the processes whose parent is not among these."""
+    children = {child for pid in pids for child in linux.children(pid)}
+    return [pid for pid in pids if pid not in children]
 
 
 def send(signal_number: int, pids: Iterable[int]) -> None:

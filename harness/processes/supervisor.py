@@ -20,10 +20,14 @@ from typing import NoReturn
 
 from cutheal.harness.processes import linux
 from cutheal.harness.processes.process_tree import (
+    TERMINATE_PARENTS_FIRST,
     TREE_SIGNALS,
     descendants,
     reap_children,
+    send,
     signal_all,
+    topmost,
+    without_tracers,
 )
 from cutheal.harness.processes.signal_wakeup import wake_on
 from cutheal.harness.processes.users import popen_arguments
@@ -60,6 +64,8 @@ class Supervisor:
         self._may_leave_daemon = may_leave_daemon
         self._was_signaled = False
         self._is_killing = False
+        self._terminated: set[int] | None = None
+        """The processes that have got SIGTERM since `TERMINATE_PARENTS_FIRST`."""
         self._gives_up_at = math.inf
         self._command_status: int | None = None
         self._last_status = 0
@@ -73,6 +79,10 @@ class Supervisor:
         while self._reap() and time.monotonic() < self._gives_up_at:
             if self._is_killing:
                 signal_all(signal.SIGKILL, self._descendants)
+            elif self._terminated is not None:
+                due = set(topmost(without_tracers(self._descendants()))) - self._terminated
+                send(signal.SIGTERM, due)
+                self._terminated |= due
             for descriptor, _ in poll.poll(_KILL_RETRY_REAL_MS if self._is_killing else None):
                 if descriptor == self._wakeup_fd:
                     os.read(self._wakeup_fd, 4096)
@@ -108,6 +118,8 @@ class Supervisor:
         self._was_signaled = True
         if number == signal.SIGKILL:
             self._is_killing = True
+        elif number == TERMINATE_PARENTS_FIRST:
+            self._terminated = set()
         elif number in TREE_SIGNALS:
             signal_all(number, self._descendants)
         elif self._command_status is None:

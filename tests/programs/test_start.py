@@ -72,12 +72,41 @@ def test_a_server_without_so_reuseaddr_gets_an_explanation(cluster_factory):
         cluster_factory(nodes=1, program=python(BINDS_EXCLUSIVELY, "{port}"))
 
 
-def test_code_that_runs_in_nodes_is_counted_by_coverage(tmp_path):
+JOBS = """
+from celery import Celery
+
+app = Celery(broker="memory://")
+
+@app.task
+def work():
+    print("worked", flush=True)
+
+work.delay()
+"""
+
+JOB_TESTS = """
+import sys
+import pytest
+from cutheal import Command, ExternalProgram, LogLine
+
+WORKER = f"{sys.executable} -m celery -A shop worker -c 1 -l info --without-mingle --without-gossip"
+
+def test_worker(cluster_factory):
+    # The shell does not pass SIGTERM on, and the pool's process must get it only from the worker.
+    command = Command(["sh", "-c", WORKER + "; true"], cwd=".")
+    cluster_factory(nodes=1, program=ExternalProgram(command, ready=LogLine("succeeded"), boot_real_s=100))
+"""
+
+
+@pytest.mark.parametrize(("shop", "tests"), [(SHOP, TESTS), (JOBS, JOB_TESTS)], ids=["servers", "Celery"])
+def test_code_that_runs_in_nodes_is_counted_by_coverage(tmp_path, shop, tests):
     """Under coverage, nodes are shut down gracefully, so that they write their data."""
     pytest.importorskip("pytest_cov")
-    (tmp_path / "shop.py").write_text(SHOP)
-    (tmp_path / "test_shop.py").write_text(TESTS)
-    (tmp_path / ".coveragerc").write_text("[run]\npatch = subprocess\n")
+    if shop is JOBS:
+        pytest.importorskip("celery")
+    (tmp_path / "shop.py").write_text(shop)
+    (tmp_path / "test_shop.py").write_text(tests)
+    (tmp_path / ".coveragerc").write_text("[run]\npatch = subprocess, _exit\n")
     arguments = [
         *DISABLED_PLUGINS.split(),
         "-q",
