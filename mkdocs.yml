@@ -98,6 +98,7 @@ nav:
           - guides/explore.md
           - guides/load.md
           - guides/reports.md
+          - guides/debugging.md
           - guides/deterministic.md
       - Fit it into your project:
           - guides/speed.md
