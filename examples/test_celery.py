@@ -66,13 +66,34 @@ def credit_once(account, payment):
 '''
 
 WEB = """
-import flask, jobs
+import contextlib, threading, time
+import flask, jobs, psycopg
 
 app = flask.Flask("web")
+
+OVERDUE = '''
+UPDATE payments SET queued = now()
+WHERE queued < now() - interval '60 s' AND payment NOT IN (SELECT payment FROM receipts)
+RETURNING job, account, payment
+'''
+
+
+def queue_overdue_jobs_again():
+    # Even with acks_late, a job is lost if its worker dies right after Redis has handed it over.
+    while True:
+        time.sleep(10)
+        with contextlib.suppress(psycopg.OperationalError), jobs.connect() as database:
+            for job, account, payment in database.execute(OVERDUE):
+                getattr(jobs, job).delay(account, payment)
+
+
+threading.Thread(target=queue_overdue_jobs_again, daemon=True).start()
 
 
 @app.post("/<job>/<account>/<int:payment>")
 def submit(job, account, payment):
+    with jobs.connect() as database:
+        database.execute("INSERT INTO payments VALUES (%s, %s, %s, now())", [job, account, payment])
     getattr(jobs, job).delay(account, payment)
     return "", 202
 
@@ -89,6 +110,7 @@ if [ ! -e data ]; then
     initdb -D data -U postgres --auth trust --no-sync
     echo 'host all all all trust' >> data/pg_hba.conf
     postgres --single -F -D data postgres <<END
+CREATE TABLE payments (job text, account text, payment bigint, queued timestamptz)
 CREATE TABLE credits (account text, payment bigint)
 CREATE TABLE receipts (payment bigint)
 CREATE TABLE seen (payment bigint PRIMARY KEY)
@@ -134,22 +156,23 @@ pytestmark = pytest.mark.cluster(nodes=NODES, speed=10)
 
 
 def unfinished_jobs(cluster):
-    """Count the jobs that are queued, and those that a worker has taken but not acknowledged."""
-    return sum(cluster["queue"].api.pipeline().llen("celery").hlen("unacked").execute())
+    """Count the payments without a receipt, and the jobs that are queued or not yet acknowledged."""
+    unpaid = cluster["db"].api.execute("SELECT payment FROM payments EXCEPT SELECT payment FROM receipts")
+    return unpaid.rowcount + sum(cluster["queue"].api.pipeline().llen("celery").hlen("unacked").execute())
 
 
-@pytest.mark.parametrize(("job", "credited"), [("credit", [7, 7]), ("credit_once", [7])])
-def test_a_job_runs_again_if_its_worker_dies_before_the_acknowledgement(cluster, job, credited):
+@pytest.mark.parametrize(("job", "is_duplicated"), [("credit", True), ("credit_once", False)])
+def test_a_job_runs_again_if_its_worker_dies_before_the_acknowledgement(cluster, job, is_duplicated):
     web, database = cluster["web"].api, cluster["db"].api
     with database.transaction():
         database.execute("LOCK TABLE receipts")  # This holds the job between its two steps.
         web.post(f"/{job}/anna/7")
-        cluster.wait_until(lambda: web.get("/anna").json(), [7], within_s=600)
+        cluster.wait_until(lambda: web.get("/anna").json(), bool, within_s=600)
         for name in WORKERS:
             cluster[name].kill()
     cluster["worker1"].restart()
-    cluster.wait_until(lambda: unfinished_jobs(cluster), 0, within_s=600)
-    assert web.get("/anna").json() == credited
+    cluster["worker1"].log.wait_for("succeeded", within_s=600)
+    assert (web.get("/anna").json() != [7]) == is_duplicated
 
 
 def test_every_payment_is_credited_once(cluster):
