@@ -11,7 +11,7 @@ from zlib import crc32
 
 import pytest
 
-from tests import skip_policy
+from tests import quiet_summary, skip_policy
 from tests.plugin.warm_pytest import WarmPytest
 
 pytest_plugins = ["pytester"]
@@ -42,6 +42,7 @@ def pytest_configure(config: pytest.Config) -> None:
     _put_this_python_on_path()
     _silence_client_disconnects()
     skip_policy.install(config)
+    config.pluginmanager.register(quiet_summary)
     if config.pluginmanager.hasplugin("hypothesispytest") and not config.getoption("--hypothesis-profile"):
         _load_hypothesis_profile()
     config.addinivalue_line("markers", "takes_long: its file takes 10 s or more, so it is scheduled early")

@@ -1,0 +1,35 @@
+"""A pytest plugin that ends a green run of this suite without cutheal's load tables and notes.
+
+They are useful in a user's project. Here, tests cause loads, stalls and faults without effect on purpose.
+"""
+
+from collections.abc import Generator
+
+import pytest
+
+from cutheal.fixtures.load_summary import LoadSummary
+from cutheal.fixtures.notes import NOTES
+from cutheal.fixtures.settings import SETTINGS
+from cutheal.fixtures.summary import OPEN_CLIENT, NoteSummary
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
+    """Fail instead of hiding this note, because the client may be one of cutheal's own."""
+    result = yield
+    for kind, text in item.stash.get(NOTES, ()):
+        if kind == OPEN_CLIENT:
+            pytest.fail(text, pytrace=False)
+    return result
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Remove the plugins that print them, unless the run failed, is verbose, or asks for load results."""
+    config = session.config
+    if session.exitstatus != pytest.ExitCode.OK or config.option.verbose > 0:
+        return
+    for plugin in config.pluginmanager.get_plugins():
+        settings = config.stash[SETTINGS] if isinstance(plugin, LoadSummary) else None
+        if isinstance(plugin, NoteSummary) or (settings and not (settings.load_json or settings.load_charts)):
+            config.pluginmanager.unregister(plugin)
