@@ -25,6 +25,7 @@ from cutheal.harness.excerpt import excerpt
 from cutheal.harness.failure_facts import NodeExit, with_facts
 from cutheal.harness.processes import Exit, Process, ProcessDied
 from cutheal.harness.processes.linux import is_ending
+from cutheal.harness.processes.process import ProcessState
 from cutheal.harness.processes.waiting import POLL_MIN_REAL_S, WaitTimeout, wait_for
 from cutheal.harness.programs.container_status import UP, ContainerReport
 from cutheal.harness.programs.nodecore import Nodecore
@@ -416,6 +417,11 @@ class Waits:
         if Capability.MEMBERS in program.capabilities:
             goal += f" and to consider all {len(members)} nodes healthy"
 
+        def observe() -> View | str:
+            # A log line or a container's status is still there when the node has been stopped.
+            is_stopped = node.condition.is_fault and node.condition is not ProcessState.CRASHED
+            return f"{node.name} is {node.condition}" if is_stopped else node.view_or_reason()
+
         def is_ready(view: View | str) -> bool:
             return isinstance(view, View) and view.ready and view.sees in (None, members)
 
@@ -426,7 +432,7 @@ class Waits:
 
         return self.wait(
             goal,
-            node.view_or_reason,
+            observe,
             with_progress(is_ready, node.name, partial(self._startup_progress, node), node._on_progress),
             within_s,
             describe=describe_timeout,

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from cutheal import Command, ExternalProgram, LogLine, NodeDied
+from cutheal import Command, ConditionNotMet, ExternalProgram, LogLine, NodeDied
 from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
 BECOMES_NOBODY = """
@@ -124,3 +124,12 @@ def test_code_that_runs_in_nodes_is_counted_by_coverage(tmp_path, shop, tests):
         check=False,
     )
     assert run.returncode == 0, run.stdout
+
+
+@pytest.mark.parametrize("stop", ["kill", "pause"])
+def test_a_stopped_node_is_not_ready_although_it_has_logged_so(cluster_factory, stop):
+    program = ExternalProgram(Command(["sh", "-c", "echo up; exec sleep 600"]), ready=LogLine("up"))
+    cluster = cluster_factory(nodes={"worker": program})
+    getattr(cluster["worker"], stop)()
+    with pytest.raises(ConditionNotMet, match=f"worker is {stop}"):
+        cluster.wait_ready(within_s=0.1)
