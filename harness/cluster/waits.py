@@ -191,7 +191,7 @@ class Waits:
             raise
         return compared
 
-    def wait_ready(self, *, within_s: float) -> dict[str, View]:
+    def wait_ready(self, *, within_s: float, converged: bool = True) -> dict[str, View]:
         """Wait until every node is ready and considers the others healthy, and then until all agree.
 
         The fixtures do this for a new cluster. The result is each node's view when it became ready.
@@ -201,6 +201,10 @@ class Waits:
                 node.restart()
             cluster.wait_ready(within_s=60)
 
+        Args:
+            within_s: The deadline for each step, in scaled seconds.
+            converged: If False, each node only has to be ready itself, whatever members and data it reports.
+
         Raises:
             ConditionNotMet: The deadline passed. The message has the state of every node.
             NodeDied: A node exited while starting. The message has its exit status and last log lines.
@@ -208,12 +212,16 @@ class Waits:
         nodes = self._roster.nodes
         members = {node.name: node.address for node in nodes}
         # The nodes are polled one at a time, because polling slows a node's start down.
-        views = {node.name: self._wait_node_ready(node, within_s) for node in nodes}
+        views = {node.name: self._wait_node_ready(node, within_s, converged=converged) for node in nodes}
         self.check_alive()
         for node in nodes:
             if note := node._adopt_container_port():
                 node._on_progress(f"{node.name}: {note}{last_log_line(node.name, node.log)}")
-        if Capability.CONVERGENCE in self.program.capabilities and disagreements(views, members):
+        if (
+            converged
+            and Capability.CONVERGENCE in self.program.capabilities
+            and disagreements(views, members)
+        ):
             self.wait_converged(within_s=within_s)
         if self._roster.spec.cp:
             self.wait_leader(within_s=within_s)
@@ -410,11 +418,11 @@ class Waits:
             self._leader_finder.require_known(call)
             raise
 
-    def _wait_node_ready(self, node: Node, within_s: float) -> View | str:
+    def _wait_node_ready(self, node: Node, within_s: float, *, converged: bool = True) -> View | str:
         program = node.program
         members = tuple(sorted(node.plan.members))
         goal = f"{node.name} {program.ready_when}"
-        if Capability.MEMBERS in program.capabilities:
+        if converged and Capability.MEMBERS in program.capabilities:
             goal += f" and to consider all {len(members)} nodes healthy"
 
         def observe() -> View | str:
@@ -423,7 +431,7 @@ class Waits:
             return f"{node.name} is {node.condition}" if is_stopped else node.view_or_reason()
 
         def is_ready(view: View | str) -> bool:
-            return isinstance(view, View) and view.ready and view.sees in (None, members)
+            return isinstance(view, View) and view.ready and (not converged or view.sees in (None, members))
 
         def describe_timeout(view: View | str) -> str:
             status = node._startup_status(view)

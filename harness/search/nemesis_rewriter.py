@@ -108,7 +108,9 @@ class NemesisRewriter:
         """Return the statements that replace the nemesis block."""
         statements = nest_cuts(list(self._steps(script)))
         if any(_restarts_a_node(script.faults[index]) for index in script.events):
-            statements += parse_statements(f"{self._cluster_name}.wait_ready(within_s={READY_WITHIN_S})")
+            # The nemesis does not wait for the nodes to agree either. That they never do may be the bug.
+            wait = f"{self._cluster_name}.wait_ready(within_s={READY_WITHIN_S}, converged=False)"
+            statements += parse_statements(wait)
         if script.repetitions > 1:
             counter = parse_expression(f"range({script.repetitions})")
             statements = [ast.For(ast.Name("_", ast.Store()), counter, statements, orelse=[])]

@@ -107,7 +107,7 @@ def test_each_fault_looks_up_the_leader_and_keeps_its_node_until_it_ends() -> No
         follower = [node for node in cluster.nodes if node is not leader][0]
         with cluster.partition([leader, follower], [node for node in cluster.nodes if node not in [leader, follower]]):
             cluster.run_for(1)
-        cluster.wait_ready(within_s=200)
+        cluster.wait_ready(within_s=200, converged=False)
         """  # noqa: E501
     )
 

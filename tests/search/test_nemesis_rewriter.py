@@ -63,7 +63,7 @@ def test_nested_cuts_become_with_blocks_and_overlapping_cuts_are_healed_by_name(
         for n in range(1, 3):
             place(cluster.nodes[n % 3], CUSTOMERS[n // 2], f'order {n}')
         cluster.run_for(5)
-        cluster.wait_ready(within_s=200)
+        cluster.wait_ready(within_s=200, converged=False)
         cluster.wait_converged(within_s=20)"""
     )
     assert rewritten(SHOP, (PARTITION, LATE), (0, 1, 0, 1), *[nothing] * 5) == dedent(
@@ -96,7 +96,7 @@ def test_amplifying_a_script_doubles_its_longest_wait_or_repeats_it() -> None:
             cluster.run_for(4)
             cluster["s3"].restart()
             cluster.run_for(1)
-            cluster.wait_ready(within_s=200)
+            cluster.wait_ready(within_s=200, converged=False)
         cluster.wait_converged(within_s=20)"""
     )
 
@@ -124,7 +124,7 @@ def test_disk_faults_and_power_loss_are_rewritten() -> None:
             cluster["s2"].kill()
             cluster["s2"].disk.flip_bits("*.db", seed=3)
             cluster["s2"].restart()
-        cluster.wait_ready(within_s=200)
+        cluster.wait_ready(within_s=200, converged=False)
         cluster.wait_converged(within_s=20)"""
     )
 
