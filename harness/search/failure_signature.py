@@ -18,6 +18,9 @@ _INSTALLED_PACKAGE = re.compile(r"[/\\](site-packages|lib/python[^/\\]*)[/\\]")
 _CUTHEAL_DIR = Path(cutheal.__file__).parent
 _KEY_SEPARATOR = ": "
 
+CRASH_ERRORS = frozenset({"NodeDied", "ProcessDied"})
+"""A node's exit raises the first in a wait or a nemesis block, and the second in `restart()`."""
+
 
 @dataclass(frozen=True, slots=True)
 class FailureSignature:
@@ -53,7 +56,8 @@ class FailureSignature:
 
     def has_same_error_type(self, other: "FailureSignature") -> bool:
         """Return whether the same exception was raised, possibly by different statements."""
-        return modern_signature(self.error_type) == modern_signature(other.error_type)
+        error_types = {modern_signature(self.error_type), modern_signature(other.error_type)}
+        return len(error_types) == 1 or error_types <= CRASH_ERRORS
 
 
 def _is_user_code(filename: str) -> bool:

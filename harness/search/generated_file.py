@@ -4,6 +4,7 @@ import ast
 import copy
 import re
 import textwrap
+from collections.abc import Collection
 
 import msgspec
 
@@ -38,9 +39,11 @@ def render_schedule(schedule: Schedule) -> str:
     return f'Schedule.from_json({prefix}"""{document}""")'
 
 
-def render_imports(function: ast.FunctionDef, module: ast.Module, module_name: str) -> str:
-    """Return the imports that a function needs when it is moved out of its module into another file."""
-    missing = _required_names(function, module)
+def render_imports(
+    function: ast.FunctionDef, module: ast.Module, module_name: str, defined: Collection[str] = ()
+) -> str:
+    """Return the imports that a function needs in another file, which has the names in `defined`."""
+    missing = _required_names(function, module).difference(defined)
     lines = []
     for statement in module.body:
         if not isinstance(statement, ast.Import | ast.ImportFrom):

@@ -292,7 +292,8 @@ class Minimizer:
         """Return the source of a test file, which defines `schedule` as a constant if one is given."""
         function_source = to_source(function)
         docstring = render_docstring(self._description(), function_source, self._case.time_scale)
-        header = render_imports(function, module, self._location.module)
+        defined = [] if schedule is None else [SCHEDULE_VARIABLE]
+        header = render_imports(function, module, self._location.module, defined)
         if schedule is not None:
             header += f"\n\nfrom cutheal import Schedule\n\n{SCHEDULE_VARIABLE} = {render_schedule(schedule)}"
         return f"{docstring}\n\n{header}\n\n\n{function_source}\n"

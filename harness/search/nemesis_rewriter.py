@@ -8,6 +8,7 @@ import ast
 import copy
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import product
 from typing import NamedTuple, TypeVar, cast
 
 from cutheal._compat.signatures import CHECK_METHODS
@@ -15,7 +16,7 @@ from cutheal.harness.faults import schedule
 from cutheal.harness.faults.fault_calls import source_for
 from cutheal.harness.faults.restarts import Outage
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
-from cutheal.harness.search.failure_signature import FailureSignature
+from cutheal.harness.search.failure_signature import CRASH_ERRORS, FailureSignature
 from cutheal.harness.search.fault_script import FaultScript, WorkloadSize
 from cutheal.harness.search.role_steps import RoleSteps
 from cutheal.harness.search.syntax_trees import (
@@ -24,6 +25,7 @@ from cutheal.harness.search.syntax_trees import (
     find_function,
     parse_expression,
     parse_statements,
+    statement_at,
     stripped_copy,
     to_source,
 )
@@ -93,8 +95,13 @@ class NemesisRewriter:
         return function
 
     def equivalent_signatures(self, original: FailureSignature, script: FaultScript) -> set[FailureSignature]:
-        """Return the signatures that a failure can have once the loop around its statement is unrolled."""
+        """Return the signatures that a failure can have once the nemesis block is replaced by a script."""
         signatures = {original}
+        if original.error_type in CRASH_ERRORS:
+            # Whichever call comes next reports a crash, and a script has other calls than the nemesis block.
+            source = to_source(self.rewrite(script))
+            statements = {statement_at(source, line + 1) for line in range(source.count("\n") + 1)}
+            return signatures | {FailureSignature(*pair) for pair in product(CRASH_ERRORS, statements)}
         try:
             tree = ast.parse(original.statement)
         except SyntaxError:  # This is the head of a compound statement, which has no loop variable.

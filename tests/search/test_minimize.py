@@ -192,3 +192,26 @@ def test_the_old_spelling_still_writes_the_old_file_name(inner: InnerRun, exampl
     assert cli.main(["minimise", str(failed), "-n", "1", "--budget", "0.01s"]) == ExitCode.INCONCLUSIVE
     assert (examples / "test_board_minimised.py").exists()
     wait_for("the abandoned run to clean up", lambda: inner.left_behind, lambda left: not left, 60)
+
+
+STALE_LOCK = """
+from cutheal import Command, ExternalProgram, LogLine
+LOCKS = Command(["sh", "-c", "mkdir lock || exit; echo up; exec sleep 600"])
+
+@pytest.mark.cluster(nodes={"worker": ExternalProgram(LOCKS, ready=LogLine("up"))})
+def test_survives(cluster):
+    with cluster.nemesis(faults=["all-kill"], for_s=0.2, dwell_s=0.1, seed=1):
+        pass
+"""
+
+
+def test_a_crash_is_the_same_failure_whichever_call_reports_it(
+    inner: InnerRun, capsys: pytest.CaptureFixture[str]
+) -> None:
+    inner("--cutheal-bundles=bundles", test=STALE_LOCK).assert_outcomes(failed=1)
+    [run] = inner.pytester.path.glob("bundles/*/run.json")
+    capsys.readouterr()
+    assert cli.main(["minimize", str(run.parent), "-n1", "--runs=1", "--json"]) == ExitCode.OK
+    source = Path(json.loads(capsys.readouterr().out)["file"]).read_text()
+    assert ".restart()" in source
+    assert "nemesis" not in source
