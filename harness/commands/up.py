@@ -27,6 +27,7 @@ from cutheal.harness.interactive.recorded_session import ClusterSetup
 from cutheal.harness.processes.signal_wakeup import wait_for_signal
 from cutheal.harness.programs import Compose, Nodecore, program_named
 from cutheal.harness.programs.protocol import Capability, Program, ProgramError, require, uses_netns
+from cutheal.harness.programs.system import System
 
 AGENTS_MAX = 1000
 """There is a limit because each agent is a process."""
@@ -121,6 +122,10 @@ def _compose_spec(arguments: argparse.Namespace) -> ClusterSpec:
 def _program_spec(arguments: argparse.Namespace) -> ClusterSpec:
     program = _load_program(arguments)
     try:
+        if isinstance(program, System):
+            return spec_of_system(
+                program.programs, cp=arguments.cp, speed=arguments.speed, disk=arguments.disk
+            )
         return ClusterSpec(
             nodes=arguments.nodes,
             program=program,
@@ -169,14 +174,16 @@ def _mark_arguments(arguments: argparse.Namespace, spec: ClusterSpec) -> dict[st
     mark_arguments = {}
     if arguments.files:
         mark_arguments["nodes"] = f"Compose({', '.join(map(repr, arguments.files))})"
-    else:
+    elif not isinstance(spec.program, System):
         mark_arguments["nodes"] = str(arguments.nodes)
     if arguments.cp:
         mark_arguments["cp"] = "True"
     if arguments.disk:
         mark_arguments["disk"] = "True"
     if arguments.program:
-        mark_arguments["program"] = arguments.program.rpartition(":")[2]
+        mark_arguments["nodes" if isinstance(spec.program, System) else "program"] = (
+            arguments.program.rpartition(":")[2]
+        )
     if arguments.speed:
         mark_arguments["speed"] = f"{arguments.speed:g}"
     elif arguments.time_scale != TIME_SCALE_DEFAULT and spec.time_scale is None:

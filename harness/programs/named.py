@@ -6,12 +6,13 @@ The module is searched on `sys.path`, then in the working directory, and then in
 
 import configparser
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from cutheal.harness.programs.code import CodeNotFound, code_of, load
 from cutheal.harness.programs.protocol import EXPECTED_PROGRAM, Program, ProgramError, is_program
+from cutheal.harness.programs.system import System
 from cutheal.text_files import UnreadableFile, read_text, read_toml
 
 _INI_SECTIONS = {"pytest.ini": "pytest", "tox.ini": "pytest", "setup.cfg": "tool:pytest"}
@@ -19,6 +20,8 @@ _INI_SECTIONS = {"pytest.ini": "pytest", "tox.ini": "pytest", "setup.cfg": "tool
 
 def program_named(name: str) -> Program:
     """Import a program by its name, "package.module:NAME" or "path/to/file.py:NAME".
+
+    A mapping of node names to programs, as for `nodes=`, becomes a `System`.
 
     Raises:
         ProgramError: The import failed, or the object is not a program.
@@ -35,6 +38,8 @@ def program_named(name: str) -> Program:
         raise ProgramError(f"importing {name!r} called sys.exit({system_exit.code!r})") from None
     except Exception as error:
         raise ProgramError(f"importing {name!r} raised {type(error).__name__}: {error}") from error
+    if isinstance(program, Mapping):
+        return System(program)
     if not is_program(program):
         raise ProgramError(f"{name!r}: {EXPECTED_PROGRAM}, got {program!r}")
     return program

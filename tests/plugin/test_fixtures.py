@@ -119,6 +119,12 @@ def test_program_ini_setting_reaches_the_workers(inner: InnerRun, pytester: pyte
     done.assert_outcomes(passed=1)
 
 
+def test_program_option_can_name_a_program_for_each_node(inner: InnerRun, pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(shop=SHOP + 'NODES = {"web": SHOP, "api": SHOP}')
+    test = 'def test_it(cluster): assert [node.api.get("/").text for node in cluster.nodes] == ["web", "api"]'
+    inner("--cutheal-program=shop:NODES", test=test).assert_outcomes(passed=1)
+
+
 @pytest.mark.parametrize(
     ("name", "values"),
     [
