@@ -1,4 +1,4 @@
-"""Builds images of Redis, PostgreSQL and Python from this machine's programs, without a registry.
+"""Builds images of Redis, etcd, PostgreSQL and Python from this machine's programs, without a registry.
 
 The names use a fictitious registry, so that a developer's own `redis:7` is never overwritten.
 """
@@ -64,6 +64,10 @@ def make_redis(engine, name="redis:7", further_changes=()):
         "WORKDIR /data",
     ]
     return _make(engine, name, programs, [*changes, *further_changes], {"/start": START_REDIS})
+
+
+def make_etcd(engine):
+    return _make(engine, "etcd:3", [_program("etcd"), _program("sh")], ['CMD ["etcd"]'])
 
 
 def make_postgresql(engine):
