@@ -28,3 +28,17 @@ def test_only_a_green_run_is_quiet(inner: InnerRun, arguments: list[str], more: 
     result.assert_outcomes(passed=1, failed=int(bool(more)))
     output = result.stdout.str()
     assert ["= load =" not in output, "affected nothing" not in output] == [is_quiet] * 2
+
+
+SKIPS = """
+@pytest.fixture
+def engine(): pytest.skip("no engine")
+def test_one(engine): pass
+def test_two(engine): pass
+"""
+
+
+def test_tests_that_a_fixture_skips_share_one_line(inner: InnerRun) -> None:
+    inner.pytester.makeconftest((ROOT / "tests" / "quiet_summary.py").read_text())
+    result = inner("-n1", "-rs", "--junit-xml=junit.xml", test=SKIPS)
+    result.stdout.fnmatch_lines(["SKIPPED [[]2[]] *: no engine"])
