@@ -2,11 +2,12 @@
 
 Every variant keeps the failing statement with the line before it, and assigns each variable before using it.
 The wait after the last heal is also kept: the test fails without it, but a fixed system needs it to recover.
+So are `clients.stop()` and the waits after it, without which the final read would miss unfinished work.
 """
 
 import ast
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from cutheal.harness.search.syntax_trees import called_method, to_source
@@ -49,14 +50,15 @@ def smaller_sources(source: str, failed_statement: str) -> Iterator[str]:
 
 
 def _edited_sources(tree: ast.Module) -> list[str]:
-    """Return the distinct results of applying one edit at a time, except those that change the last wait."""
-    recovery_wait = _recovery_wait(tree)
+    """Return the distinct results of applying one edit at a time, except those that change a needed wait."""
+    recovery_wait, settling = _recovery_wait(tree), _settling(tree)
     edits = [edit for node in ast.walk(tree) for edit in _edits(node)]
     sources = []
     for node, field, value in edits:
         original = getattr(node, field)
         setattr(node, field, value)
-        if recovery_wait is None or recovery_wait == _recovery_wait(tree):
+        keeps_recovery = recovery_wait is None or recovery_wait == _recovery_wait(tree)
+        if keeps_recovery and settling == _settling(tree):
             sources.append(to_source(tree))
         setattr(node, field, original)
     return list(dict.fromkeys(sources))
@@ -71,6 +73,23 @@ def _recovery_wait(tree: ast.Module) -> str | None:
         if is_wait and isinstance(previous, ast.With):
             return to_source(statement)
     return None
+
+
+def _settling(tree: ast.Module) -> list[str]:
+    """Return the source of each `clients.stop()` in the block of those clients, and of the waits after it."""
+    statements: list[ast.stmt] = []
+    for block in (node for node in ast.walk(tree) if isinstance(node, ast.With)):
+        stops = {f"{ast.unparse(item.optional_vars or item.context_expr)}.stop()" for item in block.items}
+        for position, statement in enumerate(block.body):
+            if ast.unparse(statement) in stops:
+                statements += [statement, *takewhile(_is_wait, block.body[position + 1 :])]
+    return [ast.unparse(statement) for statement in statements]
+
+
+def _is_wait(statement: ast.stmt) -> bool:
+    """Return whether a statement is a call other than a fault, since a helper of the test may wait too."""
+    is_call = isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Call)
+    return is_call and not any(called_method(node) in FAULT_METHODS for node in ast.walk(statement))
 
 
 def _line_pairs(source: str) -> set[tuple[str, str]]:

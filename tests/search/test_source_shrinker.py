@@ -35,6 +35,24 @@ def test_the_wait_after_the_last_heal_is_kept() -> None:
     assert {variant.splitlines()[-1] for variant in variants} == {"    cluster.run_for(50)"}
 
 
+def test_the_clients_are_still_stopped_and_the_system_still_settles() -> None:
+    source = dedent(
+        """\
+        def test_it(cluster):
+            with cluster.check("set", JOBS) as clients:
+                cluster["s1"].kill()
+                clients.stop()
+                cluster.wait_until(queue_length, 0, within_s=60)
+                cluster.run_for(8)
+                cluster["s2"].kill()"""
+    )
+    variants = [*smaller_sources(source, 'with cluster.check("set", JOBS) as clients:')]
+    settling = "\n".join(source.splitlines()[3:6])
+    assert all(settling in variant for variant in variants)
+    assert any('"s1"' not in variant for variant in variants)
+    assert any('"s2"' not in variant for variant in variants)
+
+
 def test_the_control_keeps_the_work_but_drops_faults_and_other_assertions() -> None:
     """Another assertion may hold only while a cut is active."""
     under_a_cut = DIRECT_CALLS.replace("assert answer.ok", "assert answer.is_stale", 1)
