@@ -39,6 +39,7 @@ _OWN_DIRECTORIES = (
     Path(__file__).resolve().parents[2] / "fixtures" / "sweep",
 )
 _FACTORY_PATH = re.compile(r"(factory|model_bakery|polyfactory|mixer)/")
+_TASK_CREATION = re.compile(r"\b(create_task|ensure_future|start_soon)\(")
 _CONNECTION_SETUP = re.compile(
     r"sqlalchemy/.*::.*(first_connect|on_connect)$|asyncpg/.*::.*_introspect_types?$"
 )
@@ -208,6 +209,17 @@ def project_callers(stack: Sequence[Location]) -> list[Location]:
         if location.owner is Owner.PROJECT:
             callers.append(location)
     return callers
+
+
+def is_background_stack(stack: Sequence[Location]) -> bool:
+    """Return whether a stack is that of a thread or a task which the project has started.
+
+    The stack of a task goes on with the frames that have created it.
+    """
+    callers = project_callers(stack)
+    is_called_by_test = any(location.owner is Owner.TESTS for location in stack)
+    has_own_task = any(_TASK_CREATION.search(caller.identity) for caller in callers)
+    return has_own_task or (bool(callers) and not is_called_by_test)
 
 
 def is_sent_by_test(stack: Sequence[Location]) -> bool:

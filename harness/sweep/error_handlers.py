@@ -61,6 +61,8 @@ def _visit(
         for name in _BLOCKS:
             is_guarded = name == "body" and isinstance(node, ast.Try | ast.TryStar | ast.With | ast.AsyncWith)
             inner = (Guard(next(positions), _handler_line(node)), *guards) if is_guarded else guards
+            if is_guarded and inner[0].handler_line == node.lineno:  # `with suppress(...), connect():`
+                by_line[node.lineno] = inner
             _visit(getattr(node, name, []), inner, positions, by_line)
 
 

@@ -14,7 +14,7 @@ from cutheal.harness.sweep.messages import BODY, BODY_SCOPE
 from cutheal.harness.sweep.plan import Candidate
 from cutheal.harness.sweep.repetition import CONTROLS_KEPT, ForkedOperation, NotRepeatable, RepeatedTest
 from cutheal.harness.sweep.results import ERROR_STATUSES, AdviceKind, FaultKind, FindingKind
-from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.runs import Run, SentRequest
 from cutheal.harness.sweep.site_finder import NO_GUARDS
 
 CONFIRMATIONS = 2
@@ -71,8 +71,9 @@ def _with_effect(suspect: Suspect, compared: Sequence[Suspect]) -> Suspect:
     duplicate = next(duplicates, None) if suspect.kind is FindingKind.UNSAFE_RETRY else None
     if duplicate is None:
         return suspect
-    cause, outcome = suspect.explanation
-    return replace(suspect, explanation=(cause, duplicate.explanation[1], outcome), control=duplicate.control)
+    cause, *outcome = suspect.explanation
+    explanation = (cause, duplicate.explanation[1], *outcome)
+    return replace(suspect, explanation=explanation, control=duplicate.control)
 
 
 def inject_resets(inject: Callable[[FaultKind], Run], after_each: Callable[[Run], list[Suspect]]) -> Evidence:
@@ -114,6 +115,17 @@ def _has_given_up(run: Run) -> bool:
         return run.has_failed and not any(map(run.faulted.may_be_repeated_by, run.after_fault))
     later = [request for request in run.after_fault if request.operation is operation]
     return operation.response.status >= 500 and not any(request.may_be_unsafe_to_repeat for request in later)
+
+
+def _path_after_reset(run: Run, faulted: SentRequest) -> Hashable | None:
+    """Identify the way that the project goes on after a reset. Return None if it leaves the server alone."""
+    later = [request for request in (*run.after_fault, *run.connects) if request.site]
+    if not (run.background or any(item.record.time_ns > faulted.record.time_ns for item in later)):
+        return None
+    earlier = faulted.operation.requests[: faulted.operation.requests.index(faulted)]
+    holds_lock = any(request.claimed_key for request in earlier)
+    place = faulted.operation.endpoint if faulted.guards != NO_GUARDS else None
+    return faulted.guards, place, faulted.may_change_data, holds_lock, faulted.is_in_background
 
 
 class SiteExperiments:
@@ -160,26 +172,26 @@ class SiteExperiments:
         if is_http(self._candidate):
             self._confirm(lambda _control: inject_error_responses(self._inject), seen_in_forks)
 
-    def outage_path(self) -> Hashable | None:
-        """Return a value that call sites share if an outage takes the same path through their code.
+    def outages(self) -> dict[Hashable, str]:
+        """Return the fault keys at which an outage can show more than the resets have.
 
-        It is None if the project leaves the server alone after a reset, so that an outage would add nothing.
+        Call sites share a key of the result if an outage takes the same path through their code.
         """
         run = self._reset_runs[0] if self._reset_runs else None
         if run is None or run.faulted is None or run.faulted.is_in_process:
-            return None
-        faulted = run.faulted
-        later = [request for request in (*run.after_fault, *run.connects) if request.site]
-        if not (run.background or any(item.record.time_ns > faulted.record.time_ns for item in later)):
-            return None
-        earlier = faulted.operation.requests[: faulted.operation.requests.index(faulted)]
-        holds_lock = any(request.claimed_key for request in earlier)
-        place = faulted.operation.endpoint if faulted.guards != NO_GUARDS else None
-        return faulted.guards, place, faulted.may_change_data, holds_lock, run.call_of(faulted) is None
+            return {}
+        outages: dict[Hashable, str] = {}
+        if (path := _path_after_reset(run, run.faulted)) is not None:
+            outages[path] = self._candidate.fault_key
+        # A server that is down from the start is met by other code than one that goes down later.
+        attempt = run.connect_before(run.faulted)
+        if attempt and attempt.fault_key:
+            outages[attempt.guards, attempt.is_in_background] = attempt.fault_key
+        return outages
 
-    def try_outage(self) -> None:
+    def try_outage(self, fault_key: str) -> None:
         """Take the server down for a short time."""
-        self._confirm(self._outage_evidence)
+        self._confirm(lambda _control: self._outage_evidence(fault_key))
 
     def try_silence(self) -> None:
         """Leave the connection half-open, and deliver the reply late if the client keeps the connection."""
@@ -219,8 +231,8 @@ class SiteExperiments:
         self._reset_runs = evidence.runs
         return evidence
 
-    def _outage_evidence(self, _control: Run) -> Evidence:
-        run = self._inject(FaultKind.REFUSE)
+    def _outage_evidence(self, fault_key: str) -> Evidence:
+        run = self._inject(FaultKind.REFUSE, fault_key)
         return Evidence([run], self._check_recovery(run)) if run.faulted else Evidence()
 
     def _silence_evidence(self, _control: Run) -> Evidence:
@@ -246,8 +258,15 @@ class SiteExperiments:
         cut_off_from = None if self._is_deep else run.faulted.record.protocol
         return [] if self._test.recovers(cut_off_from) else [recovery.no_recovery(run)]
 
-    def _inject(self, kind: FaultKind, *, server: str | None = None, awaits_timeout: bool = True) -> Run:
-        key = self._candidate.fault_key
+    def _inject(
+        self,
+        kind: FaultKind,
+        fault_key: str | None = None,
+        *,
+        server: str | None = None,
+        awaits_timeout: bool = True,
+    ) -> Run:
+        key = fault_key or self._candidate.fault_key
         run = self._test.with_fault(
             FaultSelector(kind=kind, site_key=key, server=server, awaits_timeout=awaits_timeout)
         )

@@ -236,10 +236,10 @@ class FaultPhase:
         self, planned: PlannedSite, experiments: SiteExperiments, suspects: Sequence[Suspect]
     ) -> None:
         experiments.try_error_responses(suspects)
-        path = experiments.outage_path()
-        if path is not None and (planned.client, path) not in self._outage_paths:
-            experiments.try_outage()
-            self._outage_paths.add((planned.client, path))
+        for path, fault_key in experiments.outages().items():
+            if (planned.client, path) not in self._outage_paths:
+                experiments.try_outage(fault_key)
+                self._outage_paths.add((planned.client, path))
         if self._wants_silence(planned):
             experiments.try_silence()
 

@@ -39,8 +39,7 @@ class FaultSelector:
 
     def matches(self, request: SentRequest) -> bool:
         """Return whether a request meets all conditions other than `occurrence`."""
-        is_connect = request.record.label == CONNECT_LABEL
-        if request.site is None or is_connect != (self.kind is FaultKind.REFUSE_ONCE):
+        if request.site is None or not self._can_hit(request):
             return False
         return (
             (self.site_key is None or self._has_key(request))
@@ -49,6 +48,13 @@ class FaultSelector:
             and (self.app_route is None or self.app_route in request.operation.aliases)
         )
 
+    def _can_hit(self, request: SentRequest) -> bool:
+        """An outage begins with an attempt to connect only if the selector asks for one."""
+        if request.record.label != CONNECT_LABEL:
+            return self.kind is not FaultKind.REFUSE_ONCE
+        is_asked_for = self.site_key is not None or self.request_label == CONNECT_LABEL
+        return self.kind is FaultKind.REFUSE_ONCE or (self.kind is FaultKind.REFUSE and is_asked_for)
+
     def _has_key(self, request: SentRequest) -> bool:
         return self.site_key == request.fault_key or (
             self.is_stored_id and self.site_key in released_site_keys(request)
@@ -56,9 +62,7 @@ class FaultSelector:
 
     def matches_in(self, run: Run) -> list[SentRequest]:
         """Return the requests of a run that match."""
-        return list(
-            filter(self.matches, run.connects if self.kind is FaultKind.REFUSE_ONCE else run.requests)
-        )
+        return list(filter(self.matches, dict.fromkeys([*run.connects, *run.requests])))
 
 
 def _caller_locations(request: SentRequest) -> set[str]:

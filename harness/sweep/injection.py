@@ -15,6 +15,10 @@ from cutheal.harness.sweep.results import ERROR_STATUSES, FaultKind
 from cutheal.harness.sweep.runs import Run, SentRequest
 
 OUTAGE_REAL_S = 1.0
+STORM_OUTAGE_REAL_S = 3.0
+STORM_REFUSALS = 50
+"""After this many attempts to connect, an outage lasts longer, so that a busy machine shows a storm too."""
+
 REFUSALS_MAX = 500
 """An outage ends early after this many attempts to connect, because more would show nothing new."""
 
@@ -60,9 +64,8 @@ class Injection:
     def refuses(self, attempt: SentRequest) -> bool:
         """Return whether an attempt to connect is refused."""
         run = self._run
-        if run.fault is FaultKind.REFUSE and self._lasts_for(attempt):
-            self._refusals += 1
-            return self._refusals <= REFUSALS_MAX
+        if run.fault is FaultKind.REFUSE:
+            return self._refuses_in_outage(attempt)
         if run.fault is not FaultKind.REFUSE_ONCE:
             return False
         if run.faulted is None:
@@ -70,6 +73,16 @@ class Injection:
         # A client that connects to `localhost` goes on to its other address.
         is_other_address = attempt.record.connection.server != run.faulted.record.connection.server
         return is_other_address and run.connects[-1] is run.faulted and _is_same_server(attempt, run.faulted)
+
+    def _refuses_in_outage(self, attempt: SentRequest) -> bool:
+        if self._run.faulted is None and self._begins_with(attempt):
+            self._reset_connections(attempt)
+        if not self._lasts_for(attempt):
+            return False
+        self._refusals += 1
+        if self._refusals == STORM_REFUSALS:
+            self._ends_ns += (STORM_OUTAGE_REAL_S - OUTAGE_REAL_S) * 1e9
+        return self._refusals <= REFUSALS_MAX
 
     def _begins_with(self, request: SentRequest) -> bool:
         selector = self._selector

@@ -25,8 +25,13 @@ def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Pl
         SweepInconclusive: pytest could not collect the tests, or selected none.
 
     """
-    with show_progress(console, "workers", len(pool.workers), pool.activities):
-        pool.on_each(Worker.start)
+    with show_progress(console, "workers", len(pool.workers), pool.activities) as advance:
+
+        def start(worker: Worker) -> None:
+            worker.start()
+            advance()
+
+        pool.on_each(start)
     tests = list(pool.workers[0].tests.values())
     if not tests:
         raise SweepInconclusive("pytest selected no tests")

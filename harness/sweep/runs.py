@@ -9,7 +9,7 @@ from itertools import chain
 from typing import Literal
 
 from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.call_sites import Location, Owner
+from cutheal.harness.sweep.call_sites import Location, Owner, is_background_stack
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.interception.records import Request
 from cutheal.harness.sweep.messages import BODY, Background, CallResult, Failure, Outcome, Phase, Response
@@ -139,6 +139,11 @@ class SentRequest:
             outermost = call_id if location.owner is Owner.PROJECT else outermost
         return 0
 
+    @cached_property
+    def is_in_background(self) -> bool:
+        """Whether a thread or a task of the project has sent it, outside of a web request."""
+        return self.operation.number == BODY and is_background_stack(self.stack)
+
     def may_be_repeated_by(self, other: "SentRequest") -> bool:
         """Return whether another request of the project has the same label or comes from the same place."""
         return other.site is not None and (
@@ -263,6 +268,14 @@ class Run:
         """Return the request that a fault would hit, or None if the run did not reach its call site."""
         requests = chain(self.requests, self.connects)
         return next((request for request in requests if request.fault_key == fault_key), None)
+
+    def connect_before(self, request: SentRequest) -> SentRequest | None:
+        """Return the project's last attempt to connect to the server of a request, before it."""
+        record = request.record
+        attempts = (item for item in reversed(self.connects) if item.record.time_ns <= record.time_ns)
+        return next(
+            (item for item in attempts if item.record.connection.server == record.connection.server), None
+        )
 
     def call_of(self, request: SentRequest) -> Call | None:
         """Return the call that has waited for a request. One that is sent in the background has none."""

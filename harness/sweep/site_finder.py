@@ -2,6 +2,7 @@
 
 The same line of a shared helper can be handled well by one endpoint and badly by another, so a site in a view
 belongs to its endpoint. To make up for that, SQL reads whose errors take the same path are one site.
+Likewise, a line is one site when a test calls it, and another when a worker's loop does.
 
 One call in a protocol that cannot be read may be several round trips, or one thread may send for all callers.
 Each of its first few round trips is therefore a site of its own.
@@ -129,6 +130,8 @@ class SiteFinder:
         is_repeated = is_write and place in progress.writes
         if is_write:
             progress.writes.add(place)
+        if request.is_in_background:
+            return origin.site.key, "background"
         return () if is_in_body else (operation.endpoint, place, is_repeated)
 
     def _turn(self, request: SentRequest, origin: _Origin) -> tuple[object, ...]:

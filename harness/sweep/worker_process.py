@@ -48,6 +48,7 @@ HANG_FACTOR = 3
 
 EXIT_LIMIT_REAL_S = 60.0
 INTERRUPTED_EXIT_LIMIT_REAL_S = 5.0
+INTERRUPTED_BODY_LIMIT_REAL_S = 2.0
 POLL_REAL_S = 0.05
 LOG_TAIL_LINES = 30
 
@@ -128,6 +129,7 @@ class Worker:
         self._process: subprocess.Popen[bytes] | None = None
         self._only_files: tuple[str, ...] = ()
         self._is_busy = False
+        self._is_tearing_down = False
         self._is_new = True
         self._needs_reset = False
 
@@ -269,8 +271,25 @@ class Worker:
             message = self._follow(recorder, options.usual)
         finally:
             run = recorder.finish()
+        if run.outcome == "hung" and run.faulted is not None and not run.background:
+            run.background = self._interrupt_body()
         self._end_run(message)
         return run
+
+    def _interrupt_body(self) -> list[messages.Background]:
+        """Return the state of the project's threads and tasks. A test often hangs because one has ended."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGINT)
+        deadline = monotonic() + INTERRUPTED_BODY_LIMIT_REAL_S
+        events: list[messages.Event] = []
+        with suppress(TimeoutError):
+            while messages.BodyChanged(is_running=False) not in events:
+                if not isinstance(message := self._receive(deadline), messages.Events):
+                    break
+                events += message.events
+                self._channel.send(messages.Proceed())
+        self._is_tearing_down = messages.BodyChanged(is_running=False) in events
+        return [event for event in events if isinstance(event, messages.Background)]
 
     def _begin_run(
         self, test: str, selector: FaultSelector | None, options: RunOptions, fork_at: int | None = None
@@ -372,7 +391,7 @@ class Worker:
             return
         try:
             os.close(self._channel.fd)
-            if self._is_busy:
+            if self._is_busy and not self._is_tearing_down:
                 process.send_signal(signal.SIGINT)
             with suppress(subprocess.TimeoutExpired):
                 process.wait(INTERRUPTED_EXIT_LIMIT_REAL_S if self._is_busy else EXIT_LIMIT_REAL_S)
@@ -386,7 +405,7 @@ class Worker:
                     os.killpg(process.pid, signal.SIGKILL)
             process.wait()
             self._lifeline.close()
-            self._is_busy = False
+            self._is_busy = self._is_tearing_down = False
 
     def log_tail(self) -> str:
         """Return the end of the last process's output, as the continuation of an error message."""

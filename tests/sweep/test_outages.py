@@ -8,6 +8,7 @@ pytestmark = pytest.mark.takes_long
 
 JOB_FINDINGS = {
     "buggy_storm": ("retry_storm", "refuse"),
+    "buggy_storm_before_first_request": ("retry_storm", "refuse"),
     "buggy_swallow": ("lost_write", "lose_request"),
     "buggy_swallow_after_retry": ("lost_write", "refuse"),
     "buggy_lock_without_expiry": ("no_recovery", "lose_request"),
@@ -18,6 +19,7 @@ JOB_FINDINGS = {
 API_FINDINGS = {
     "buggy_ignore_status": ("lost_write", "respond_503"),
     "buggy_return_error_page": ("error_as_success", "respond_503"),
+    "buggy_command_by_get": ("error_as_success", "respond_429"),
     "buggy_ignore_retry_after": ("early_retry", "respond_429"),
     "buggy_consumed_upload": ("altered_retry", "lose_request"),
     "buggy_new_key_each_time": ("duplicate_write", "lose_reply"),
@@ -74,6 +76,91 @@ def test_a_pool_that_leaks_one_slot_for_each_fault_does_not_recover(
         ("no_recovery", fault) for fault in faults
     ]
     assert all("no recovery:" in shop.reproduce(finding).output for finding in run.findings)
+
+
+def test_a_line_that_a_test_calls_is_also_tried_in_the_workers_loop(shop: SampleProject) -> None:
+    shop.write(
+        "shop/own.py",
+        """
+        import contextlib, redis, threading
+        from shop.clients import store
+
+        def take_job(): return store.llen("jobs")
+
+        def work(has_worked):
+            while not has_worked.is_set():
+                with contextlib.suppress(redis.ConnectionError):
+                    take_job()
+                    has_worked.set()
+
+        def run_worker():
+            worker = threading.Thread(target=work, args=[threading.Event()])
+            worker.start()
+            worker.join()
+        """,
+    )
+    shop.write(
+        "checks/own_checks.py",
+        """
+        from shop import own
+
+        def test_a_single_step(): own.take_job()
+        def test_the_worker(): own.run_worker()
+        """,
+    )
+    (finding,) = shop.sweep("checks/own_checks.py").findings
+    assert (finding["kind"], finding["test"]) == ("retry_storm", "checks/own_checks.py::test_the_worker")
+
+
+def test_a_retry_in_a_background_thread_says_what_was_written_twice(shop: SampleProject) -> None:
+    shop.write(
+        "shop/own.py",
+        """
+        import threading
+        from shop.clients import retrying, store
+
+        def send_later():
+            sender = threading.Thread(target=retrying, args=[lambda: store.rpush("jobs", "a")])
+            sender.start()
+            return sender
+        """,
+    )
+    shop.write(
+        "checks/own_checks.py",
+        """
+        from shop import clients, own
+
+        def test_send():
+            own.send_later().join()
+            assert clients.store.llen("jobs") == 1
+        """,
+    )
+    findings = shop.sweep("checks/own_checks.py").findings
+    (finding,) = [finding for finding in findings if finding["kind"] == "unsafe_retry"]
+    assert "2 elements" in finding["explanation"][1]
+
+
+@pytest.mark.slow
+def test_a_thread_that_ends_is_reported_although_the_test_then_hangs(shop: SampleProject) -> None:
+    shop.write(
+        "shop/own.py",
+        """
+        import queue, threading
+        from shop.clients import store
+
+        def consume(lengths):
+            for _ in range(2):
+                lengths.put(store.llen("jobs"))
+
+        def start_consumer():
+            lengths = queue.Queue()
+            threading.Thread(target=consume, args=[lengths], daemon=True).start()
+            return lengths
+        """,
+    )
+    shop.write("checks/own_checks.py", "from shop import own\ndef test_it(): own.start_consumer().get()")
+    (finding,) = shop.sweep("checks/own_checks.py").findings
+    assert (finding["kind"], finding["failure"]) == ("no_recovery", "the test hung")
 
 
 def test_a_connection_that_a_fixture_has_opened_need_not_recover(sql_shop: SampleProject) -> None:

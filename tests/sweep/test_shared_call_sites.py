@@ -80,6 +80,31 @@ def test_charge(function, has_tls):
     assert lines.count(b"charge\\n") == 1
 """
 
+HTTPS_CLIENT = """
+import requests
+
+def get(url, certificates):
+    return requests.get(url, verify=certificates, timeout=30).status_code
+"""
+
+HTTPS_TESTS = """
+import http.server, ssl, threading, trustme
+from shop import own
+
+authority, tls = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+authority.issue_cert("127.0.0.1").configure_cert(tls)
+
+def test_get():
+    with http.server.HTTPServer(("127.0.0.1", 0), http.server.BaseHTTPRequestHandler) as server:
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        try:
+            with authority.cert_pem.tempfile() as certificates:
+                assert own.get(f"https://127.0.0.1:{server.server_port}", certificates) == 501
+        finally:
+            server.shutdown()
+"""
+
 GRPC_CLIENT = """
 import grpc
 
@@ -152,3 +177,10 @@ def test_each_grpc_method_has_the_call_site_of_its_caller(shop: SampleProject) -
     }
     (finding,) = run.findings
     assert (finding["kind"], finding["cause"]["function"]) == ("unsafe_retry", "charge")
+
+
+def test_https_is_named_as_a_blind_spot_for_error_responses(shop: SampleProject) -> None:
+    pytest.importorskip("trustme")
+    run = sweep(shop, HTTPS_CLIENT, HTTPS_TESTS)
+    (operation,) = run.report["operations"]
+    assert ["error_as_success", "early_retry"] in [spot["checks"] for spot in operation["blind_spots"]]

@@ -1,5 +1,7 @@
 """Says which checks cannot look at an operation, so that "no findings" never stands for that."""
 
+import re
+
 from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.checks.effects import is_session_write
 from cutheal.harness.sweep.effects.changes import Store
@@ -17,6 +19,10 @@ _OF_RESPONSES = (FindingKind.LOST_WRITE, FindingKind.PARTIAL_WRITE)
 
 _NO_RESULT = BlindSpot(_OF_RESPONSES, "no call of the test waits for its writes, so none reports success")
 _MOCKED_SLEEP = BlindSpot((FindingKind.RETRY_STORM, FindingKind.EARLY_RETRY), "the test mocks sleep()")
+_HTTPS = BlindSpot(
+    (FindingKind.ERROR_AS_SUCCESS, FindingKind.EARLY_RETRY), "HTTPS requests get no error responses"
+)
+_HTTP_CLIENT_PATH = re.compile(r"(^|/)(http/client\.py|urllib3/|httpcore2?/|aiohttp/)")
 _RETRY_CHECKS = (FindingKind.UNSAFE_RETRY,)
 _NO_CALLER = BlindSpot(
     _RETRY_CHECKS, "its requests have no call site, so only the first of each kind got a fault"
@@ -44,6 +50,8 @@ def blind_spots(run: Run, number: int) -> set[BlindSpot]:
         spots.add(_SHARED_SITE)
     if any(not request.stack for request in own):
         spots.add(_NO_CALLER)
+    if any(map(_is_https, own)):
+        spots.add(_HTTPS)
     if run.has_mocked_sleep:
         spots.add(_MOCKED_SLEEP)
     if run.has_deferred_hook:
@@ -51,6 +59,11 @@ def blind_spots(run: Run, number: int) -> set[BlindSpot]:
             BlindSpot(EFFECT_CHECKS, "the test fails if its on_commit hooks run, so they were left out")
         )
     return spots | {BlindSpot(EFFECT_CHECKS, reason) for reason in _unseen_effects(operation)}
+
+
+def _is_https(request: SentRequest) -> bool:
+    paths = (location.frame.path for location in request.stack)
+    return request.record.protocol is WireProtocol.TLS and any(map(_HTTP_CLIENT_PATH.search, paths))
 
 
 def _is_own_write(request: SentRequest) -> bool:

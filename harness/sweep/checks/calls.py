@@ -10,19 +10,22 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
-from cutheal.harness.sweep.call_sites import project_callers
+from cutheal.harness.sweep.call_sites import Location, project_callers
 from cutheal.harness.sweep.checks.effects import is_log, is_session_write, without_schema
-from cutheal.harness.sweep.checks.suspects import Suspect, enclosing_frame, lost_write_cause
+from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, enclosing_frame, lost_write_cause
 from cutheal.harness.sweep.effects.changes import Change, Effect, Store
 from cutheal.harness.sweep.effects.comparison import Comparison, compare, describe, select
 from cutheal.harness.sweep.effects.return_values import features_of
-from cutheal.harness.sweep.interception.error_responses import ERROR_BODY
+from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import FindingKind
+from cutheal.harness.sweep.results import ERROR_STATUSES, FindingKind
 from cutheal.harness.sweep.runs import Call, Run, SentRequest
 
 _ERROR_BODIES = {
-    features_of(body) for raw in (ERROR_BODY, ERROR_BODY.strip()) for body in (raw, raw.decode())
+    features_of(body)
+    for response in ERROR_RESPONSES.values()
+    for raw in (response.body, response.body.strip())
+    for body in (raw, raw.decode())
 }
 
 
@@ -74,14 +77,31 @@ class _Check:
         if self.call.features in _ERROR_BODIES:
             explanation = (f"{self._name} returned the body of an error response as its result", fault)
             return Suspect(FindingKind.ERROR_AS_SUCCESS, run, explanation, cause=cause)
-        if not self.faulted.may_change_data or self._is_in_background_loop():
-            return None  # A worker that skips one round leaves its job for the next.
         usual = frozenset.intersection(*(control.features or frozenset() for control in self.controls))
-        if not (usual <= (self.call.features or frozenset()) and self.missing) or self._is_handled():
+        # A worker that skips one round leaves its job for the next.
+        if not usual <= (self.call.features or frozenset()) or self._is_in_background_loop():
+            return None
+        if not self.faulted.may_change_data:
+            return self._ignored_status(cause, fault)
+        if not self.missing or self._is_handled():
             return None
         not_done = describe(self.missing, has_happened=False)
         explanation = (f"{self._name} returned as usual, but {not_done}", fault)
         return Suspect(FindingKind.LOST_WRITE, run, explanation, cause=cause)
+
+    def _ignored_status(self, cause: Location | None, fault: str) -> Suspect | None:
+        """Some APIs use GET for commands, whose effect only the test can see.
+
+        Code that handles a connection error may well do without the response.
+        """
+        run = self.call.run
+        is_last = self.call.requests[-1] is self.faulted
+        if run.fault not in ERROR_STATUSES or not is_last or catching_frame(self.faulted):
+            return None
+        if run.outcome != "failed" or run.has_failed_in_project:
+            return None
+        explanation = (f"{self._name} returned as usual, and {run.test} failed", fault)
+        return Suspect(FindingKind.ERROR_AS_SUCCESS, run, explanation, cause=cause)
 
     def partial_write(self) -> Suspect | None:
         """The call raised between the writes to two tables. Elsewhere, no transaction could prevent that."""

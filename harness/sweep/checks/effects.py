@@ -36,7 +36,7 @@ def check_operation(run: Run, control_runs: Sequence[Run], housekeeping: Collect
         return []
     operation = run.faulted.operation
     controls = [control for other in control_runs if (control := other.counterpart(operation))]
-    if not controls:
+    if not controls or (operation.number == BODY and run.outcome == "hung"):  # It has no final effect.
         return []
     check = _Check(run, run.faulted, controls, set(housekeeping))
     return [suspect for suspect in (check.duplicate_write(), *check.by_response()) if suspect is not None]

@@ -8,6 +8,7 @@ import msgspec
 
 from cutheal.harness.sweep.call_sites import Location, Owner, project_callers
 from cutheal.harness.sweep.error_handlers import guards_at
+from cutheal.harness.sweep.interception.records import CONNECT_LABEL
 from cutheal.harness.sweep.results import ERROR_STATUSES, FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
@@ -67,7 +68,7 @@ def describe_fault(run: Run) -> str:
     assert run.faulted is not None
     assert run.fault is not None
     record = run.faulted.record
-    what = "a connection" if run.fault is FaultKind.REFUSE_ONCE else f"the request {record.label}"
+    what = "a connection" if record.label == CONNECT_LABEL else f"the request {record.label}"
     return f"{what} {FAULT_PHRASES[run.fault]}"
 
 

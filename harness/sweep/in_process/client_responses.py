@@ -8,13 +8,13 @@ from types import ModuleType
 from typing import Any
 
 from cutheal.harness.sweep.in_process.calling import Method
-from cutheal.harness.sweep.interception.error_responses import ERROR_BODY, ErrorResponse
+from cutheal.harness.sweep.interception.error_responses import ErrorResponse
 
 
 def for_requests(module: ModuleType, response: ErrorResponse, request: object) -> Any:
     """Return a `requests.Response`."""
     raw = sys.modules["urllib3.response"].HTTPResponse(
-        BytesIO(ERROR_BODY),
+        BytesIO(response.body),
         response.headers,
         response.status.value,
         reason=response.status.phrase,
@@ -25,7 +25,7 @@ def for_requests(module: ModuleType, response: ErrorResponse, request: object) -
 
 def for_httpx(module: ModuleType, response: ErrorResponse) -> Any:
     """Return an `httpx.Response`."""
-    return module.Response(response.status.value, headers=response.headers, content=ERROR_BODY)
+    return module.Response(response.status.value, headers=response.headers, content=response.body)
 
 
 async def for_aiohttp(response: ErrorResponse, request: Method, options: Mapping[str, object]) -> Any:

@@ -1,14 +1,18 @@
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import ClassVar
 
 import pytest
 from shop import api_client
 
 
 class Api(BaseHTTPRequestHandler):
+    paths: ClassVar[list[str]] = []
+
     def do_GET(self):
         self.rfile.read(5 if self.headers["Transfer-Encoding"] else int(self.headers["Content-Length"] or 0))
-        self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok")
+        self.paths.append(self.path)
+        self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n{}")
 
     def do_POST(self):
         self.do_GET()
@@ -29,4 +33,7 @@ def url():
     "name", [name for name in vars(api_client) if name.startswith(("buggy_", "correct_"))]
 )
 def test_call(name, url):
+    Api.paths.clear()
     getattr(api_client, name)(url)
+    if name.endswith("_command_by_get"):
+        assert Api.paths == ["/api?command=stop"]

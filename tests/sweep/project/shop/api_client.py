@@ -32,6 +32,19 @@ def buggy_return_error_page(url):
     return _request("GET", url).text
 
 
+def buggy_command_by_get(url):
+    _request("GET", f"{url}?command=stop").json()
+
+
+def correct_checked_command_by_get(url):
+    _request("GET", f"{url}?command=stop").raise_for_status()
+
+
+def correct_optional_command_by_get(url):
+    with suppress(requests.ConnectionError):
+        _request("GET", f"{url}?command=stop")
+
+
 def _get_with_retry(url, pause_s):
     response = _request("GET", url)
     if response.status_code == 429:

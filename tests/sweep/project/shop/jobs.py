@@ -13,6 +13,7 @@ import redis.asyncio
 from shop.clients import REDIS_PORT, retrying, store
 
 PAUSE_REAL_S = 0.05
+PING = b"*1\r\n$4\r\nPING\r\n"
 
 
 def buggy_storm():
@@ -25,6 +26,21 @@ def correct_backoff():
     while True:
         with suppress(redis.ConnectionError):
             return store.llen("jobs")
+        threading.Event().wait(PAUSE_REAL_S)
+
+
+def buggy_storm_before_first_request():
+    while True:
+        with suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", REDIS_PORT), 30) as own:
+            own.sendall(PING)
+            return own.recv(16)
+
+
+def correct_backoff_before_first_request():
+    while True:
+        with suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", REDIS_PORT), 30) as own:
+            own.sendall(PING)
+            return own.recv(16)
         threading.Event().wait(PAUSE_REAL_S)
 
 
@@ -150,7 +166,7 @@ class Pool:
             raise RuntimeError("the pool is exhausted")
         try:
             with socket.create_connection(("127.0.0.1", REDIS_PORT), 30) as connection:
-                connection.sendall(b"*1\r\n$4\r\nPING\r\n")
+                connection.sendall(PING)
                 connection.recv(16)
         except OSError as error:
             if not isinstance(error, self._leaks_after):
