@@ -9,7 +9,7 @@ from itertools import count
 from typing import NamedTuple
 
 _UNRELATED_EXCEPTION = re.compile(
-    r"(Key|Value|Type|Attribute|Index|Import|Integrity|Validation|Decode|Assertion)Error$"
+    r"(Key|Value|Type|Attribute|Index|Import|Integrity|Validation|Decode|Assertion|Cancelled)Error$"
     r"|DoesNotExist$|Found(Error)?$|Returned$|Denied$|StopIteration$|Http404$|HTTPException$"
 )
 _BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")

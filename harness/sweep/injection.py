@@ -5,8 +5,11 @@ meet them too.
 """
 
 import math
+from collections import defaultdict
 
 from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.sweep.call_sites import Owner
+from cutheal.harness.sweep.checks.pacing import has_pauses
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
 from cutheal.harness.sweep.interception.interceptor import Interceptor
@@ -15,9 +18,9 @@ from cutheal.harness.sweep.results import ERROR_STATUSES, FaultKind
 from cutheal.harness.sweep.runs import Run, SentRequest
 
 OUTAGE_REAL_S = 1.0
-STORM_OUTAGE_REAL_S = 3.0
-STORM_REFUSALS = 50
-"""After this many attempts to connect, an outage lasts longer, so that a busy machine shows a storm too."""
+STORM_OUTAGE_REAL_S = 5.0
+STORM_SIGN_ATTEMPTS = 5
+"""After this many attempts without a pause, an outage lasts longer, so that a busy machine shows a storm."""
 
 REFUSALS_MAX = 500
 """An outage ends early after this many attempts to connect, because more would show nothing new."""
@@ -41,6 +44,7 @@ class Injection:
         self._interceptor = interceptor
         self._matches = 0
         self._refusals = 0
+        self._attempts: dict[str | None, list[SentRequest]] = defaultdict(list)
         self._ends_ns = -math.inf
 
     def fault_for(self, request: SentRequest) -> FaultKind | None:
@@ -80,8 +84,11 @@ class Injection:
         if not self._lasts_for(attempt):
             return False
         self._refusals += 1
-        if self._refusals == STORM_REFUSALS:
-            self._ends_ns += (STORM_OUTAGE_REAL_S - OUTAGE_REAL_S) * 1e9
+        attempts = self._attempts[attempt.place_key]
+        attempts.append(attempt)
+        if len(attempts) >= STORM_SIGN_ATTEMPTS and not has_pauses(attempts):
+            limit_ns = attempts[0].record.time_ns + STORM_OUTAGE_REAL_S * 1e9
+            self._ends_ns = max(self._ends_ns, min(attempt.record.time_ns + OUTAGE_REAL_S * 1e9, limit_ns))
         return self._refusals <= REFUSALS_MAX
 
     def _begins_with(self, request: SentRequest) -> bool:
@@ -101,14 +108,19 @@ class Injection:
         if faulted is None or request.site is None or request.record.time_ns >= self._ends_ns:
             return False
         is_in_operation = faulted.operation.number == BODY or request.operation is faulted.operation
-        return is_in_operation and self._refusals <= REFUSALS_MAX and _is_same_server(request, faulted)
+        return is_in_operation and self._refusals <= REFUSALS_MAX and _shares_fault(request, faulted)
 
     def _reset_connections(self, faulted: SentRequest) -> None:
         """The others belong to fixtures, or are reset when the project sends on them."""
-        used = (
-            request for request in self._run.requests if request.site and _is_same_server(request, faulted)
-        )
+        used = (request for request in self._run.requests if request.site and _shares_fault(request, faulted))
         self._interceptor.reset_soon({request.record.connection.id for request in used})
+
+
+def _shares_fault(request: SentRequest, faulted: SentRequest) -> bool:
+    """A worker is cut off alone, or else the test's own calls would fail and end the run at once."""
+    is_called_by_test = any(location.owner is Owner.TESTS for location in request.stack)
+    is_spared = faulted.is_in_background and is_called_by_test and not request.is_in_background
+    return _is_same_server(request, faulted) and not is_spared
 
 
 def _is_same_server(request: SentRequest, other: SentRequest) -> bool:

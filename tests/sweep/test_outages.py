@@ -9,6 +9,7 @@ pytestmark = pytest.mark.takes_long
 JOB_FINDINGS = {
     "buggy_storm": ("retry_storm", "refuse"),
     "buggy_storm_before_first_request": ("retry_storm", "refuse"),
+    "buggy_storm_of_tasks": ("retry_storm", "refuse"),
     "buggy_swallow": ("lost_write", "lose_request"),
     "buggy_swallow_after_retry": ("lost_write", "refuse"),
     "buggy_lock_without_expiry": ("no_recovery", "lose_request"),

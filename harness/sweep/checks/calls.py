@@ -4,6 +4,7 @@ A call reports failure if it raises. It reports success if it returns what it re
 other value may be its way to report an error, so nothing is held against it.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -21,6 +22,7 @@ from cutheal.harness.sweep.messages import BODY
 from cutheal.harness.sweep.results import ERROR_STATUSES, FindingKind
 from cutheal.harness.sweep.runs import Call, Run, SentRequest
 
+_TAKES_FROM_QUEUE = re.compile(r"^B?[LRZ]M?(POP|MOVE)|^XREADGROUP$")
 _ERROR_BODIES = {
     features_of(body)
     for response in ERROR_RESPONSES.values()
@@ -78,8 +80,7 @@ class _Check:
             explanation = (f"{self._name} returned the body of an error response as its result", fault)
             return Suspect(FindingKind.ERROR_AS_SUCCESS, run, explanation, cause=cause)
         usual = frozenset.intersection(*(control.features or frozenset() for control in self.controls))
-        # A worker that skips one round leaves its job for the next.
-        if not usual <= (self.call.features or frozenset()) or self._is_in_background_loop():
+        if not usual <= (self.call.features or frozenset()) or self._is_round_of_worker():
             return None
         if not self.faulted.may_change_data:
             return self._ignored_status(cause, fault)
@@ -139,7 +140,10 @@ class _Check:
         is_housekeeping = change.label in self.housekeeping or is_session_write(change.label)
         return change.is_countable and not (change.is_dispensable or is_housekeeping)
 
-    def _is_in_background_loop(self) -> bool:
+    def _is_round_of_worker(self) -> bool:
+        """A worker that skips one round, or fails to take a job, leaves the job for the next."""
+        if any(_TAKES_FROM_QUEUE.search(command.verb) for command in self.faulted.record.commands):
+            return True
         loops = {(work.entry[0], work.entry[2]) for work in self.call.run.background if work.has_loop}
         return any((location.filename, location.frame.function) in loops for location in self.faulted.stack)
 

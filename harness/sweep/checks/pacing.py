@@ -1,6 +1,7 @@
 """Checks how soon a client tries again: during an outage, and after a server has told it to wait."""
 
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from cutheal.harness.sweep.call_sites import Location, project_callers
@@ -16,7 +17,7 @@ STORM_ATTEMPTS_MIN = 20
 STORM_FACTOR = 10
 """A loop over many items makes an attempt or several for each of them, and is no loop of retries."""
 
-PAUSE_MIN_NS = 4_000_000
+PAUSE_MIN_NS = 2_000_000
 """A thread that sleeps for less between two attempts has only been waiting for other threads."""
 
 
@@ -28,7 +29,7 @@ class _Loop(NamedTuple):
 
 
 def retry_storms(run: Run, control: Run) -> list[Suspect]:
-    """Some code kept connecting without a pause. Waiting for a CPU or for the proxy is not a pause."""
+    """Some code kept connecting without a pause."""
     if run.fault is not FaultKind.REFUSE or run.has_mocked_sleep:
         return []
     by_place = defaultdict(list)
@@ -43,11 +44,17 @@ def retry_storms(run: Run, control: Run) -> list[Suspect]:
     return list(filter(None, (_storm(run, control, loop) for loop in loops)))
 
 
+def has_pauses(attempts: Sequence[SentRequest]) -> bool:
+    """Return whether a thread has slept between its attempts. Waiting for a CPU or the proxy is no pause."""
+    first, last = attempts[0].record, attempts[-1].record
+    idle_ns = last.time_ns - first.time_ns - max(last.busy_ns - first.busy_ns, 0)
+    return idle_ns >= PAUSE_MIN_NS * len(attempts)
+
+
 def _storm(run: Run, control: Run, loop: _Loop) -> Suspect | None:
     count, first, last = len(loop.attempts), loop.attempts[0].record, loop.attempts[-1].record
     span_ns = last.time_ns - first.time_ns
-    pause_ns = (span_ns - max(last.busy_ns - first.busy_ns, 0)) / count
-    if count < STORM_FACTOR * _usual_requests(loop, control) or pause_ns >= PAUSE_MIN_NS:
+    if count < STORM_FACTOR * _usual_requests(loop, control) or has_pauses(loop.attempts):
         return None
     cause = loop.frame or catching_frame(loop.attempts[-1])
     rate_per_s = float(f"{count / span_ns * 1e9:.2g}")
@@ -61,17 +68,25 @@ def _storm(run: Run, control: Run, loop: _Loop) -> Suspect | None:
 
 def _usual_requests(loop: _Loop, control: Run) -> int:
     """Return how many requests the same code sends without the fault, in one invocation if it has one."""
-    frame = loop.frame or next(iter(project_callers(loop.attempts[-1].stack)), None)
-    if frame is None:
-        return len(control.requests)
+    if loop.frame is None:
+        return _requests_from_line(loop.attempts[-1], control)
+    function = loop.frame.filename, loop.frame.frame.function
     invocations: Counter[int] = Counter()
     for request in control.requests:
-        call_ids = request.record.call_ids if loop.frame else ()
+        call_ids = request.record.call_ids
         for position, location in enumerate(request.stack):
-            if (location.filename, location.frame.function) == (frame.filename, frame.frame.function):
+            if (location.filename, location.frame.function) == function:
                 invocations[call_ids[position] if position < len(call_ids) else 0] += 1
                 break
     return max(invocations.values(), default=0)
+
+
+def _requests_from_line(attempt: SentRequest, control: Run) -> int:
+    """Count the requests from the innermost line that sends any. A line further in may only connect."""
+    counts = (
+        sum(line in request.stack for request in control.requests) for line in project_callers(attempt.stack)
+    )
+    return next(filter(None, counts), len(control.requests))
 
 
 def early_retry(run: Run, control: Run) -> Suspect | None:

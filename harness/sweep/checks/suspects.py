@@ -13,6 +13,8 @@ from cutheal.harness.sweep.results import ERROR_STATUSES, FaultKind, FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 _VIEW_CALLERS = ("BaseHandler._get_response", "Flask.full_dispatch_request", "run_endpoint_function")
+_CALLBACK_RUNNER = "Handle._run"
+"""The frames beyond this one of asyncio only run the event loop, for all tasks alike."""
 
 FAULT_PHRASES = {
     FaultKind.LOSE_REQUEST: "was lost",
@@ -86,7 +88,7 @@ def shared_frame(original: SentRequest, other: SentRequest) -> Location | None:
     """Return the innermost invocation that sent both requests. For a retry, it has caught the error."""
     shared = set(other.record.call_ids) - {0}
     for location, call_id in zip(original.stack, original.record.call_ids, strict=False):
-        if location.owner is Owner.TESTS:
+        if location.owner is Owner.TESTS or location.frame.function == _CALLBACK_RUNNER:
             break
         if call_id in shared and location.owner is not Owner.STANDARD_LIBRARY:
             return location

@@ -69,6 +69,12 @@ def correct_report_by_value():
     return {"queued": True}
 
 
+def correct_skip_job():
+    store.rpush("jobs", "a")
+    with suppress(redis.ConnectionError):
+        store.lpop("jobs")
+
+
 def correct_skip_cache():
     with suppress(redis.ConnectionError):
         store.set("cached", "a", ex=60)
@@ -152,6 +158,31 @@ def buggy_dying_task():
 
 def correct_watched_task():
     return asyncio.run(_start_task(is_awaited=True))
+
+
+async def _work_in_chained_tasks():
+    """Each task has a callback that starts the next."""
+    async with redis.asyncio.Redis.from_url(f"redis://127.0.0.1:{REDIS_PORT}") as client:
+        rounds, has_worked = [], asyncio.Event()
+
+        async def work():
+            with suppress(redis.ConnectionError):
+                await client.llen("jobs")
+                has_worked.set()
+
+        def start_round(_previous=None):
+            if not has_worked.is_set():
+                rounds.append(asyncio.create_task(work()))
+                rounds[-1].add_done_callback(start_round)
+
+        for number in range(60):  # Other work in the same event loop must not hide the storm.
+            await client.get(f"price:{number}")
+        start_round()
+        await has_worked.wait()
+
+
+def buggy_storm_of_tasks():
+    asyncio.run(_work_in_chained_tasks())
 
 
 class Pool:
