@@ -36,6 +36,7 @@ app = Celery("jobs", broker="redis://queue")
 app.conf.task_acks_late = True
 app.conf.worker_prefetch_multiplier = 1
 app.conf.broker_transport_options = dict(visibility_timeout=20, unacked_mutex_expire=10)
+app.conf.beat_schedule = dict(overdue=dict(task="jobs.queue_overdue_jobs_again", schedule=20))
 job = app.task(autoretry_for=[psycopg.OperationalError], max_retries=None, default_retry_delay=1)
 
 
@@ -63,31 +64,23 @@ def credit_once(account, payment):
             if database.execute("INSERT INTO seen VALUES (%s) ON CONFLICT DO NOTHING", [payment]).rowcount:
                 database.execute("INSERT INTO credits VALUES (%s, %s)", [account, payment])
         send_receipt(database, payment)
+
+
+@job
+def queue_overdue_jobs_again():
+    """Even with acks_late, a job is lost if its worker dies right after Redis has handed it over."""
+    with connect() as database:
+        for task, account, payment in database.execute(
+            "UPDATE payments SET queued = now() WHERE queued < now() - interval '60 s'"
+            " AND payment NOT IN (SELECT payment FROM receipts) RETURNING job, account, payment"
+        ):
+            app.send_task("jobs." + task, [account, payment])
 '''
 
 WEB = """
-import contextlib, threading, time
-import flask, jobs, psycopg
+import flask, jobs
 
 app = flask.Flask("web")
-
-OVERDUE = '''
-UPDATE payments SET queued = now()
-WHERE queued < now() - interval '60 s' AND payment NOT IN (SELECT payment FROM receipts)
-RETURNING job, account, payment
-'''
-
-
-def queue_overdue_jobs_again():
-    # Even with acks_late, a job is lost if its worker dies right after Redis has handed it over.
-    while True:
-        time.sleep(10)
-        with contextlib.suppress(psycopg.OperationalError), jobs.connect() as database:
-            for job, account, payment in database.execute(OVERDUE):
-                getattr(jobs, job).delay(account, payment)
-
-
-threading.Thread(target=queue_overdue_jobs_again, daemon=True).start()
 
 
 @app.post("/<job>/<account>/<int:payment>")
@@ -127,6 +120,7 @@ def program(argv, *, port=0, user=None, **options):
 
 
 CELERY = "-m celery -A jobs worker -c 2 -l info --without-mingle --without-gossip"
+BEAT = "-m celery -A jobs beat -l info"
 FLASK = "-m flask -A web run -h 0.0.0.0"
 WORKER = program([sys.executable, *CELERY.split()], ready=LogLine(r"celery@\w+ ready"))
 NODES = {
@@ -147,6 +141,7 @@ NODES = {
         no_answer=(redis.RedisError,),
     ),
     "web": program([sys.executable, *FLASK.split()], port=5000, ready=HttpOk("/anna")),
+    "beat": program([sys.executable, *BEAT.split()], ready=LogLine("beat: Starting")),
     "worker1": WORKER,
     "worker2": WORKER,
 }
@@ -171,8 +166,17 @@ def test_a_job_runs_again_if_its_worker_dies_before_the_acknowledgement(cluster,
         for name in WORKERS:
             cluster[name].kill()
     cluster["worker1"].restart()
-    cluster["worker1"].log.wait_for("succeeded", within_s=600)
+    cluster["worker1"].log.wait_for(r"jobs\.credit.* succeeded", within_s=600)
     assert (web.get("/anna").json() != [7]) == is_duplicated
+
+
+def test_a_lost_job_is_queued_again(cluster):
+    for name in WORKERS:
+        cluster[name].kill()
+    cluster["web"].api.post("/credit_once/anna/7")
+    assert cluster["queue"].api.delete("celery")
+    cluster["worker1"].restart()
+    cluster.wait_until(lambda: cluster["web"].api.get("/anna").json(), [7], within_s=600)
 
 
 def test_every_payment_is_credited_once(cluster):
