@@ -108,4 +108,6 @@ def test_reproductions_of_bugs_import_names_that_exist(path: Path) -> None:
                 assert names <= set(cutheal.__all__)
             elif node.module not in sys.stdlib_module_names:
                 recipe = ROOT.joinpath(*str(node.module).split(".")).with_suffix(".py")
-                assert names <= set(re.findall(r"^(?:def )?(\w+)", recipe.read_text(), re.MULTILINE))
+                assert names <= set(
+                    re.findall(r"^(?:(?:async )?def )?(\w+)", recipe.read_text(), re.MULTILINE)
+                )
