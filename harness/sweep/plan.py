@@ -59,8 +59,15 @@ class Occasion:
 
 @dataclass(frozen=True, order=True)
 class Candidate:
-    """An occasion that reaches a call site, and the key that selects the request there."""
+    """An occasion that reaches a call site, and the key that selects the request there.
 
+    Attributes:
+        is_futile: Whether the request is a write that fails or changes nothing even without a fault, as in a
+            test of error handling. Such a write cannot be seen to be lost or repeated.
+
+    """
+
+    is_futile: bool
     occasion: Occasion
     fault_key: str = field(compare=False)
     site: CallSite = field(compare=False)
@@ -172,7 +179,9 @@ class Plan:
                 seen.add(key)
                 site = msgspec.structs.replace(request.site, key=key, endpoint=operation.endpoint)
                 self._add_candidate(
-                    request, Candidate(occasion, request.fault_key, site), has_written=has_written
+                    request,
+                    Candidate(_is_futile(request), occasion, request.fault_key, site),
+                    has_written=has_written,
                 )
             self._sites[key].requests += 1
 
@@ -216,6 +225,12 @@ class Plan:
             turns[planned] = earlier_sites[queue] // SITES_PER_TURN
             earlier_sites[queue] += 1
         return sorted(ordered, key=lambda planned: (planned.urgency, turns[planned]))
+
+
+def _is_futile(request: SentRequest) -> bool:
+    reply = request.record.reply
+    has_failed = request.record.expects_reply if reply is None else reply.is_error or reply.is_empty
+    return request.effect > CommandEffect.READ and has_failed
 
 
 def _prepares_or_inspects(request: SentRequest) -> bool:

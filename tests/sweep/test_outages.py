@@ -113,6 +113,33 @@ def test_a_line_that_a_test_calls_is_also_tried_in_the_workers_loop(shop: Sample
     assert (finding["kind"], finding["test"]) == ("retry_storm", "checks/own_checks.py::test_the_worker")
 
 
+def test_a_write_is_tried_in_a_test_in_which_it_succeeds(shop: SampleProject) -> None:
+    shop.write(
+        "shop/own.py",
+        """
+        from shop.clients import retrying, store
+
+        def count(): retrying(lambda: store.incr("count"))
+        """,
+    )
+    shop.write(
+        "checks/own_checks.py",
+        """
+        import pytest, redis
+        from shop import clients, own
+
+        def test_an_error():
+            clients.store.set("count", "text")
+            with pytest.raises(redis.ResponseError):
+                own.count()
+
+        def test_success(): own.count()
+        """,
+    )
+    (finding,) = shop.sweep("checks/own_checks.py").findings
+    assert (finding["kind"], finding["test"]) == ("duplicate_write", "checks/own_checks.py::test_success")
+
+
 def test_a_retry_in_a_background_thread_says_what_was_written_twice(shop: SampleProject) -> None:
     shop.write(
         "shop/own.py",
