@@ -211,20 +211,24 @@ def project_callers(stack: Sequence[Location]) -> list[Location]:
     return callers
 
 
+def is_called_by_test(stack: Sequence[Location]) -> bool:
+    """Return whether a stack has a frame of the tests."""
+    return any(location.owner is Owner.TESTS for location in stack)
+
+
 def is_background_stack(stack: Sequence[Location]) -> bool:
     """Return whether a stack is that of a thread or a task which the project has started.
 
     The stack of a task goes on with the frames that have created it.
     """
     callers = project_callers(stack)
-    is_called_by_test = any(location.owner is Owner.TESTS for location in stack)
     has_own_task = any(_TASK_CREATION.search(caller.identity) for caller in callers)
-    return has_own_task or (bool(callers) and not is_called_by_test)
+    return has_own_task or (bool(callers) and not is_called_by_test(stack))
 
 
 def is_sent_by_test(stack: Sequence[Location]) -> bool:
     """Return whether the test itself used the client, so that no code of the project could see a fault."""
-    return not project_callers(stack) and any(location.owner is Owner.TESTS for location in stack)
+    return not project_callers(stack) and is_called_by_test(stack)
 
 
 def is_preparation(stack: Sequence[Location], commands: Sequence[Command], *, is_in_body: bool) -> bool:

@@ -8,7 +8,7 @@ import math
 from collections import defaultdict
 
 from cutheal.harness.protocols.commands import WireProtocol
-from cutheal.harness.sweep.call_sites import Owner
+from cutheal.harness.sweep.call_sites import is_called_by_test
 from cutheal.harness.sweep.checks.pacing import has_pauses
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
@@ -43,7 +43,6 @@ class Injection:
         self._selector = selector
         self._interceptor = interceptor
         self._matches = 0
-        self._refusals = 0
         self._attempts: dict[str | None, list[SentRequest]] = defaultdict(list)
         self._ends_ns = -math.inf
 
@@ -78,12 +77,15 @@ class Injection:
         is_other_address = attempt.record.connection.server != run.faulted.record.connection.server
         return is_other_address and run.connects[-1] is run.faulted and _is_same_server(attempt, run.faulted)
 
+    @property
+    def _refusals(self) -> int:
+        return sum(map(len, self._attempts.values()))
+
     def _refuses_in_outage(self, attempt: SentRequest) -> bool:
         if self._run.faulted is None and self._begins_with(attempt):
             self._reset_connections(attempt)
         if not self._lasts_for(attempt):
             return False
-        self._refusals += 1
         attempts = self._attempts[attempt.place_key]
         attempts.append(attempt)
         if len(attempts) >= STORM_SIGN_ATTEMPTS and not has_pauses(attempts):
@@ -118,8 +120,7 @@ class Injection:
 
 def _shares_fault(request: SentRequest, faulted: SentRequest) -> bool:
     """A worker is cut off alone, or else the test's own calls would fail and end the run at once."""
-    is_called_by_test = any(location.owner is Owner.TESTS for location in request.stack)
-    is_spared = faulted.is_in_background and is_called_by_test and not request.is_in_background
+    is_spared = faulted.is_in_background and is_called_by_test(request.stack) and not request.is_in_background
     return _is_same_server(request, faulted) and not is_spared
 
 

@@ -53,7 +53,7 @@ class Store:
         return ping(name, self._peers[name], float(timeout_s))
 
     def download(self, size):
-        """Have the cache send some bytes and then close the connection."""
+        """Send a request to which the cache responds with some bytes before it closes the connection."""
         with (
             socket.create_connection(self._peers["cache"]) as connection,
             connection.makefile("rb") as reader,
