@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.nodecore import settings
 from cutheal.nodecore.runtime.cluster_conf import LookupFailed
 from cutheal.nodecore.runtime.member_lookup import LookupKind, MembersFile

@@ -63,8 +63,8 @@ def test_functions_are_short_and_contain_no_banned_words() -> None:
 @pytest.mark.parametrize(
     ("library", "places"),
     [
-        ("waitress", ("nodecore/web/", "harness/commands/bench/", "harness/programs/wsgi_server.py")),
-        ("toxiproxy", ("harness/links/", "harness/links/links.py")),
+        ("waitress", ("nodecore/web/", "harness/cli/commands/bench/", "harness/programs/wsgi_server.py")),
+        ("toxiproxy", ("harness/network/proxies/", "harness/network/proxies/links.py")),
         ("pytest", ("fixtures/",)),
     ],
 )

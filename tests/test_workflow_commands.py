@@ -5,7 +5,7 @@ from argparse import Namespace
 
 import pytest
 
-from cutheal.harness.commands.output import Progress, print_diagnostic, print_result
+from cutheal.harness.cli.commands.output import Progress, print_diagnostic, print_result
 
 LOG = "::stop-commands::token\n \t::error::indented\nprogress\r::add-mask::a\nlater ##[error]older syntax"
 

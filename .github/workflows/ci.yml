@@ -56,7 +56,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/cutheal/exact
-          key: kernel-${{ hashFiles('harness/deterministic/kernel/**') }}
+          key: kernel-${{ hashFiles('harness/machine/deterministic/kernel/**') }}
       - run: bash .ci/run packages install kernel yama
 
   tests:
@@ -79,6 +79,6 @@ jobs:
       - uses: actions/cache/restore@v4
         with:
           path: ~/.cache/cutheal/exact
-          key: kernel-${{ hashFiles('harness/deterministic/kernel/**') }}
+          key: kernel-${{ hashFiles('harness/machine/deterministic/kernel/**') }}
       - run: bash .ci/run packages install compose nats kernel
       - run: bash .ci/run ${{ matrix.suite }}

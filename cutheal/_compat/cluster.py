@@ -4,12 +4,12 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
-    from cutheal.harness.clients import Store
-    from cutheal.harness.cluster.checked_workload import CheckedWorkload
+    from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
     from cutheal.harness.cluster.cluster import Cluster
-    from cutheal.harness.cluster.node import Node
+    from cutheal.harness.cluster.nodes.node import Node
     from cutheal.harness.programs.plan import NodePlan
-    from cutheal.harness.workload_plan import WorkloadPlan
+    from cutheal.harness.workload.clients import Store
+    from cutheal.harness.workload.plan import WorkloadPlan
 
 __tracebackhide__ = True
 

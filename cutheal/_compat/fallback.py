@@ -5,13 +5,13 @@ is last on `sys.meta_path`: Python consults it only after the regular import has
 """
 
 import sys
-from collections.abc import Sequence
-from importlib.machinery import ModuleSpec
+from collections.abc import Callable, Sequence
+from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 
 
 class MovedModuleFinder:
-    """Finds a module by the path that it had in release 0.7."""
+    """Finds a module by the path that it had in release 0.7 or 0.8."""
 
     @staticmethod
     def find_spec(
@@ -25,6 +25,19 @@ class MovedModuleFinder:
         if imports.current_path(fullname) == fullname:
             return None
         return ModuleSpec(fullname, imports.FINDER)
+
+
+def attributes_of_former_module(package: str) -> Callable[[str], object]:
+    """Return the `__getattr__` of a package that has the name of a released module."""
+
+    def look_up(name: str) -> object:
+        if name.startswith("_") or PathFinder.find_spec(name, sys.modules[package].__path__):
+            raise AttributeError(name)
+        from cutheal._compat.imports import AliasModule  # noqa: PLC0415 - only old programs pay for the tables
+
+        return getattr(AliasModule(package), name)
+
+    return look_up
 
 
 def install() -> None:

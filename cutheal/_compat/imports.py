@@ -13,7 +13,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from types import CodeType, ModuleType
 
-from cutheal._compat.moved import MOVED_SINCE_0_5, MOVED_SINCE_0_7, RENAMED
+from cutheal._compat.moved import MOVED_SINCE_0_5, MOVED_SINCE_0_7, MOVED_SINCE_0_8, RENAMED
 
 
 def alias_package(package: str) -> None:
@@ -32,7 +32,8 @@ def current_path(old_path: str) -> str:
         path_in_0_7 = old_path.removeprefix("cutheal.")
     else:
         path_in_0_7 = _moved(old_path, MOVED_SINCE_0_5)
-    module, dot, name = _moved(path_in_0_7, MOVED_SINCE_0_7).rpartition(".")
+    path_in_0_8 = _moved(path_in_0_7, MOVED_SINCE_0_7)
+    module, dot, name = _moved(path_in_0_8, MOVED_SINCE_0_8).rpartition(".")
     return f"cutheal.{module}{dot}{RENAMED.get(name, name)}"
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
-from cutheal.harness.failure_facts import FailureFacts, NodeExit, TimedOutWait
+from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait
 from cutheal.harness.faults.facts import FaultFacts, FaultKind, process_facts
 
 _INHERITED_SUFFIX = ", since before this test"

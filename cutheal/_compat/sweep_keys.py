@@ -6,7 +6,7 @@ commits from the text of the requests, so this module offers a key for every pla
 
 from collections.abc import Iterator, Sequence
 
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import (
     DATA_LAYERS,
     SITE_KEY_LENGTH,

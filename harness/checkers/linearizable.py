@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.distinct_writes import contradiction
 from cutheal.harness.checkers.formatting import (
     abbreviate,
@@ -23,7 +24,6 @@ from cutheal.harness.checkers.linearization_search import LinearizationSearch, O
 from cutheal.harness.checkers.models import MapModel, Model, RegisterModel, State
 from cutheal.harness.checkers.operation import BadOperation, Operation, Outcome, Value
 from cutheal.harness.checkers.verdict import Verdict
-from cutheal.harness.excerpt import pluralize
 
 STATES_MAX = 1_000_000
 """The default limit on search states per key. Each takes about 300 bytes."""

@@ -7,9 +7,9 @@ from typing import Protocol
 
 from cutheal._compat.result_fields import with_released_fields
 from cutheal.errors import CuthealError
+from cutheal.excerpt import pluralize, printable
 from cutheal.harness.checkers.formatting import explain_first, format_key, format_operation, one_line_summary
 from cutheal.harness.checkers.operation import ABSENT, Operation, Value
-from cutheal.harness.excerpt import pluralize, printable
 
 
 class Verdict(StrEnum):

@@ -11,24 +11,24 @@ from typing import TYPE_CHECKING, Any
 from cutheal._compat.cluster import ClusterAliases
 from cutheal._compat.members import with_released_members
 from cutheal.clock import monotonic
+from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.deployment import Deployment
-from cutheal.harness.cluster.nemesis_factory import NemesisFactory
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.ownership import name_owned_by
-from cutheal.harness.cluster.recording import Recording
+from cutheal.harness.cluster.nemesis.factory import NemesisFactory
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.topologies import Topologies
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
+from cutheal.harness.nodecore_program.ownership import name_owned_by
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, shortest_timeout_s
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
 
-    from cutheal.harness.clients import Store
-    from cutheal.harness.cluster.checked_workload import CheckedWorkload
-    from cutheal.harness.forwarding.message_log import CapturedMessage
-    from cutheal.harness.workload_plan import WorkloadPlan
+    from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
+    from cutheal.harness.network.forwarding.message_log import CapturedMessage
+    from cutheal.harness.workload.clients import Store
+    from cutheal.harness.workload.plan import WorkloadPlan
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -98,7 +98,10 @@ class Cluster(ClusterControls, ClusterAliases):
             Inconclusive: The checker could not decide, for example because the final read got no response.
             NodeDied: A node exited unexpectedly.
         """
-        from cutheal.harness.cluster import check_plan, checked_workload  # noqa: PLC0415 - importing takes 30 ms
+        from cutheal.harness.cluster.checks import (  # noqa: PLC0415 - importing takes 30 ms
+            check_plan,
+            checked_workload,
+        )
 
         targets = [self._deployment.node(node) for node in nodes] or self.nodes
         from_store = store.get(model) if store else None

@@ -13,32 +13,32 @@ from typing import TYPE_CHECKING, Protocol
 from msgspec import structs
 
 from cutheal.clock import Pace
-from cutheal.harness.client import grouped_names
-from cutheal.harness.cluster.agent import Agent
 from cutheal.harness.cluster.cut_scope import CutScope, require_switch
 from cutheal.harness.cluster.deployment import Deployment
-from cutheal.harness.cluster.host import Host
-from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.nodes.host import Host
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
 from cutheal.harness.cluster.strict import raise_no_traffic
-from cutheal.harness.cluster.triggers import Trigger, log_trigger, message_trigger
+from cutheal.harness.cluster.triggers.triggers import Trigger, log_trigger, message_trigger
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
-from cutheal.harness.cluster.waits import ConditionNotMet, Waits
-from cutheal.harness.disks.disk_control import LostPower
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet, Waits
 from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.fault import ActiveCut, ActiveFault, record_instant_fault
 from cutheal.harness.faults.selector import Matching, Times, describe_selector
-from cutheal.harness.links.link_network import CheckedInstance
+from cutheal.harness.faults.topology import Grudge, groups, one_way
+from cutheal.harness.machine.disks.disk_control import LostPower
+from cutheal.harness.network.proxies.link_network import CheckedInstance
+from cutheal.harness.nodecore_program.agent import Agent
+from cutheal.harness.nodecore_program.client import grouped_names
 from cutheal.harness.programs.protocol import Capability
-from cutheal.harness.topology import Grudge, groups, one_way
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from cutheal.harness.cluster.triggered_fault import TriggeredFault
+    from cutheal.harness.cluster.triggers.triggered_fault import TriggeredFault
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -8,29 +8,29 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from cutheal.harness.cluster.agent import Agent, check_agent
-from cutheal.harness.cluster.agent_plan import AgentPlan
-from cutheal.harness.cluster.host import Host
-from cutheal.harness.cluster.leader import cluster_secret
+from cutheal.harness.cluster.leaders.leader import cluster_secret
 from cutheal.harness.cluster.network import Network
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.node_disk import NodeDisk
+from cutheal.harness.cluster.nodes.disk import NodeDisk
+from cutheal.harness.cluster.nodes.host import Host
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
-from cutheal.harness.cluster.waits import Waits
-from cutheal.harness.disks.mount import can_attach_for
-from cutheal.harness.disks.sync_interception import sync_warning
+from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.fault import ActiveFault, FaultCallback
-from cutheal.harness.links.link_network import CheckedInstance
-from cutheal.harness.processes import Launcher, LauncherDied, Mark
-from cutheal.harness.processes.cpu_quota import usable_cores
-from cutheal.harness.processes.engine import find_engine
-from cutheal.harness.processes.node_log import Arrivals, NodeLog
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.process import KILL_TIMEOUT_REAL_S, ProcessState, stop_processes
-from cutheal.harness.processes.slots import ExtraSlots
-from cutheal.harness.processes.timeout_policy import TimeoutPolicy
-from cutheal.harness.programs.nodecore import Nodecore
+from cutheal.harness.machine.disks.mount import can_attach_for
+from cutheal.harness.machine.disks.sync_interception import sync_warning
+from cutheal.harness.machine.processes import Launcher, LauncherDied, Mark
+from cutheal.harness.machine.processes.cpu_quota import usable_cores
+from cutheal.harness.machine.processes.engine import find_engine
+from cutheal.harness.machine.processes.node_log import Arrivals, NodeLog
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, ProcessState, stop_processes
+from cutheal.harness.machine.processes.slots import ExtraSlots
+from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.network.proxies.link_network import CheckedInstance
+from cutheal.harness.nodecore_program.agent import Agent, check_agent
+from cutheal.harness.nodecore_program.agent_plan import AgentPlan
+from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.plan import NodePlan, Ports
 from cutheal.harness.programs.protocol import Capability, View, names_of_container, require
 from cutheal.harness.programs.system import program_of
@@ -38,7 +38,7 @@ from cutheal.harness.programs.system import program_of
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 AGENT_PORT = 8080
-AGENT_ENTRY = "cutheal.harness.cluster.agent_process:main"
+AGENT_ENTRY = "cutheal.harness.nodecore_program.agent_process:main"
 AGENT_HEARTBEAT_S = 5.0
 AGENT_TIMEOUT_S = 1.0
 AGENT_TIMEOUT_MIN_REAL_S = 0.3

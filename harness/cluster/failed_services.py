@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.waits import NodeDied
-from cutheal.harness.excerpt import LINE_CHARS_MAX, excerpt
+from cutheal.excerpt import LINE_CHARS_MAX, excerpt
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.programs.container_status import ContainerReport
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

@@ -8,18 +8,18 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
-from cutheal.harness.clocks.dilation import ClusterTime
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.fault import ActiveCut, Explain, no_explanation
-from cutheal.harness.faults.link import Link
-from cutheal.harness.forwarding.message_log import CapturedMessage
-from cutheal.harness.links.advertised.address_proxy_process import RootPids
-from cutheal.harness.links.link_network import CheckedInstance
-from cutheal.harness.links.toxiproxy_api import ToxiproxyApi
-from cutheal.harness.netns.hosts import Hosts
-from cutheal.harness.processes import Launch
+from cutheal.harness.faults.node_links import Link
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.machine.clocks.dilation import ClusterTime
+from cutheal.harness.machine.processes import Launch
+from cutheal.harness.network.forwarding.message_log import CapturedMessage
+from cutheal.harness.network.namespaces.hosts import Hosts
+from cutheal.harness.network.proxies.advertised.address_proxy_process import RootPids
+from cutheal.harness.network.proxies.link_network import CheckedInstance
+from cutheal.harness.network.proxies.toxiproxy_api import ToxiproxyApi
 from cutheal.harness.programs.plan import NodePlan, Ports
-from cutheal.harness.topology import Edge
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy

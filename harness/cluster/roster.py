@@ -3,14 +3,14 @@
 Waits and snapshots need only this much. `Deployment` extends it with starting and stopping.
 """
 
-from cutheal.harness.cluster.agent import Agent
-from cutheal.harness.cluster.host import Host
+from cutheal.harness.cluster.leaders.role_logs import RoleLogs
 from cutheal.harness.cluster.network import Network
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.role_logs import RoleLogs
+from cutheal.harness.cluster.nodes.host import Host
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.links.link_network import CheckedInstance
-from cutheal.harness.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.network.proxies.link_network import CheckedInstance
+from cutheal.harness.nodecore_program.agent import Agent
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

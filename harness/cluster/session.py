@@ -26,32 +26,38 @@ from msgspec import Struct, field
 
 from cutheal.clock import is_virtual, monotonic
 from cutheal.dependencies import CLUSTER, require
-from cutheal.harness.clocks.dilation import ClusterTime, dilation_problem
 from cutheal.harness.cluster import spec as specs
 from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.failed_services import raise_if_services_failed
-from cutheal.harness.cluster.leader import cluster_secret
+from cutheal.harness.cluster.leaders.leader import cluster_secret
 from cutheal.harness.cluster.network import Network
-from cutheal.harness.cluster.reset import self_verified_links
-from cutheal.harness.cluster.reuse import ClusterPool, PooledCluster
+from cutheal.harness.cluster.nodes.startup import boot_timeout_s
+from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
+from cutheal.harness.cluster.reuse.reset import self_verified_links
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.cluster.startup import boot_timeout_s
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
-from cutheal.harness.links.backend_process import BackendProcess
-from cutheal.harness.links.backends import Backend, choose
-from cutheal.harness.links.link_network import LinkNetwork
-from cutheal.harness.links.toxiproxy_api import LinkServerDied, ToxiproxyApi
-from cutheal.harness.netns.hosts import Hosts
-from cutheal.harness.netns.namespace_network import NamespaceNetwork, host_names
-from cutheal.harness.processes import Launcher, LauncherDied, LaunchRefused, RunDirectory, run_directories
-from cutheal.harness.processes.cpu_quota import usable_cores
-from cutheal.harness.processes.linux import raise_open_file_limit
-from cutheal.harness.processes.open_connections import connected_to
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.slots import ExtraSlots, Slots, capacity_for
-from cutheal.harness.processes.stall_canary import Canary
-from cutheal.harness.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_problem
+from cutheal.harness.machine.processes import (
+    Launcher,
+    LauncherDied,
+    LaunchRefused,
+    RunDirectory,
+    run_directories,
+)
+from cutheal.harness.machine.processes.cpu_quota import usable_cores
+from cutheal.harness.machine.processes.linux import raise_open_file_limit
+from cutheal.harness.machine.processes.open_connections import connected_to
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.slots import ExtraSlots, Slots, capacity_for
+from cutheal.harness.machine.processes.stall_canary import Canary
+from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.network.namespaces.hosts import Hosts
+from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork, host_names
+from cutheal.harness.network.proxies.backend_process import BackendProcess
+from cutheal.harness.network.proxies.backends import Backend, choose
+from cutheal.harness.network.proxies.link_network import LinkNetwork
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.programs.protocol import ProgramError, Unsupported, prepare, uses_netns
 
 FAST_START_MARKER = "starts-quickly"

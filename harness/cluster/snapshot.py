@@ -5,16 +5,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cutheal._compat.members import with_released_members
-from cutheal.harness.client import NodeApi
-from cutheal.harness.cluster.agent import Agent
-from cutheal.harness.cluster.convergence import NodeViews, disagreements
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.node_base import UP
+from cutheal.excerpt import excerpt, excerpt_of_lines
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.node_base import UP
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.excerpt import excerpt, excerpt_of_lines
-from cutheal.harness.forwarding.message_log import CapturedMessage
-from cutheal.harness.http_client import ApiError, Unreachable
-from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements
+from cutheal.harness.http.client import ApiError, Unreachable
+from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.network.forwarding.message_log import CapturedMessage
+from cutheal.harness.nodecore_program.agent import Agent
+from cutheal.harness.nodecore_program.client import NodeApi
 from cutheal.harness.programs.protocol import Capability, View
 
 LAST_LINES = 12

@@ -7,8 +7,8 @@ from numbers import Integral, Real
 from typing import Any
 
 from cutheal.errors import CuthealError
-from cutheal.harness.clocks.dilation import SPEED_MAX
-from cutheal.harness.programs.nodecore import CALLS_PER_PAIR_S, Nodecore
+from cutheal.harness.machine.clocks.dilation import SPEED_MAX
+from cutheal.harness.nodecore_program.program import CALLS_PER_PAIR_S, Nodecore
 from cutheal.harness.programs.protocol import (
     EXPECTED_PROGRAM,
     Capability,

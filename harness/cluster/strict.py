@@ -3,7 +3,7 @@
 from typing import NoReturn
 
 from cutheal.harness.faults.fault import ActiveFault
-from cutheal.harness.links.verification.matrix import FaultNotApplied
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 
 __tracebackhide__ = True
 

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Collection
 from random import Random
 
-from cutheal.harness import topology
 from cutheal.harness.cluster.controls import ClusterControls
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.topology import Grudge
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.faults import topology
+from cutheal.harness.faults.topology import Grudge
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

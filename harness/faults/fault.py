@@ -11,7 +11,7 @@ from cutheal.clock import monotonic
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effect
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts, FaultKind
-from cutheal.harness.topology import Edge
+from cutheal.harness.faults.topology import Edge
 
 if TYPE_CHECKING:
     from cutheal.harness.faults.selector import Selector

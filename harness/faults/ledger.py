@@ -14,8 +14,8 @@ from msgspec import structs
 from cutheal.harness.faults.cut import NOT_ON_TOXIPROXY, Cut, CutKind
 from cutheal.harness.faults.effects import Effect, Effects, Stream, combine_effects, effect_of
 from cutheal.harness.faults.fault import ActiveCut
-from cutheal.harness.faults.link import Channel, Link
-from cutheal.harness.topology import Edge
+from cutheal.harness.faults.node_links import Channel, Link
+from cutheal.harness.faults.topology import Edge
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

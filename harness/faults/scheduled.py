@@ -19,7 +19,7 @@ from cutheal.harness.faults.selector import (
     describe_selector,
     make_selector,
 )
-from cutheal.harness.topology import groups
+from cutheal.harness.faults.topology import groups
 
 
 class _Fault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="fault"):

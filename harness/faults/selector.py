@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import Literal
 
-from cutheal.harness.excerpt import pluralize
+from cutheal.excerpt import pluralize
 from cutheal.harness.faults.cut import Cut, CutKind
 
 __tracebackhide__ = True  # a wrong argument is shown at the test's own line

@@ -13,15 +13,15 @@ import msgspec
 
 from cutheal.clock import monotonic, monotonic_ns, wall_ns
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.waits import NodeDied
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.faults.fault import ActiveCut, ActiveFault
-from cutheal.harness.forwarding.message_log import SILENCE_NS
 from cutheal.harness.interactive.live_events import JsonObject, LiveEventLog
 from cutheal.harness.interactive.session_roles import SessionRoles
-from cutheal.harness.processes import LauncherDied, ProcessDied
-from cutheal.harness.processes.logs import LogFollower
-from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.machine.processes import LauncherDied, ProcessDied
+from cutheal.harness.machine.processes.logs import LogFollower
+from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.network.forwarding.message_log import SILENCE_NS
 from cutheal.harness.report import leaders, node_logs
 from cutheal.harness.report.log_times import LogTimes
 from cutheal.harness.report.node_logs import LoggedLine, SeenMessage

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 
 from cutheal.errors import CuthealError
-from cutheal.harness.excerpt import excerpt
+from cutheal.excerpt import excerpt
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.cluster_commands import COMMAND_TYPES, AnyClusterCommand, command_for
 from cutheal.harness.interactive.node_requests import AskNode

@@ -18,12 +18,11 @@ from msgspec.structs import replace
 
 from cutheal._compat.error_names import released_name
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.leader_finder import LeaderSurvey
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.roles import RoleNotResolved
+from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
+from cutheal.harness.cluster.leaders.roles import RoleNotResolved
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import BadSpec
-from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.disks.disk_control import LostPower, describe_loss
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cluster_commands import Heal, InjectDiskFault, LosePower
 from cutheal.harness.faults.fault import ActiveFault
 from cutheal.harness.faults.roles import Assignment, describe_assignment, targets_of
@@ -34,6 +33,7 @@ from cutheal.harness.interactive.node_requests import ALL_NODES, AskNode, NodeRe
 from cutheal.harness.interactive.queries import ShowLeader, ShowLogs, describe_leader, read_log
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
 from cutheal.harness.interactive.saving import Save, SaveResult, save_as_test
+from cutheal.harness.machine.disks.disk_control import LostPower, describe_loss
 from cutheal.harness.programs.protocol import Unsupported
 
 USER_ERRORS = (ValueError, KeyError, Unsupported, BadSpec, RoleNotResolved)

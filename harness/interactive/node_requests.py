@@ -15,10 +15,10 @@ from typing import Any
 import msgspec
 import requests
 
+from cutheal.excerpt import excerpt
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.excerpt import excerpt
 from cutheal.harness.faults.cluster_commands import ClusterCommand
-from cutheal.harness.processes.waiting import WaitTimeout
+from cutheal.harness.machine.processes.waiting import WaitTimeout
 from cutheal.harness.programs.protocol import uses_netns
 from cutheal.harness.search.syntax_trees import parse_expression
 from cutheal.text_files import check_json_limits

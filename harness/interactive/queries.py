@@ -1,7 +1,7 @@
 """The commands that only look at the cluster. They are neither published as events nor saved in a test."""
 
+from cutheal.excerpt import printable
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.excerpt import printable
 from cutheal.harness.faults.cluster_commands import ClusterCommand
 from cutheal.harness.interactive.live_events import JsonObject
 from cutheal.harness.interactive.session_roles import SessionRoles

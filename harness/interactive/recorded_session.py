@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from cutheal.harness.cluster.leader_finder import LeaderSurvey
+from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
 from cutheal.harness.faults.cluster_commands import ClusterCommand
 from cutheal.harness.interactive.node_requests import NodeResponse
 

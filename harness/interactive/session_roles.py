@@ -4,8 +4,8 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.leader_finder import LeaderSurvey
-from cutheal.harness.cluster.roles import CommandRoles
+from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
+from cutheal.harness.cluster.leaders.roles import CommandRoles
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, Assignment, Targeted, roles_of
 from cutheal.harness.programs.protocol import Unsupported
 

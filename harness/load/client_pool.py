@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain, takewhile
 
 from cutheal.clock import monotonic
-from cutheal.harness.coroutines import resolve_awaitable
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.load.error_kinds import error_kind
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_plan import LoadPlan, scheduled_times_s

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import requests
 
 from cutheal._compat.error_names import released_name
-from cutheal.harness.http_client import ApiError
+from cutheal.harness.http.client import ApiError
 
 TIMED_OUT = "timed out"
 REFUSED = "refused"

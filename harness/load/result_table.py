@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from textwrap import shorten
 
-from cutheal.harness.excerpt import pluralize
+from cutheal.excerpt import pluralize
 from cutheal.harness.load.latencies import PERCENTILES
 from cutheal.harness.load.load_result import LoadResult
 

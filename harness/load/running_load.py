@@ -13,14 +13,14 @@ from typing import TypeVar
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.load.client_pool import STUCK_AFTER_S, ClientPool
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_directory import LoadDirectory
 from cutheal.harness.load.load_plan import LoadPlan
 from cutheal.harness.load.load_result import FaultBand
 from cutheal.harness.load.samples import SampleWriter
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
 

@@ -6,13 +6,13 @@ An `ExternalProgram` describes a system under test: how a node is started (`Wsgi
 """
 
 from cutheal._compat import programs as _released
-from cutheal.harness.http_client import ApiError, HttpClient, Unreachable
+from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
+from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.compose import Compose
 from cutheal.harness.programs.containers import Container
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.forms import Command, Function, Wsgi
 from cutheal.harness.programs.named import program_named
-from cutheal.harness.programs.nodecore import Nodecore
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, Program, ProgramError, Unsupported
 from cutheal.harness.programs.readiness import HttpOk, LogLine, TcpOpen

@@ -19,8 +19,8 @@ from tempfile import TemporaryFile
 from typing import Any
 
 from cutheal._compat import programs as released
-from cutheal.harness.excerpt import excerpt
-from cutheal.harness.processes.engine import NoContainers, run_captured
+from cutheal.excerpt import excerpt
+from cutheal.harness.machine.processes.engine import NoContainers, run_captured
 from cutheal.harness.programs.compose_project import Project
 from cutheal.harness.programs.compose_service import containers_of
 from cutheal.harness.programs.protocol import Program, ProgramError

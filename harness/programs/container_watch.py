@@ -9,12 +9,12 @@ from threading import Lock
 import msgspec
 
 from cutheal.clock import monotonic
-from cutheal.harness.disks.mount import detach
-from cutheal.harness.processes import linux
-from cutheal.harness.processes.engine import Engine, EngineRefused
-from cutheal.harness.processes.host_sockets import socket_on
-from cutheal.harness.processes.sockets import SOCK_DIAG, SocketTable
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.disks.mount import detach
+from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.processes.engine import Engine, EngineRefused
+from cutheal.harness.machine.processes.host_sockets import socket_on
+from cutheal.harness.machine.processes.sockets import SOCK_DIAG, SocketTable
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs import container_status
 from cutheal.harness.programs.container_launch import ContainerLaunch
 from cutheal.harness.programs.container_status import CheckResult, ContainerReport, ContainerStage

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from cutheal.harness.coroutines import SyncWrapper, resolve_awaitable
-from cutheal.harness.http_client import ApiError, HttpClient, Unreachable
+from cutheal.coroutines import SyncWrapper, resolve_awaitable
+from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.containers import Container
 from cutheal.harness.programs.forms import Command, Function, Wsgi

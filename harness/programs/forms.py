@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 
 from cutheal._compat.own_host import OwnHostAlias, accepts_own_host
 from cutheal.dependencies import require
-from cutheal.harness.processes.users import closed_parent
+from cutheal.harness.machine.processes.users import closed_parent
 from cutheal.harness.programs import placeholders
 from cutheal.harness.programs.code import Code, code_of
 from cutheal.harness.programs.plan import NodePlan

@@ -10,8 +10,8 @@ from enum import StrEnum
 from typing import Any, Protocol, TypeGuard, TypeVar
 
 from cutheal._compat.own_host import declared_netns
+from cutheal.coroutines import resolve_awaitable
 from cutheal.errors import CuthealError
-from cutheal.harness.coroutines import resolve_awaitable
 from cutheal.harness.programs.plan import NodePlan
 
 T = TypeVar("T")

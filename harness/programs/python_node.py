@@ -10,12 +10,12 @@ from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any
 
-from cutheal.harness.coroutines import resolve_awaitable
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.programs.code import Code, CodeNotFound, load_function
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.wsgi_server import serve
 
-HARNESS = Path(__file__).parent.parent
+PACKAGE = Path(__file__).parents[2]
 
 
 def run_function(argv: Sequence[str]) -> object:
@@ -67,7 +67,7 @@ def _print_traceback(error: BaseException, function: str) -> None:
     user_frames = [
         frame
         for frame in report.stack
-        if not frame.filename.startswith("<frozen importlib") and HARNESS not in Path(frame.filename).parents
+        if not frame.filename.startswith("<frozen importlib") and PACKAGE not in Path(frame.filename).parents
     ]
     report.stack = traceback.StackSummary.from_list(user_frames)
     sys.stderr.write("".join(report.format()))

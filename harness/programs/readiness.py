@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar, Protocol
 
-from cutheal.harness.coroutines import SyncWrapper
-from cutheal.harness.excerpt import excerpt
-from cutheal.harness.http_client import ApiError, HttpClient, Unreachable
-from cutheal.harness.processes.ports import CONNECT_REAL_S, accepts
+from cutheal.coroutines import SyncWrapper
+from cutheal.excerpt import excerpt
+from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
+from cutheal.harness.machine.processes.ports import CONNECT_REAL_S, accepts
 from cutheal.harness.programs import container_status, protocol
 from cutheal.harness.programs.container_status import ContainerReport, ContainerStage
 from cutheal.harness.programs.containers import Container, awaited_stages

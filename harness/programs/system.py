@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from cutheal.harness.faults.link import SAFE_NAME
+from cutheal.harness.faults.node_links import SAFE_NAME
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, Observed, Program, ProgramError, Start, View

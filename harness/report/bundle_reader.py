@@ -10,8 +10,8 @@ import msgspec
 from cutheal.clock import Pace
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers import Operation
-from cutheal.harness.history import History
-from cutheal.harness.history.reader import read_history
+from cutheal.harness.checkers.history import History
+from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.load.load_result import speed_of
 from cutheal.harness.load.results_file import read_results
 from cutheal.harness.report import node_logs

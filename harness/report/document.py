@@ -16,9 +16,9 @@ import msgspec
 from cutheal.clock import Pace
 from cutheal.harness.checkers import Operation
 from cutheal.harness.checkers.formatting import format_value
+from cutheal.harness.checkers.history import History
+from cutheal.harness.checkers.model_registry import model_from_file_name
 from cutheal.harness.checkers.operation import ABSENT, BadOperation
-from cutheal.harness.history import History
-from cutheal.harness.model_registry import model_from_file_name
 from cutheal.harness.report import headline
 from cutheal.harness.report.bundle_reader import Bundle, Load, in_machine_time, load_time_ns, read_bundle
 from cutheal.harness.report.failure_reason import error_lines

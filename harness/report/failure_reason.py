@@ -10,7 +10,7 @@ import re
 from textwrap import dedent
 
 from cutheal._compat.moved import RENAMED
-from cutheal.harness.failure_facts import FailureFacts, TimedOutWait
+from cutheal.failure_facts import FailureFacts, TimedOutWait
 
 MAX_LENGTH = 160
 """The longest reason, in characters."""

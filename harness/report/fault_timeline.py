@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.facts import FaultFacts, FaultKind, process_facts
-from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.run_record import INHERITED_SUFFIX, RunRecord, Span
 
 MAX_DESCRIBED = 3

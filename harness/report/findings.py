@@ -6,16 +6,24 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from cutheal.clock import monotonic
-from cutheal.harness import checkers, model_registry
-from cutheal.harness.checkers import Anomaly, BadOperation, Finding, LostWrite, Operation, Value
+from cutheal.excerpt import pluralize
+from cutheal.harness import checkers
+from cutheal.harness.checkers import (
+    Anomaly,
+    BadOperation,
+    Finding,
+    LostWrite,
+    Operation,
+    Value,
+    model_registry,
+)
 from cutheal.harness.checkers.acknowledged import explain_lost_write
 from cutheal.harness.checkers.formatting import RETURNING, format_key, format_operation, format_value
+from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.linearizable import Counterexample, explain_counterexample
 from cutheal.harness.checkers.linearization_search import OrderStep
 from cutheal.harness.checkers.transactions import CYCLE_NAMES
 from cutheal.harness.checkers.verdict import explain_finding, summarize_finding
-from cutheal.harness.excerpt import pluralize
-from cutheal.harness.history import History
 
 BUDGET_REAL_S = 3.0
 """The default time limit per history. It is short because the user is waiting for the test to end."""

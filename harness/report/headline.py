@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from cutheal.excerpt import pluralize
+from cutheal.failure_facts import FailureFacts
 from cutheal.harness.checkers.operation import Operation
-from cutheal.harness.excerpt import pluralize
-from cutheal.harness.failure_facts import FailureFacts
 from cutheal.harness.faults.facts import FaultKind, process_facts
-from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report import fault_timeline
 from cutheal.harness.report.failure_reason import failure_reason, mentions_checker
 from cutheal.harness.report.fault_timeline import active_at, describe_fault, describe_faults

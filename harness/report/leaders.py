@@ -7,8 +7,8 @@ and the report must show exactly that.
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from cutheal.harness.processes import leader_lines
-from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.machine.processes import leader_lines
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.node_logs import LoggedLine
 from cutheal.harness.report.run_record import Span
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import msgspec
 
-from cutheal.harness.forwarding.message_log import CapturedMessage
+from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.report.log_times import LogTimes
 from cutheal.text_files import check_json_limits, read_text
 

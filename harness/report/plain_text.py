@@ -1,7 +1,7 @@
 """Renders a failure as plain text: a list of faults for the terminal, and a bar chart for GitHub."""
 
-from cutheal.harness.excerpt import pluralize, printable
-from cutheal.harness.processes.process import ProcessState
+from cutheal.excerpt import pluralize, printable
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.document import Document
 from cutheal.harness.report.fault_timeline import active_at, describe_faults, with_downtimes
 from cutheal.harness.report.run_record import RunRecord, Span

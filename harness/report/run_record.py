@@ -15,20 +15,20 @@ from msgspec.structs import replace
 
 from cutheal._compat import prose
 from cutheal.clock import Pace, monotonic_ns, wall_ns
+from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts
 from cutheal.harness.faults.fault import ActiveFault
-from cutheal.harness.forwarding.preview import preview
-from cutheal.harness.processes.process import ProcessState
-from cutheal.harness.processes.process_errors import ProcessDied
-from cutheal.harness.processes.waiting import WaitTimeout
+from cutheal.harness.link.injector import CLIENT
+from cutheal.harness.link.proxy.commands import Fate, Message
+from cutheal.harness.link.registry import ServerLinks
+from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.processes.process_errors import ProcessDied
+from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.network.forwarding.preview import preview
 from cutheal.harness.report.failure_reason import exception_message
-from cutheal.harness.server_link.injector import CLIENT
-from cutheal.harness.server_link.proxy.commands import Fate, Message
-from cutheal.harness.server_link.registry import ServerLinks
 from cutheal.text_files import read_json_text
 
 RUN_FILE = "run.json"

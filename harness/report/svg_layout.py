@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from itertools import count
 from typing import Any
 
-from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.document import Document
 
 # All lengths are in pixels. The lane heights match those of the HTML report.

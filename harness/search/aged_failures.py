@@ -5,9 +5,9 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cutheal.harness.search.age import EarlierRun, age_or_none
+from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
+from cutheal.harness.cluster.reuse.age import EarlierRun, age_or_none
 from cutheal.harness.search.delta_debugging import candidate_subsets
-from cutheal.harness.search.run_protocol import RunRequest
 from cutheal.harness.search.schedule_shrinker import Schedules
 from cutheal.harness.search.shrink_oracle import Candidate
 

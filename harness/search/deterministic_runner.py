@@ -19,7 +19,8 @@ from msgspec import UNSET, DecodeError, Struct, field, json
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
-from cutheal.harness.deterministic.kernel import (
+from cutheal.harness.cluster.nemesis.run_protocol import DEFAULT_BUNDLES_DIR, RunReport, RunRequest
+from cutheal.harness.machine.deterministic.kernel import (
     INSIDE,
     Job,
     find_kernel,
@@ -27,10 +28,9 @@ from cutheal.harness.deterministic.kernel import (
     run,
     stable_environment,
 )
-from cutheal.harness.processes.run_directories import temporary_directory
+from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.search.pytest_runner import CannotRun, PytestRunner
 from cutheal.harness.search.replay_case import ReplayCase
-from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport, RunRequest
 from cutheal.text_files import UnreadableFile, read_json_text
 
 TASK_FILE = "task.json"

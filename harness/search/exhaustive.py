@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
 from cutheal.harness.faults.schedule import Fault, Kill, Partition, Schedule, SchedulePlan
-from cutheal.harness.search.run_protocol import RunRequest
 
 MAX_NODES = 5
 """Five nodes have 52 set partitions and 311 schedules. Six would have 1420 schedules."""

@@ -17,8 +17,8 @@ from zlib import crc32
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from cutheal.harness.cluster.nemesis.run_protocol import UNMODIFIED, RunReport, RunRequest
 from cutheal.harness.faults.schedule import Schedule, SchedulePlan
-from cutheal.harness.search.run_protocol import UNMODIFIED, RunReport, RunRequest
 
 MUTATION_PROBABILITY = 0.5
 """The probability that a schedule is a mutation of one in the corpus, rather than a new one."""

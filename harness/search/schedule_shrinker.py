@@ -6,11 +6,11 @@ from itertools import combinations, islice
 
 from msgspec.structs import replace
 
+from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
 from cutheal.harness.faults.roles import ROLES
 from cutheal.harness.faults.schedule import AllPower, Fault, Join, OneWay, OnLog, Partition, Schedule
 from cutheal.harness.search.delta_debugging import candidate_subsets
 from cutheal.harness.search.fault_script import FaultScript
-from cutheal.harness.search.run_protocol import RunRequest
 from cutheal.harness.search.shrink_oracle import Candidate
 
 Schedules = tuple[Schedule, ...]

@@ -8,11 +8,11 @@ import dataclasses
 import math
 from collections.abc import Callable, Iterator, Sequence
 
+from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.fault_script import FaultScript, script_from_schedule
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter
 from cutheal.harness.search.replay_case import ReplayCase
-from cutheal.harness.search.run_protocol import RunRequest
 from cutheal.harness.search.schedule_shrinker import on_fewer_nodes
 from cutheal.harness.search.shrink_oracle import ACCEPTABLE_RATE, RELIABLE_RATE, Candidate, ShrinkOracle
 from cutheal.harness.search.syntax_trees import to_source

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, Command, WireProtocol
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, Command, WireProtocol
 from cutheal.harness.sweep.interception.records import Stack
 from cutheal.harness.sweep.results import CallSite, Fault, FaultKind, Frame, Server
 

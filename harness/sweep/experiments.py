@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass, field, replace
 
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
 from cutheal.harness.sweep.checks.retries import unsafe_retry

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from cutheal._compat.sweep_keys import released_keys_after_commit, released_place_keys
-from cutheal.harness.protocols.commands import CommandEffect
+from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.call_sites import Owner, Project, fault_at, project_callers, server_of, stable_key
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import selector_for_mark

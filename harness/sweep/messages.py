@@ -11,7 +11,7 @@ from typing import Generic, Literal, TypeVar
 
 import msgspec
 
-from cutheal.harness.protocols.commands import Command, Reply, WireProtocol
+from cutheal.harness.network.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.effects.changes import Change
 from cutheal.harness.sweep.results import FaultKind
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, Owner, client_library, stable_key
 from cutheal.harness.sweep.checks.effects import is_session_write, without_schema
 from cutheal.harness.sweep.checks.responses import is_refusal

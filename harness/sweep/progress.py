@@ -9,7 +9,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from cutheal.clock import monotonic
-from cutheal.harness.excerpt import printable
+from cutheal.excerpt import printable
 
 LOG_INTERVAL_REAL_S = 30.0
 """CI services stop a job that has been silent for some minutes."""

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from cutheal.clock import monotonic, monotonic_ns
-from cutheal.harness.protocols.commands import OPAQUE_PROTOCOLS, WireProtocol
-from cutheal.harness.protocols.exchange import Exchange
+from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, WireProtocol
+from cutheal.harness.network.protocols.exchange import Exchange
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Owner, Project
 from cutheal.harness.sweep.connection_faults import ConnectionFaults

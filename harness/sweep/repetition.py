@@ -6,8 +6,8 @@ from functools import partial
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
-from cutheal.harness.processes import waiting
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.machine.processes import waiting
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.plan import Occasion
 from cutheal.harness.sweep.runs import Run

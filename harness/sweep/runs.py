@@ -8,7 +8,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Literal
 
-from cutheal.harness.protocols.commands import Command, CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.sweep.call_sites import Location, Owner, is_background_stack
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.interception.records import Request

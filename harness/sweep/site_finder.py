@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from itertools import takewhile
 
-from cutheal.harness.protocols.commands import OPAQUE_PROTOCOLS, SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import (
     SITE_KEY_LENGTH,
     Location,

@@ -11,7 +11,7 @@ from pathlib import Path
 from rich.console import Console
 
 from cutheal.clock import monotonic
-from cutheal.harness.processes.run_directories import temporary_directory
+from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.sweep.call_sites import Project, server_of
 from cutheal.harness.sweep.errors import SweepInconclusive
 from cutheal.harness.sweep.fault_phase import FaultPhase

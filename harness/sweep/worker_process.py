@@ -23,8 +23,8 @@ import msgspec
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
-from cutheal.harness.processes import process_tree
-from cutheal.harness.processes.run_directories import temporary_directory
+from cutheal.harness.machine.processes import process_tree
+from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Owner, Project
 from cutheal.harness.sweep.connection_faults import PATIENCE_REAL_S

@@ -9,10 +9,10 @@ from tempfile import NamedTemporaryFile
 
 import pytest
 
+from cutheal.harness.checkers.history import BadHistory, History
+from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.checkers.models import Model
 from cutheal.harness.checkers.operation import Operation, Outcome, Value, frozen
-from cutheal.harness.history import BadHistory, History
-from cutheal.harness.history.reader import read_history
 
 NS = 1_000_000_000
 OPERATION = re.compile(r"(\w+) (\w+)(?: (?!->)(.+?))?(?: -> (.+?))? (\d+)-(\d*|!)")

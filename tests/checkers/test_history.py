@@ -13,8 +13,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cutheal.harness.checkers import MODELS, Operation, Outcome, Verdict, check_linearizable
-from cutheal.harness.history import BadHistory, Call, HistoryClosed, HistoryWriter, Kind
-from cutheal.harness.history.reader import read_history
+from cutheal.harness.checkers.history import BadHistory, Call, HistoryClosed, HistoryWriter, Kind
+from cutheal.harness.checkers.history.reader import read_history
 from tests.checkers.histories import read_lines
 
 VALUES = st.recursive(
@@ -129,7 +129,7 @@ def test_concurrent_writers_produce_consecutive_indexes(tmp_path: Path) -> None:
 KILLED = """
 import os, signal, sys
 from pathlib import Path
-from cutheal.harness.history import Call, HistoryWriter, Kind
+from cutheal.harness.checkers.history import Call, HistoryWriter, Kind
 writer = HistoryWriter(Path(sys.argv[1]))
 for value in range(30):
     writer.write(0, Kind.INVOKE, Call(f="write", key="k", value=value))

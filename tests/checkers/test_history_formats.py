@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from cutheal.harness.checkers import MODELS, BadOperation, Verdict, check_linearizable
+from cutheal.harness.checkers.history import BadHistory, History
+from cutheal.harness.checkers.history.edn import edn_value
+from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.checkers.operation import ABSENT
 from cutheal.harness.cli import main
-from cutheal.harness.history import BadHistory, History
-from cutheal.harness.history.edn import edn_value
-from cutheal.harness.history.reader import read_history
 from tests.checkers.histories import read_lines
 
 EVENTS = [

@@ -6,7 +6,7 @@ import pytest
 
 from cutheal.harness import cli
 from cutheal.harness.checkers.operation import MAX_VALUE_DEPTH
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.report import node_logs, run_record
 from cutheal.text_files import MAX_DIGITS, MIB
 from tests.report.bundles import write_bundle

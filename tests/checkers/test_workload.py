@@ -27,15 +27,15 @@ from cutheal import (
     http_route,
     read_history,
 )
-from cutheal.harness.call_generator import CallGenerator
 from cutheal.harness.checkers import MODELS, Outcome, check_acknowledged, check_linearizable
 from cutheal.harness.checkers.dependencies import transactions_of
-from cutheal.harness.clients import FunctionClient, Functions
-from cutheal.harness.cluster.check_plan import plan_for, scale_plan
-from cutheal.harness.history import Call, HistoryWriter, Json
-from cutheal.harness.model_registry import check_history
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
-from cutheal.harness.workload import perform, read_each
+from cutheal.harness.checkers.history import Call, HistoryWriter, Json
+from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.cluster.checks.check_plan import plan_for, scale_plan
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.workload.call_generator import CallGenerator
+from cutheal.harness.workload.clients import FunctionClient, Functions
+from cutheal.harness.workload.workload import perform, read_each
 
 ENOUGH_REAL_S = 30.0
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.clocks.dilation import SHIM, ClusterTime, dilation_problem
+from cutheal.harness.machine.clocks.dilation import SHIM, ClusterTime, dilation_problem
 
 SHIM_SOURCE = SHIM.with_name("shim")
 

@@ -6,13 +6,13 @@ import sys
 import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, Unsupported
-from cutheal.harness.clocks import skew
-from cutheal.harness.clocks.dilation import ClusterTime, dilation_problem
+from cutheal.harness.machine.clocks import skew
+from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_problem
 
 pytestmark = pytest.mark.skipif(dilation_problem() is not None, reason=dilation_problem() or "")
 
 RUN_ENTRY = (
-    "import sys; from cutheal.harness.processes.child_setup import run_entry; "
+    "import sys; from cutheal.harness.machine.processes.child_setup import run_entry; "
     "sys.exit(run_entry('node', sys.argv[1], sys.argv[2:]))"
 )
 

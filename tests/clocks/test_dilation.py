@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 
 from cutheal import BadSpec, Command, Cut, ForeignProgram, Function, LogLine, WaitTimeout
-from cutheal.harness.clocks.dilation import SHIM
+from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.failure_facts import FailureFacts, NodeExit, TimedOutWait
 from cutheal.harness.load.result_table import format_table
+from cutheal.harness.machine.clocks.dilation import SHIM
 from cutheal.harness.report.headline import headline
 from cutheal.harness.report.run_record import RunRecord
 from tests.clocks.shim_support import dilated, needs_dilation

@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from cutheal import Command, ForeignProgram, LogLine
-from cutheal.harness.clocks import skew
 from cutheal.harness.faults.schedule import Clock, Schedule
+from cutheal.harness.machine.clocks import skew
 
 SERVER = [sys.executable, "-m", "http.server", "{port}", "--bind", "{host}"]
 

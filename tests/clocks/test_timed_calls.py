@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.clocks.dilation import ClusterTime
+from cutheal.harness.machine.clocks.dilation import ClusterTime
 from tests.clocks.probes import PROBES, clock_reads, socket_calls, waits
 from tests.clocks.shim_support import SHIM_SOURCE, needs_dilation, run_gcc
 

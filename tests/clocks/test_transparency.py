@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.clocks.dilation import ClusterTime
+from cutheal.harness.machine.clocks.dilation import ClusterTime
 from tests.clocks.shim_support import SHIM_SOURCE, dilated, needs_dilation, run_gcc
 
 pytestmark = needs_dilation

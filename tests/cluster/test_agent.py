@@ -13,9 +13,9 @@ import msgspec
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.agent_plan import AgentPlan
-from cutheal.harness.cluster.agent_process import Registration, connections_of
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.nodecore_program.agent_plan import AgentPlan
+from cutheal.harness.nodecore_program.agent_process import Registration, connections_of
 from tests.doubles.peer import serving
 
 pytestmark = pytest.mark.requirement("R21")

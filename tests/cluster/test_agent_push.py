@@ -6,11 +6,11 @@ import signal
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.agent import Agent
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.faults.link import Channel
-from cutheal.harness.links.toxiproxy_api import LinkServerDied
+from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
+from cutheal.harness.nodecore_program.agent import Agent
 
 pytestmark = [pytest.mark.requirement("R20"), pytest.mark.cluster(nodes=2)]
 

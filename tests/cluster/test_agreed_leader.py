@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cutheal.harness.cluster.leader import (
+from cutheal.harness.cluster.leaders.leader import (
     Claim,
     RaftView,
     agreed_leader,

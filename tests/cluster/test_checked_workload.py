@@ -13,9 +13,9 @@ import pytest
 
 from cutheal import Cluster, HttpClient, Indeterminate, NodeDied, Refused, Unreachable, WorkloadPlan
 from cutheal.harness.checkers.operation import Outcome
-from cutheal.harness.clients import FunctionClient
-from cutheal.harness.cluster.checked_workload import CheckedWorkload
-from cutheal.harness.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
+from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.workload.clients import FunctionClient
 
 CLOSED = "closed on Sundays"
 

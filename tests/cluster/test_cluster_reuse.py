@@ -6,12 +6,13 @@ from dataclasses import replace
 import pytest
 
 from cutheal import Command, ForeignProgram
-from cutheal.harness.cluster import Cluster, search_reuse
-from cutheal.harness.cluster.search_reuse import ReuseMode
+from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.reuse import search_reuse
+from cutheal.harness.cluster.reuse.search_reuse import ReuseMode
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.cluster.waits import NodeDied
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.cluster.waiting.waits import NodeDied
+from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.programs.protocol import Capability
 from tests.integration.registrations import lasting, register
 from tests.programs.test_counter import COUNTER

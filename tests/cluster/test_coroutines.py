@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cutheal.harness.coroutines import (
+from cutheal.coroutines import (
     CoroutineTimeout,
     SyncWrapper,
     WrongLoop,
@@ -16,7 +16,7 @@ from cutheal.harness.coroutines import (
     resolve_in_test_loop,
     wait_in_thread,
 )
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import wait_for
 
 
 async def echo(word: str = "hello") -> str:

@@ -4,12 +4,12 @@ import re
 
 import pytest
 
-from cutheal.harness.client import Instance
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.faults.link import Channel
-from cutheal.harness.http_client import ApiError, Unreachable
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.http.client import ApiError, Unreachable
+from cutheal.harness.nodecore_program.client import Instance
 from cutheal.harness.programs.protocol import Unsupported
 from tests.messages import in_order
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cutheal.harness.cluster.data_directory import empty_directory
+from cutheal.harness.cluster.nodes.data_directory import empty_directory
 
 
 def test_symlink_to_a_directory_is_removed_but_its_target_is_not(tmp_path: Path) -> None:

@@ -16,15 +16,15 @@ from cutheal import (
     Unsupported,
 )
 from cutheal.fixtures.clusters import ClusterFactory
-from cutheal.harness.cluster.election_groups import Voter, election_groups
-from cutheal.harness.cluster.nemesis import BLOCKS
-from cutheal.harness.cluster.roles import CommandRoles
+from cutheal.harness.cluster.leaders.election_groups import Voter, election_groups
+from cutheal.harness.cluster.leaders.roles import CommandRoles
+from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
+from cutheal.harness.cluster.nemesis.run_protocol import ALL_KINDS, RunRequest
 from cutheal.harness.faults.cluster_commands import KillNode
 from cutheal.harness.faults.schedule import Fault, Kill, Pause
 from cutheal.harness.interactive.queries import describe_leader
 from cutheal.harness.interactive.session_roles import SessionRoles
 from cutheal.harness.search.role_form import role_form
-from cutheal.harness.search.run_protocol import ALL_KINDS, RunRequest
 
 BRIEFLY = {"at_s": 0, "for_s": 0.1}
 

@@ -5,8 +5,8 @@ import time
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.waits import ConditionNotMet, NodeDied
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 
 
 def test_timeout_reports_the_last_result_and_dumps_stacks(cluster: Cluster) -> None:

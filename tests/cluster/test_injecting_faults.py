@@ -6,10 +6,10 @@ from copy import copy
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.faults.fault import ActiveFault
-from cutheal.harness.faults.link import Channel
-from cutheal.harness.programs.nodecore import Nodecore
+from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.protocol import Observed, Unsupported, View
 from tests.integration.registrations import register_lasting
 from tests.messages import in_order

@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from cutheal.harness.cluster.leader import cluster_secret
+from cutheal.harness.cluster.leaders.leader import cluster_secret
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.link import Channel
-from cutheal.harness.topology import groups
+from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.faults.topology import groups
 from tests.doubles.world import EMBEDDED, REAL, LinkWorld, world_fixture
 
 WHOLE = "ooo"

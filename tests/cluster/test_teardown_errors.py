@@ -6,8 +6,8 @@ from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.faults.fault import ActiveFault
-from cutheal.harness.links.links import Links
-from cutheal.harness.processes import Process
+from cutheal.harness.machine.processes import Process
+from cutheal.harness.network.proxies.links import Links
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
 

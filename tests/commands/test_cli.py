@@ -10,15 +10,15 @@ from importlib import metadata
 import pytest
 
 from cutheal.harness import cli
+from cutheal.harness.cli.commands import demo
+from cutheal.harness.cli.commands.output import EXIT_CODE_MEANINGS, ExitCode, exit_code_table
 from cutheal.harness.cluster.spec import BadSpec
-from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.commands import demo
-from cutheal.harness.commands.output import EXIT_CODE_MEANINGS, ExitCode, exit_code_table
-from cutheal.harness.links.backends import NoLinkServer
-from cutheal.harness.links.toxiproxy_api import LinkServerDied
-from cutheal.harness.links.verification.matrix import FaultNotApplied, Matrix
-from cutheal.harness.processes import LauncherDied, LaunchRefused
-from cutheal.harness.processes.waiting import WaitTimeout
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.machine.processes import LauncherDied, LaunchRefused
+from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.network.proxies.backends import NoLinkServer
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied, Matrix
 from tests.pages import page
 
 
@@ -139,10 +139,10 @@ def test_a_command_without_a_cluster_skips_the_heavy_imports() -> None:
         [sys.executable, "-c", program, "toxiproxy", "which"], capture_output=True, text=True, check=True
     )
     imported = done.stdout.split()
-    assert "cutheal.harness.commands.toxiproxy" in imported
+    assert "cutheal.harness.cli.commands.toxiproxy" in imported
     assert {
         "cutheal.harness.cluster.session",
-        "cutheal.harness.commands.bench",
+        "cutheal.harness.cli.commands.bench",
         "requests",
         "psutil",
         "rich",

@@ -10,7 +10,7 @@ PRINTING_COMMAND = """
 import sys
 from {module} import print
 from cutheal.harness import cli
-from cutheal.harness.commands import links
+from cutheal.harness.cli.commands import links
 links.run = lambda _: print("a table") or 0
 sys.exit(cli.main(["links", "{argument}"]))
 """

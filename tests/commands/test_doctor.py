@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.commands.doctor import command, leftovers, limits, tools
-from cutheal.harness.commands.doctor.finding import FindingState, MachineFinding
-from cutheal.harness.links.backends import ServerSearch, ToxiproxyLocation
-from cutheal.harness.processes import run_directories
+from cutheal.harness.cli.commands.doctor import command, leftovers, limits, tools
+from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
+from cutheal.harness.machine.processes import run_directories
+from cutheal.harness.network.proxies.backends import ServerSearch, ToxiproxyLocation
 
 JSON_NAMES = (
     "Toxiproxy, Go, Python, pytest-xdist, death with the parent, own hosts, disks, speed, clock skew, "

@@ -17,8 +17,8 @@ from urllib.parse import quote, urlencode
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.processes import Mark
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.machine.processes import Mark
 from tests.integration.registrations import lasting
 
 WITHIN_REAL_S = 60.0

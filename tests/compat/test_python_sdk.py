@@ -10,9 +10,9 @@ import pytest
 from nacos.exception import NacosRequestException
 from nacos.listener import SubscribeListener
 
-from cutheal.harness.client import grouped_name
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.agent import Agent
+from cutheal.harness.nodecore_program.agent import Agent
+from cutheal.harness.nodecore_program.client import grouped_name
 
 pytestmark = [
     pytest.mark.requirement("R21"),

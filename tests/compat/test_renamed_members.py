@@ -2,7 +2,7 @@
 
 from cutheal import Cluster, Node, Schedule
 from cutheal.harness.faults.fault import ActiveFault, ClockFault
-from cutheal.harness.links.verification.matrix import Evidence, Reading
+from cutheal.harness.network.proxies.verification.matrix import Evidence, Reading
 
 
 def test_old_attributes_of_a_fault_read_and_write_the_new_ones() -> None:

@@ -9,7 +9,7 @@ from collections import Counter
 from pathlib import Path
 
 from cutheal import Compose, ProgramError
-from cutheal.harness.excerpt import pluralize
+from cutheal.excerpt import pluralize
 
 SERVICES = "\nservices:"
 

@@ -4,7 +4,7 @@ import pytest
 import redis
 
 from cutheal import Container, ExternalProgram, ProgramError
-from cutheal.harness.disks.mount import can_attach_for
+from cutheal.harness.machine.disks.mount import can_attach_for
 from tests.containers import images
 
 DURABLE = ["--appendonly", "yes", "--appendfsync", "always"]

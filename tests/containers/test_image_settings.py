@@ -5,7 +5,7 @@ import os
 import pytest
 
 from cutheal import Compose
-from cutheal.harness.disks.mount import can_attach_for
+from cutheal.harness.machine.disks.mount import can_attach_for
 
 pytestmark = [pytest.mark.usefixtures("compose_tool"), pytest.mark.takes_long]
 

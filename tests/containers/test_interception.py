@@ -17,7 +17,7 @@ TESTS_THAT_NEED_NO_SERVER = (
 )
 
 PRINT_CHOSEN_WAY = """
-from cutheal.harness.forwarding.event_loop import EventLoop
+from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.sweep.interception.caller_sockets import caller_sockets
 print(type(caller_sockets(EventLoop())).__name__)
 """

@@ -6,10 +6,10 @@ import signal
 import psutil
 import pytest
 
-from cutheal.harness.commands.doctor.tools import RUN_PREFIX
-from cutheal.harness.processes import linux
-from cutheal.harness.processes.engine import HOLDER_IMAGE
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.cli.commands.doctor.tools import RUN_PREFIX
+from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.processes.engine import HOLDER_IMAGE
+from cutheal.harness.machine.processes.waiting import wait_for
 
 pytestmark = pytest.mark.takes_long  # they mostly wait for the engine
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cutheal.harness.disks.mount import can_attach_for
+from cutheal.harness.machine.disks.mount import can_attach_for
 from tests.containers.test_disks import MIN_WRITES, store, write_until_it_dies
 
 pytestmark = pytest.mark.takes_long

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
 from tests.messages import says
 
 

@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.http_wire import http_request
-from cutheal.harness.links.toxiproxy_api import ToxiproxyApi, delete_proxy
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.http.wire import http_request
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.network.proxies.toxiproxy_api import ToxiproxyApi, delete_proxy
 from tests.contract.peers import Listener, Peer, Timeouts, open_connection
 
 API_TIMEOUT_S = 60.0

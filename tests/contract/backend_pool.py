@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Self
 
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.machine.processes.ports import Reservations
 from tests.contract.backend import Server
 from tests.contract.peers import NO_OP_TIMEOUTS, Timeouts
 from tests.doubles.world import DEAF, EMBEDDED, REAL, LinkServerProcess

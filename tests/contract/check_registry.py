@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from types import ModuleType
 
-from cutheal.harness.links.toxiproxy_api import LinkServerDied
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from tests.contract.backend import Server
 from tests.contract.basic_checks import concurrency, forwarding, http_protocol
 from tests.contract.fault_checks import (

@@ -6,7 +6,7 @@ Every wait has a deadline. A failure is an AssertionError that shows what was re
 import socket
 from dataclasses import dataclass
 
-from cutheal.harness.faults.link import socket_address
+from cutheal.harness.faults.node_links import socket_address
 
 CHUNK_BYTES = 65536
 

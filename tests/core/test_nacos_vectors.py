@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.cluster import ownership
+from cutheal.harness.nodecore_program import ownership
 from cutheal.nodecore.core.distro_hash import distro_hash, java_hash, owner_of
 from cutheal.nodecore.core.model.datum_keys import ephemeral_key, is_ephemeral, namespace_of, service_of
 from cutheal.nodecore.core.model.records import (

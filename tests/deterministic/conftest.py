@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.deterministic.kernel import NoKernel, find_kernel
+from cutheal.harness.machine.deterministic.kernel import NoKernel, find_kernel
 
 
 @pytest.fixture(scope="module")

@@ -8,8 +8,8 @@ import subprocess
 import sys
 from collections import Counter
 
-from cutheal.harness.deterministic.kernel import Job, required_directories, run
-from cutheal.harness.processes.run_directories import temporary_directory
+from cutheal.harness.machine.deterministic.kernel import Job, required_directories, run
+from cutheal.harness.machine.processes.run_directories import temporary_directory
 
 RACE = """
 import os, socket

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.commands.doctor.finding import FindingState
-from cutheal.harness.commands.doctor.tools import check_deterministic_kernel
-from cutheal.harness.deterministic import boot_check, kernel
+from cutheal.harness.cli.commands.doctor.finding import FindingState
+from cutheal.harness.cli.commands.doctor.tools import check_deterministic_kernel
+from cutheal.harness.machine.deterministic import boot_check, kernel
 
 pytestmark = pytest.mark.skipif(kernel.platform_problem() is not None, reason=kernel.platform_problem() or "")
 needs_gcc = pytest.mark.skipif(shutil.which("gcc") is None, reason="needs gcc")

@@ -8,8 +8,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from cutheal.harness.deterministic import build_step, kernel
-from cutheal.harness.deterministic.build_step import BuildStalled, StepRunner
+from cutheal.harness.machine.deterministic import build_step, kernel
+from cutheal.harness.machine.deterministic.build_step import BuildStalled, StepRunner
 from tests.deterministic.toy_kernel import BUILD_REQUIREMENTS, Project, installed_content
 
 pytestmark = BUILD_REQUIREMENTS

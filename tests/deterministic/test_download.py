@@ -9,7 +9,7 @@ from threading import Event, Thread
 
 import pytest
 
-from cutheal.harness.deterministic import linux_source
+from cutheal.harness.machine.deterministic import linux_source
 from tests.deterministic.toy_kernel import BUILD_REQUIREMENTS, Project, installed_content
 from tests.pages import ROOT
 

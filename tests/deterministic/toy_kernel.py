@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.deterministic.kernel import VARIABLE, platform_problem
+from cutheal.harness.machine.deterministic.kernel import VARIABLE, platform_problem
 
 BUILD_REQUIREMENTS = [
     pytest.mark.skipif(platform_problem() is not None, reason=platform_problem() or ""),
@@ -36,7 +36,7 @@ PATCHES = {
 INSTALLER = """
 import os, platform, sys
 from pathlib import Path
-from cutheal.harness.deterministic import kernel, linux_source
+from cutheal.harness.machine.deterministic import kernel, linux_source
 
 # The installer always sees a machine without Debian's package, and the test's server in place of kernel.org.
 patches, linux_source.KERNEL_ORG_URL, linux_source.KERNEL_ORG_SHA256, *arguments = sys.argv[1:]
@@ -50,8 +50,8 @@ def allow_only_local_urls(event, details):
 sys.addaudithook(allow_only_local_urls)
 
 from cutheal.harness.cli import main
-from cutheal.harness.commands import installing
-from cutheal.harness.deterministic import build
+from cutheal.harness.cli.commands import installing
+from cutheal.harness.machine.deterministic import build
 
 build.REQUIRED_TOOLS = os.environ["REQUIRED_TOOLS"].split()
 build.PROGRESS_INTERVAL_S = installing.PROGRESS_INTERVAL_S = 0

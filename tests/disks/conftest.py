@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.disks.mount import DEVICE
+from cutheal.harness.machine.disks.mount import DEVICE
 from tests.disks.machine import Machine, start_machine
 
 NOBODY = 65534

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from cutheal.harness.disks.disk_control import DiskControl
+from cutheal.harness.machine.disks.disk_control import DiskControl
 from tests.doubles.bound import controlled
 from tests.doubles.forked import Forked
 
@@ -48,7 +48,7 @@ def start_machine(uid: int) -> Iterator[Machine]:
             path.mkdir(exist_ok=True)
             os.chown(path, uid, uid)
         server = (
-            "cutheal.harness.disks.disk_server",
+            "cutheal.harness.machine.disks.disk_server",
             directory / "backing",
             directory / "mounts",
             FROZEN_CLOCK,

@@ -9,8 +9,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from cutheal.harness.disks.mount import DEVICE, attach_and_watch_syncs
-from cutheal.harness.processes import namespaces
+from cutheal.harness.machine.disks.mount import DEVICE, attach_and_watch_syncs
+from cutheal.harness.machine.processes import namespaces
 from tests.doubles.forked import become_user
 
 

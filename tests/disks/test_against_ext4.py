@@ -20,10 +20,10 @@ import pytest
 from hypothesis import Phase, assume, given, settings
 from hypothesis import strategies as st
 
-from cutheal.harness.disks import ext4
-from cutheal.harness.disks.fuse_session import FuseSession
-from cutheal.harness.disks.mount import ACK
-from cutheal.harness.disks.simulated_disk import SimulatedDisk
+from cutheal.harness.machine.disks import ext4
+from cutheal.harness.machine.disks.fuse_session import FuseSession
+from cutheal.harness.machine.disks.mount import ACK
+from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
 from tests.disks.replayer import tree
 
 PROGRAMS = int(os.environ.get("PROGRAMS", "15"))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.disks.mount import mount_disk, send_to_server
+from cutheal.harness.machine.disks.mount import mount_disk, send_to_server
 from tests.disks import file_system_calls
 from tests.disks.machine import Machine
 

@@ -11,9 +11,9 @@ from random import Random
 
 import pytest
 
-from cutheal.harness.disks.ext4 import BLOCK, Ext4File
-from cutheal.harness.disks.inodes import ROOT, DirectoryEntry
-from cutheal.harness.disks.simulated_disk import SimulatedDisk
+from cutheal.harness.machine.disks.ext4 import BLOCK, Ext4File
+from cutheal.harness.machine.disks.inodes import ROOT, DirectoryEntry
+from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
 from tests.disks.replayer import tree
 
 BLOCKS = 6

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
-from cutheal.harness.links.toxiproxy_api import LinkServerDied
-from cutheal.harness.processes import linux
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from tests.doubles.forked import Forked
 
 Control = TypeVar("Control")

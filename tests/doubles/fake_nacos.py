@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 
 import requests
 
-from cutheal.harness.faults.link import socket_address
+from cutheal.harness.faults.node_links import socket_address
 from tests.doubles.nacos_formats import instance_of, key_of, md5_of, name_of, owner_of
 
 DISTRO = "/nacos/v1/ns/distro"

@@ -15,24 +15,24 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from cutheal.harness.processes.linux import arm_parent_death
+from cutheal.harness.machine.processes.linux import arm_parent_death
 
 FORKS = get_context("forkserver")
 FORKS.set_forkserver_preload(
     [
         "pytest",
         "cutheal.nodecore.__main__",
-        "cutheal.harness.client",
-        "cutheal.harness.disks.disk_server",
-        "cutheal.harness.links.embedded.main",
-        "cutheal.harness.processes.launcher",
+        "cutheal.harness.nodecore_program.client",
+        "cutheal.harness.machine.disks.disk_server",
+        "cutheal.harness.network.proxies.embedded.main",
+        "cutheal.harness.machine.processes.launcher",
         __name__,
     ]
 )
 
 
 class Forked(subprocess.Popen):
-    """Runs a module as `Popen` would: `Forked(["cutheal.harness.links.udp_relay", address], user=65534)`."""
+    """Runs a module as `Popen` would: `Forked(["package.module", address], user=65534)`."""
 
     def __init__(self, args: Sequence[object], *, user: int | None = None, **options: Any) -> None:
         self._user = user

@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from cutheal.harness.programs.nodecore import Nodecore
+from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Start
 from cutheal.nodecore.consistency.protocol import ReadRequest, Response, WriteRequest

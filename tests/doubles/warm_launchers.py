@@ -6,7 +6,7 @@ tested with real interpreters in `tests/processes/`.
 
 import os
 
-from cutheal.harness.processes import launcher
+from cutheal.harness.machine.processes import launcher
 from tests.doubles.forked import Forked
 
 

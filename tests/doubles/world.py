@@ -10,15 +10,15 @@ from typing import Any, Literal, Self
 
 import pytest
 
-from cutheal.harness.faults.link import Channel, Link
-from cutheal.harness.links.backends import find_server, server_argv, wait_ready
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.proxies import Proxies
-from cutheal.harness.links.toxiproxy_api import LinkServerDied, ToxiproxyApi
-from cutheal.harness.links.verification.targets import Targets
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.faults.node_links import Channel, Link
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.network.proxies.backends import find_server, server_argv, wait_ready
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.proxies import Proxies
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
+from cutheal.harness.network.proxies.verification.targets import Targets
 from cutheal.harness.programs.protocol import PROBE_PATH, Probing
-from cutheal.harness.topology import Edge
 from tests.doubles.bound import bound
 from tests.doubles.forked import Forked
 from tests.doubles.raft_port import FakeRaftPort
@@ -37,7 +37,7 @@ class LinkServerProcess:
 
     def __init__(self, api_address: str, log: Path, path: Path = REAL, seed: int = 1) -> None:
         if path == EMBEDDED:
-            argv = ["cutheal.harness.links.embedded.main", "--listen", api_address, "--seed", seed]
+            argv = ["cutheal.harness.network.proxies.embedded.main", "--listen", api_address, "--seed", seed]
         else:
             argv = bound(server_argv(find_server() if path == REAL else path, api_address))
         start = Forked if path == EMBEDDED else subprocess.Popen

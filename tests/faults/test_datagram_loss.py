@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from cutheal import Cut
-from cutheal.harness.links.verification.matrix import FaultNotApplied
-from cutheal.harness.topology import (
+from cutheal.harness.faults.topology import (
     Edge,
     groups,
 )
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from tests.doubles.world import DEAF, LinkWorld, world_fixture
 
 

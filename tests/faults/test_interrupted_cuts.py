@@ -10,8 +10,8 @@ from types import FrameType
 import pytest
 
 from cutheal import Cut
-from cutheal.harness.links.links import Links
-from cutheal.harness.topology import groups
+from cutheal.harness.faults.topology import groups
+from cutheal.harness.network.proxies.links import Links
 from tests.doubles.world import EMBEDDED, REAL, world_fixture
 
 WHOLE = "ooo"
@@ -22,7 +22,7 @@ world = world_fixture(REAL, EMBEDDED, nodes=2)
 STRIDE = int(os.environ.get("INTERRUPT_EVERY", "311"))
 """The distance between the interruption points that are tried. With 1, all 4,000 are, which takes minutes."""
 
-INTERRUPTIBLE_FILES = ("/harness/links/", "/harness/faults/ledger.py")
+INTERRUPTIBLE_FILES = ("/harness/network/proxies/", "/harness/faults/ledger.py")
 
 
 class Interruption:

@@ -10,8 +10,8 @@ from cutheal import Cut
 from cutheal.harness.faults.effects import NO_EFFECTS
 from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.faults.ledger import Ledger, effects_of
-from cutheal.harness.faults.link import Channel, Link
-from cutheal.harness.topology import (
+from cutheal.harness.faults.node_links import Channel, Link
+from cutheal.harness.faults.topology import (
     Edge,
 )
 from tests.doubles.composition import SOME_CUTS, expected_effects

@@ -8,11 +8,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cutheal import Cut
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.toxic_mapping import configured_effects, is_parked
-from cutheal.harness.links.verification import prober
-from cutheal.harness.links.verification.probe import Probe
-from cutheal.harness.topology import Edge
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.toxic_mapping import configured_effects, is_parked
+from cutheal.harness.network.proxies.verification import prober
+from cutheal.harness.network.proxies.verification.probe import Probe
 from tests.doubles.composition import SOME_CUTS, expected_effects
 from tests.doubles.world import EMBEDDED, REAL, world_fixture
 

@@ -16,7 +16,7 @@ from cutheal.harness.faults.schedule import (
     Schedule,
     kinds_of,
 )
-from cutheal.harness.topology import groups
+from cutheal.harness.faults.topology import groups
 
 NODES = ("s1", "s2", "s3", "s4", "s5")
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cutheal.harness.topology import (
+from cutheal.harness.faults.topology import (
     Grudge,
     bridge,
     groups,

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from cutheal.harness.commands.output import ExitCode, parse_arguments
+from cutheal.harness.cli.commands.output import ExitCode, parse_arguments
 
 TARGETS = ("applications", "link_api", "link_data", "documented")
 HERE = Path(__file__).parent

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
-from cutheal.harness.links.embedded.toxics import TOXIC_TYPES
+from cutheal.harness.network.proxies.embedded.toxics import TOXIC_TYPES
 from tests.contract.backend import Response, Server
 
 names = st.sampled_from(["p", "q", "p-s1-s2"])

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from tests.contract.backend import Server
 
 ARRIVAL_TIMEOUT_S = 30.0

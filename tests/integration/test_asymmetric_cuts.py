@@ -6,8 +6,8 @@ import pytest
 
 from cutheal.harness import Cut
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.agent import Agent
-from cutheal.harness.commands.demo_scenario import AGENTS, SERVICES
+from cutheal.harness.nodecore_program.agent import Agent
+from cutheal.harness.nodecore_program.demo_scenario import AGENTS, SERVICES
 from tests.integration.profiles import CORRECTED, both_profiles
 from tests.integration.registrations import key
 

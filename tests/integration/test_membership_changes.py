@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.processes.process import ProcessState
+from cutheal.harness.machine.processes.process import ProcessState
 from tests.integration.registrations import (
     CONTROL,
     HEAL_WITHIN_S,

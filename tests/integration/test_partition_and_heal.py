@@ -3,8 +3,7 @@
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.ownership import owner_of
-from cutheal.harness.commands.demo_scenario import (
+from cutheal.harness.nodecore_program.demo_scenario import (
     AGENTS,
     CUT,
     CUT_WITHIN_S,
@@ -16,6 +15,7 @@ from cutheal.harness.commands.demo_scenario import (
     Tables,
     await_phase,
 )
+from cutheal.harness.nodecore_program.ownership import owner_of
 from tests.integration.profiles import CORRECTED
 from tests.messages import in_order
 

@@ -7,10 +7,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from cutheal.harness.client import Instance, grouped_name
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.nodecore_program.client import Instance, grouped_name
 
 pytestmark = pytest.mark.cluster(nodes=3, cp=True)
 

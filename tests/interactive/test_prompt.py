@@ -23,7 +23,7 @@ from cutheal.harness.faults.cluster_commands import (
 from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS, ConsoleCommand, MalformedCommand
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.prompt_syntax import command_help, parse_line
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.interactive.conftest import TIMEOUT_REAL_S, UP_COMMAND
 
 SIDES = (("web",), ("db", "worker"))

@@ -19,9 +19,9 @@ from pathlib import Path
 from random import Random
 from threading import Lock
 
-from cutheal.harness.processes.waiting import wait_for
-from cutheal.harness.server_link.proxy.commands import CountPendingConnects
-from cutheal.harness.server_link.registry import ServerLinks
+from cutheal.harness.link.proxy.commands import CountPendingConnects
+from cutheal.harness.link.registry import ServerLinks
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.link.ends import DEADLINE_S, abort, accept_and_close
 
 STEPS = 30

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from cutheal.harness.server_link.address import connect
+from cutheal.harness.link.address import connect
 
 DEADLINE_S = 60.0
 """For what must happen."""

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from cutheal import CuthealError, NoServer
-from cutheal.harness.server_link.address import parse_server
+from cutheal.harness.link.address import parse_server
 from tests.link.ends import assert_silent, exchange, receive
 
 

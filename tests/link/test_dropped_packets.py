@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from cutheal.harness.server_link.registry import ServerLinks
+from cutheal.harness.link.registry import ServerLinks
 from tests.link.ends import (
     SILENCE_S,
     abort,

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cutheal.harness.forwarding.preview import preview
-from cutheal.harness.server_link.proxy.commands import Message
-from cutheal.harness.server_link.proxy.transcript import Transcript
+from cutheal.harness.link.proxy.commands import Message
+from cutheal.harness.link.proxy.transcript import Transcript
+from cutheal.harness.network.forwarding.preview import preview
 
 
 def message(head, time_ns=0):

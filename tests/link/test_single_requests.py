@@ -13,7 +13,7 @@ import requests
 import trustme
 
 from cutheal import FaultNotApplied
-from cutheal.harness.server_link.registry import ServerLinks
+from cutheal.harness.link.registry import ServerLinks
 from tests.link.ends import DEADLINE_S, assert_reset, assert_silent, exchange, passes, receive
 
 MIB = 1024 * 1024

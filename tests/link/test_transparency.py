@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from cutheal import LinkServerDied, TargetNotAnswering
-from cutheal.harness.processes.waiting import wait_for
-from cutheal.harness.server_link.registry import ServerLinks
+from cutheal.harness.link.registry import ServerLinks
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.link.ends import DEADLINE_S, abort, assert_reset, assert_silent, exchange, passes, receive
 
 MIB = 1024 * 1024

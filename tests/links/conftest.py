@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.links.links import Links
+from cutheal.harness.network.proxies.links import Links
 from tests.doubles.world import LinkWorld
 
 

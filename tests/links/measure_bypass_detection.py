@@ -9,8 +9,8 @@ import os
 from socket import create_connection
 from threading import Event
 
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.forwarding.control_channel import CommandClient
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.machine.control_channel import CommandClient
 from tests.doubles.bound import controlled
 from tests.doubles.echo_process import echo_process
 
@@ -27,7 +27,10 @@ def main() -> None:
     parser.add_argument("--connections", type=int, default=50, help="number per duration (default: 50)")
     count = parser.parse_args().connections
     with (
-        controlled(CommandClient, "cutheal.harness.links.advertised.address_proxy_main") as (control, _),
+        controlled(CommandClient, "cutheal.harness.network.proxies.advertised.address_proxy_main") as (
+            control,
+            _,
+        ),
         echo_process() as target,
     ):
         measure(control, target.listen(), {"source": [os.getpid()], "target": [target.pid]}, count)

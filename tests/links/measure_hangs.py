@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.links.toxiproxy_api import LinkServerDied
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from tests.doubles.peer import Caller
 from tests.doubles.world import LinkWorld
 

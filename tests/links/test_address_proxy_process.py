@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.forwarding.control_channel import RESPONSE_TIMEOUT_S
-from cutheal.harness.links.advertised.address_proxy_process import AddressProxyProcess
-from cutheal.harness.links.toxiproxy_api import LinkServerDied
-from cutheal.harness.processes import Launcher
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.machine.control_channel import RESPONSE_TIMEOUT_S
+from cutheal.harness.machine.processes import Launcher
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.network.proxies.advertised.address_proxy_process import AddressProxyProcess
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 
 EXIT_TIMEOUT_S = 60.0
 

@@ -13,11 +13,11 @@ from socketserver import BaseRequestHandler, TCPServer, UDPServer
 
 import pytest
 
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.forwarding.control_channel import CommandClient
-from cutheal.harness.forwarding.message_log import CapturedMessage
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.topology import Edge
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.machine.control_channel import CommandClient
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from tests.doubles.bound import controlled
 from tests.doubles.echo_process import EchoProcess, echo_process
 from tests.doubles.peer import serving
@@ -82,7 +82,9 @@ RunningProxy = tuple[CommandClient, subprocess.Popen[bytes]]
 
 @pytest.fixture
 def proxy_process() -> Iterator[RunningProxy]:
-    with controlled(CommandClient, "cutheal.harness.links.advertised.address_proxy_main") as started:
+    with controlled(
+        CommandClient, "cutheal.harness.network.proxies.advertised.address_proxy_main"
+    ) as started:
         yield started
 
 

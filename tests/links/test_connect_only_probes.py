@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness import Cut
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.verification.matrix import Evidence, FaultNotApplied
-from cutheal.harness.links.verification.targets import TargetNotAnswering
-from cutheal.harness.topology import groups, one_way
+from cutheal.harness.faults.topology import groups, one_way
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.verification.matrix import Evidence, FaultNotApplied
+from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
 from tests.doubles.world import DEAF, LinkWorld, world_fixture
 from tests.messages import in_order
 

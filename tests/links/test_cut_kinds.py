@@ -5,12 +5,12 @@ from collections.abc import Iterator
 import pytest
 
 from cutheal.harness import Cut
-from cutheal.harness.cluster.leader import cluster_secret
-from cutheal.harness.faults.link import Channel
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.toxic_mapping import is_parked
-from cutheal.harness.links.verification.matrix import Evidence
-from cutheal.harness.topology import groups, one_way
+from cutheal.harness.cluster.leaders.leader import cluster_secret
+from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.faults.topology import groups, one_way
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.toxic_mapping import is_parked
+from cutheal.harness.network.proxies.verification.matrix import Evidence
 from tests.doubles.peer import SILENCE_REAL_S, Caller
 from tests.doubles.world import EMBEDDED, REAL, LinkWorld, world_fixture
 

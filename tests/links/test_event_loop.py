@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from cutheal.harness.forwarding.event_loop import READ, EventLoop, Listener
+from cutheal.harness.machine.event_loop import READ, EventLoop, Listener
 
 
 def test_a_timer_in_a_hundred_years_does_not_crash_the_loop() -> None:

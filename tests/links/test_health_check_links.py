@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.faults.link import Channel
+from cutheal.harness.faults.node_links import Channel
 
 WITHIN_S = 400.0
 """Scaled seconds (20 wall-clock seconds). Checks run every 5, and three in a row change the health."""

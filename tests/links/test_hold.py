@@ -4,12 +4,12 @@ import pytest
 
 from cutheal.harness import Cut
 from cutheal.harness.faults.fault import ActiveFault
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.toxic_mapping import parked_toxic_names
-from cutheal.harness.links.verification.matrix import FaultNotApplied
-from cutheal.harness.processes.process import ProcessState
-from cutheal.harness.processes.waiting import wait_for
-from cutheal.harness.topology import groups, one_way
+from cutheal.harness.faults.topology import groups, one_way
+from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.toxic_mapping import parked_toxic_names
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from tests.doubles.peer import SILENCE_REAL_S, Caller
 from tests.doubles.world import EMBEDDED, REAL, LinkWorld, world_fixture
 

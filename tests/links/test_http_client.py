@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from cutheal.harness.http_client import ApiError, HttpClient, Unreachable
-from cutheal.harness.http_pool import ConnectionPool, HttpReply, NotConnected
+from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
+from cutheal.harness.http.pool import ConnectionPool, HttpReply, NotConnected
 from tests.doubles.peer import answering, peer, read_request, whole
 
 TIMEOUT_S = 60.0
@@ -166,7 +166,7 @@ def test_an_api_error_has_the_status_message_and_outcome() -> None:
 def test_the_harness_and_agents_do_not_import_requests() -> None:
     """A session starts faster if only the tests that need `requests` import it."""
     program = (
-        "import sys; import cutheal.harness.cluster.session, cutheal.harness.cluster.agent_process;"
+        "import sys; import cutheal.harness.cluster.session, cutheal.harness.nodecore_program.agent_process;"
         "print(*sys.modules)"
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import Cluster
-from cutheal.harness.links.verification import probe_rounds
+from cutheal.harness.network.proxies.verification import probe_rounds
 
 LONGER_THAN_RAFT_IDLE_TIMEOUT_S = 3.0
 

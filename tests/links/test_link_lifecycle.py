@@ -8,13 +8,13 @@ import pytest
 
 from cutheal import TargetNotAnswering
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.link import Channel, Link
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.proxies import Proxies
-from cutheal.harness.links.toxiproxy_api import ApiCall, LinkServerDied
-from cutheal.harness.links.verification import targets
-from cutheal.harness.links.verification.matrix import Evidence
-from cutheal.harness.topology import groups, one_way
+from cutheal.harness.faults.node_links import Channel, Link
+from cutheal.harness.faults.topology import groups, one_way
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.proxies import Proxies
+from cutheal.harness.network.proxies.toxiproxy_api import ApiCall, LinkServerDied
+from cutheal.harness.network.proxies.verification import targets
+from cutheal.harness.network.proxies.verification.matrix import Evidence
 from tests.doubles.peer import Caller
 from tests.doubles.world import LinkWorld, codes, world_fixture
 from tests.links import measure_hangs

@@ -3,9 +3,9 @@
 import socket
 from time import monotonic
 
-from cutheal.harness.links.verification.matrix import StepOutcome
-from cutheal.harness.links.verification.probe_protocols import HttpProbe
-from cutheal.harness.links.verification.probe_rounds import ProbeExchange, run_round
+from cutheal.harness.network.proxies.verification.matrix import StepOutcome
+from cutheal.harness.network.proxies.verification.probe_protocols import HttpProbe
+from cutheal.harness.network.proxies.verification.probe_rounds import ProbeExchange, run_round
 
 TIMEOUT_S = 60.0
 

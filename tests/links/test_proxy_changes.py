@@ -18,17 +18,17 @@ from cutheal.harness.faults.effects import (
     combine_effects,
 )
 from cutheal.harness.faults.ledger import effects_of
-from cutheal.harness.faults.link import Channel, Link
-from cutheal.harness.links.proxies import Proxies
-from cutheal.harness.links.proxy_changes import Strategy, choose_strategy, merge_stages, plan_calls
-from cutheal.harness.links.toxic_mapping import (
+from cutheal.harness.faults.node_links import Channel, Link
+from cutheal.harness.network.proxies.proxies import Proxies
+from cutheal.harness.network.proxies.proxy_changes import Strategy, choose_strategy, merge_stages, plan_calls
+from cutheal.harness.network.proxies.toxic_mapping import (
     configured_effects,
     effect_of,
     is_parked,
     parked_toxic_names,
     toxic_of,
 )
-from cutheal.harness.links.toxiproxy_api import ApiCall, Proxy, Toxic, ToxiproxyApi
+from cutheal.harness.network.proxies.toxiproxy_api import ApiCall, Proxy, Toxic, ToxiproxyApi
 from tests.doubles.composition import SOME_CUTS
 
 LISTEN, UPSTREAM = "127.0.0.1:1", "127.0.0.1:2"

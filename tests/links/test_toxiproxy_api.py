@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.http_wire import is_idle
-from cutheal.harness.links import toxiproxy_api as api_module
-from cutheal.harness.links.backends import find_server, server_argv, wait_ready
-from cutheal.harness.links.toxiproxy_api import (
+from cutheal.harness.http.wire import is_idle
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.network.proxies import toxiproxy_api as api_module
+from cutheal.harness.network.proxies.backends import find_server, server_argv, wait_ready
+from cutheal.harness.network.proxies.toxiproxy_api import (
     ApiCall,
     LinkServerDied,
     LinkServerRefused,
@@ -22,7 +23,6 @@ from cutheal.harness.links.toxiproxy_api import (
     ToxiproxyApi,
     remove_toxic,
 )
-from cutheal.harness.processes.ports import Reservations
 from tests.doubles.descriptors import HIGH_DESCRIPTOR, high_descriptors
 from tests.doubles.peer import answering, peer
 from tests.doubles.world import LinkServerProcess

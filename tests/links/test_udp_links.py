@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from cutheal.harness.cluster.agent_subscriber import Subscriber
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.links import udp_links
-from cutheal.harness.links.toxiproxy_api import LinkServerDied
-from cutheal.harness.links.udp_links import RelayControl, UdpLinks
-from cutheal.harness.links.verification.targets import TargetNotAnswering
-from cutheal.harness.topology import Edge
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.network.proxies import udp_links
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
+from cutheal.harness.network.proxies.udp_links import RelayControl, UdpLinks
+from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
+from cutheal.harness.nodecore_program.agent_subscriber import Subscriber
 from tests.doubles.bound import controlled
 from tests.doubles.peer import serving
 
@@ -70,7 +70,7 @@ class World:
 @pytest.fixture
 def world() -> Iterator[World]:
     with (
-        controlled(RelayControl, "cutheal.harness.links.udp_relay") as relay,
+        controlled(RelayControl, "cutheal.harness.network.proxies.udp_relay") as relay,
         serving(Receiver()) as c1,
         serving(Receiver()) as c2,
     ):

@@ -10,11 +10,15 @@ import pytest
 from cutheal import ForeignProgram, Function, NodePlan
 from cutheal.fixtures.clusters import ClusterFactory
 from cutheal.harness import Cut
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.verification.matrix import Evidence, FaultNotApplied
-from cutheal.harness.links.verification.probe_protocols import RecordedProbe
-from cutheal.harness.links.verification.probe_recorder import ProbeFailed, _RecordingProxy, record_probe
-from cutheal.harness.topology import groups, one_way
+from cutheal.harness.faults.topology import groups, one_way
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.verification.matrix import Evidence, FaultNotApplied
+from cutheal.harness.network.proxies.verification.probe_protocols import RecordedProbe
+from cutheal.harness.network.proxies.verification.probe_recorder import (
+    ProbeFailed,
+    _RecordingProxy,
+    record_probe,
+)
 from tests.doubles.peer import serving
 from tests.doubles.world import DEAF, LinkWorld, world_fixture
 

@@ -9,16 +9,16 @@ import pytest
 
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effect, EffectKind, Stream
-from cutheal.harness.faults.link import Channel, Link, Target
-from cutheal.harness.links.links import Links
-from cutheal.harness.links.verification.comparison import VerificationResult
-from cutheal.harness.links.verification.expectations import blocks_replies, expected_reading
-from cutheal.harness.links.verification.matrix import LEGEND, Evidence, FaultNotApplied, StepOutcome
-from cutheal.harness.links.verification.prober import LinkCheck, Prober
-from cutheal.harness.links.verification.targets import Targets
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.waiting import wait_for
-from cutheal.harness.topology import groups, halves, one_way
+from cutheal.harness.faults.node_links import Channel, Link, Target
+from cutheal.harness.faults.topology import groups, halves, one_way
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.verification.comparison import VerificationResult
+from cutheal.harness.network.proxies.verification.expectations import blocks_replies, expected_reading
+from cutheal.harness.network.proxies.verification.matrix import LEGEND, Evidence, FaultNotApplied, StepOutcome
+from cutheal.harness.network.proxies.verification.prober import LinkCheck, Prober
+from cutheal.harness.network.proxies.verification.targets import Targets
 from tests.doubles.standin import StandIn
 from tests.doubles.world import DEAF, LinkWorld, codes, world_fixture
 from tests.messages import in_order

@@ -13,14 +13,14 @@ from typing import Any
 import pytest
 import requests
 
-from cutheal.harness.http_client import ApiError, HttpClient, Unreachable
+from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.load.client_pool import ClientPool
 from cutheal.harness.load.error_kinds import error_kind
 from cutheal.harness.load.latencies import Latencies
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_plan import LoadPlan, scheduled_times_s
 from cutheal.harness.load.samples import CompletedCall, SampleWriter, read_samples
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.load.fake_program import FakeProgram, Refused, node_plans
 
 DEADLINE_S = 30.0

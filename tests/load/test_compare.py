@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.load import load_charts
 from cutheal.harness.load.conditions import machine_conditions
 from cutheal.harness.load.latencies import Latencies

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from cutheal import Cluster
-from cutheal.harness.clocks.dilation import dilation_problem
-from cutheal.harness.disks.mount import DEVICE, can_attach_for
+from cutheal.harness.machine.clocks.dilation import dilation_problem
+from cutheal.harness.machine.disks.mount import DEVICE, can_attach_for
 from tests.containers import images
 from tests.containers.conftest import can_pause, compose_tool, engine
 from tests.mixed import system

@@ -19,17 +19,17 @@ import pytest
 
 from cutheal import Cluster, ConditionNotMet, Node, NodeDied, Schedule, Unsupported
 from cutheal.harness.cluster.controls import ClusterControls
-from cutheal.harness.cluster.nemesis import BLOCKS
-from cutheal.harness.cluster.node_base import NodeBase
-from cutheal.harness.cluster.triggers import Trigger
-from cutheal.harness.cluster.waits import Waits
-from cutheal.harness.disks.disk_control import DiskControl
+from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
+from cutheal.harness.cluster.nodes.node_base import NodeBase
+from cutheal.harness.cluster.triggers.triggers import Trigger
+from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults import scheduled
 from cutheal.harness.faults.cut import CutKind, kinds_between_nodes
 from cutheal.harness.faults.fault import DiskFaultKind
 from cutheal.harness.faults.generator import FAULTS, MIXES
 from cutheal.harness.faults.roles import ROLES
-from cutheal.harness.topology import groups
+from cutheal.harness.faults.topology import groups
+from cutheal.harness.machine.disks.disk_control import DiskControl
 from tests.mixed.conftest import Mode
 from tests.mixed.observations import (
     SILENCE_S,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.report.document import build_document
 from tests.interactive.conftest import running_cluster
 from tests.mixed import system

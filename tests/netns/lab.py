@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.netns.packets import ICMP_ECHO_REQUEST
-from cutheal.harness.netns.rules import Rule
-from cutheal.harness.netns.switch_control import SwitchControl, attach_device
+from cutheal.harness.network.namespaces.packets import ICMP_ECHO_REQUEST
+from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.switch_control import SwitchControl, attach_device
 from tests.doubles.bound import controlled
 from tests.netns.lab_host import TIMEOUT_REAL_S, LabHost, start_host
 
@@ -58,7 +58,7 @@ def start_lab(speed: float = 1) -> Iterator[Lab]:
     """Run a switch, and stop it together with its hosts when the block ends."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        module = "cutheal.harness.netns.switch_server"
+        module = "cutheal.harness.network.namespaces.switch_server"
         control, _ = stack.enter_context(controlled(SwitchControl, module, directory, SEED, speed, "test"))
         yield Lab(stack, control, directory)
 

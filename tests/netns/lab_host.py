@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from cutheal.harness.netns.tun_device import make_network
-from cutheal.harness.processes import namespaces
+from cutheal.harness.machine.processes import namespaces
+from cutheal.harness.network.namespaces.tun_device import make_network
 from tests.doubles.forked import Forked, become_user
 
 ROOT = Path(__file__).parents[2]

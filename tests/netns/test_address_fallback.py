@@ -3,8 +3,14 @@
 import struct
 from unittest.mock import Mock
 
-from cutheal.harness.netns.address_fallback import AddressFallback
-from cutheal.harness.netns.packets import ADDRESSES_END, EMPTY_VNET_HEADER, TARGET_ADDRESS, TCP, Flag
+from cutheal.harness.network.namespaces.address_fallback import AddressFallback
+from cutheal.harness.network.namespaces.packets import (
+    ADDRESSES_END,
+    EMPTY_VNET_HEADER,
+    TARGET_ADDRESS,
+    TCP,
+    Flag,
+)
 
 # Each host has the address that its name resolves to, and a private one.
 CLIENT = bytes([127, 9, 9, 2]), bytes([10, 99, 0, 2])

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.netns.rules import Rule
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.namespaces.rules import Rule
 from tests.netns.lab import Lab, can_round_trip, ping, ping_socket, tcp_pair, udp_pair
 from tests.netns.lab_host import TIMEOUT_REAL_S, LabHost
 

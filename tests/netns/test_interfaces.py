@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from cutheal import Command, Container, ExternalProgram, LogLine
-from cutheal.harness.netns.consul import is_consul_without_address
+from cutheal.harness.network.namespaces.consul import is_consul_without_address
 from tests.netns.lab import Lab
 from tests.netns.lab_host import LabHost
 

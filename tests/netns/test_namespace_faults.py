@@ -10,7 +10,7 @@ from contextlib import closing, nullcontext
 import pytest
 
 from cutheal import Command, ExternalProgram, FaultNotApplied, LogLine, Schedule
-from cutheal.harness.cluster.search_reuse import ReuseMode, SearchReuse
+from cutheal.harness.cluster.reuse.search_reuse import ReuseMode, SearchReuse
 
 PORT, ADMIN_PORT = 7000, 7001
 ECHO_SERVER = """

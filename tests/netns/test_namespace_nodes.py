@@ -138,9 +138,9 @@ def test_pids_differ_between_processes_hosts_and_clusters(shared, cluster_factor
 WITH_SYSTEMD_RESOLVED = """
 import shutil, sys
 from pathlib import Path
-from cutheal.harness.netns.hosts import Hosts
-from cutheal.harness.processes import Launch, Launcher, namespaces
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.network.namespaces.hosts import Hosts
+from cutheal.harness.machine.processes import Launch, Launcher, namespaces
+from cutheal.harness.machine.processes.ports import Reservations
 
 etc, run, work = (Path(sys.argv[1], name) for name in ("etc", "run", "work"))
 for directory in (etc, run, work):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.processes import namespace_diagnosis
+from cutheal.harness.machine.processes import namespace_diagnosis
 from tests.netns.lab import (
     NOBODY,
 )
@@ -17,7 +17,7 @@ from tests.netns.lab import (
 def test_a_permission_error_names_the_step_that_failed() -> None:
     program = f"""
 import os
-from cutheal.harness.netns.tun_device import make_network
+from cutheal.harness.network.namespaces.tun_device import make_network
 if os.getuid() == 0:
     os.setresuid({NOBODY}, {NOBODY}, {NOBODY})
 try:
@@ -62,8 +62,8 @@ def test_an_unprivileged_port_forwarder_finds_the_servers_of_the_test() -> None:
 import ctypes
 import os
 import socket
-from cutheal.harness.netns.server_scanner import MockServerScanner
-from cutheal.harness.processes import namespaces
+from cutheal.harness.network.namespaces.server_scanner import MockServerScanner
+from cutheal.harness.machine.processes import namespaces
 if os.getuid() == 0:
     os.setresuid({NOBODY}, {NOBODY}, {NOBODY})
     ctypes.CDLL(None).prctl(4, 1)  # PR_SET_DUMPABLE, which changing the uid has cleared

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.netns.rules import Rule
+from cutheal.harness.network.namespaces.rules import Rule
 from tests.netns.lab import Lab, can_round_trip, is_silent, tcp_pair, udp_pair
 from tests.netns.lab_host import LabHost
 

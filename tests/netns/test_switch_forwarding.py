@@ -10,8 +10,8 @@ from threading import Thread
 import pytest
 
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.netns.rules import Rule
-from cutheal.harness.netns.switch_control import attach_device
+from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.switch_control import attach_device
 from tests.netns.lab import (
     NOBODY,
     Lab,

@@ -11,9 +11,9 @@ import pytest
 
 import cutheal
 from cutheal.harness.faults.fault import ActiveFault
-from cutheal.harness.links.links import Links
 from cutheal.harness.load import RunningLoad
-from cutheal.harness.processes.node_log import NodeLog
+from cutheal.harness.machine.processes.node_log import NodeLog
+from cutheal.harness.network.proxies.links import Links
 from cutheal.nodecore import __version__
 from tests.pages import ROOT
 from tests.released import LAST_RELEASE

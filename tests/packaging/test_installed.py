@@ -11,7 +11,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from cutheal.harness.deterministic.kernel import patch_series
+from cutheal.harness.machine.deterministic.kernel import patch_series
 from tests.pages import ROOT
 from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
@@ -205,7 +205,7 @@ def assert_licenses_are_declared(files: dict[str, bytes]) -> None:
     titles = [files[f"{licenses}/{name}"].split()[0] for name in metadata.get_all("License-File")]
     assert sorted(titles) == [b"Apache", b"GNU"]
     for name in ("config", *(f"patches/{patch.name}" for patch in patch_series())):
-        first_line = files[f"cutheal/harness/deterministic/kernel/{name}"].splitlines()[0]
+        first_line = files[f"cutheal/harness/machine/deterministic/kernel/{name}"].splitlines()[0]
         assert first_line.endswith(b"SPDX-License-Identifier: GPL-2.0-only")
 
 

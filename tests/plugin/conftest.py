@@ -9,7 +9,7 @@ from textwrap import dedent
 
 import pytest
 
-from cutheal.harness.links.backends import find_server
+from cutheal.harness.network.proxies.backends import find_server
 from tests.plugin.warm_pytest import DEV_NULL, DISABLED_PLUGINS, Run, WarmPytest
 
 FAKE_SESSION = Path(__file__).with_name("fake_session.py")

@@ -26,11 +26,11 @@ from execnet import gateway_io
 from execnet.gateway_base import Popen2IO
 
 PRELOAD = (
-    "cutheal.harness.client",
+    "cutheal.harness.nodecore_program.client",
     "cutheal.harness.cluster.session",
-    "cutheal.harness.processes.launcher",
+    "cutheal.harness.machine.processes.launcher",
     "cutheal.harness.programs.python_node",
-    "cutheal.harness.cluster.nemesis",
+    "cutheal.harness.cluster.nemesis.nemesis",
     "cutheal.harness.load.load",
     "cutheal.harness.report.page",
     "cutheal.nodecore.__main__",
@@ -133,7 +133,7 @@ def fork_spare_launcher() -> None:
     if NO_LAUNCHER_VARIABLE in os.environ:
         return
 
-    from cutheal.harness.processes import launcher_client  # noqa: PLC0415 - pytest must import it first
+    from cutheal.harness.machine.processes import launcher_client  # noqa: PLC0415 - pytest must import it first
 
     spare, owner = [SpareLauncher()], os.getpid()
     start = launcher_client._execute
@@ -225,7 +225,7 @@ def run_launcher(parent: socket.socket) -> None:
     os.environ.clear()
     os.environ.update(environment)
     del sys.path[0]  # an interpreter would be started with -P
-    launcher = import_module("cutheal.harness.processes.launcher")
+    launcher = import_module("cutheal.harness.machine.processes.launcher")
     os._exit(launcher.main([str(channel[0]), str(os.getppid())]))
 
 

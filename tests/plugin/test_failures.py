@@ -48,7 +48,7 @@ def test_rerun_command_selects_the_test_with_the_same_options(fake_run: InnerRun
         def test_fails(cluster, text): assert text == "c"
         """
     fake_run.pytester.makepyfile(
-        shop="from cutheal.harness.programs.nodecore import Nodecore\nSHOP = Nodecore()"
+        shop="from cutheal.harness.nodecore_program.program import Nodecore\nSHOP = Nodecore()"
     )
     with (fake_run.pytester.path / "conftest.py").open("a") as conftest:  # It installs the fake session.
         conftest.write("\ndef pytest_addoption(parser): parser.addoption('--db')\n")

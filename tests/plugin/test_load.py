@@ -67,8 +67,8 @@ from types import SimpleNamespace as Namespace
 from cutheal.clock import REAL_PACE
 from cutheal.harness.load.sample_merge import read_result
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.nodecore import Nodecore
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.nodecore_program.program import Nodecore
+from cutheal.harness.machine.processes.waiting import wait_for
 
 def ask(client):
     assert client.node == "s1"

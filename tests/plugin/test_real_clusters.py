@@ -5,8 +5,8 @@ import signal
 
 import pytest
 
-from cutheal.harness.processes.linux import is_running
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.linux import is_running
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.plugin.conftest import InnerRun
 
 PLENTY_REAL_S = 60.0
@@ -103,7 +103,7 @@ def test_killed_launcher_or_node_fails_only_one_test(inner: InnerRun) -> None:
     result = inner(
         test="""
         import psutil
-        from cutheal.harness.processes.waiting import wait_for
+        from cutheal.harness.machine.processes.waiting import wait_for
         def test_before(cluster): pass
         def test_sees_it(cluster):
             for launcher in psutil.Process().children():

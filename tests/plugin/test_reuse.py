@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.processes import run_directories
-from cutheal.harness.processes.run_directories import Owner
+from cutheal.harness.machine.processes import run_directories
+from cutheal.harness.machine.processes.run_directories import Owner
 from tests.plugin.conftest import InnerRun
 
 STORY = """
@@ -92,7 +92,7 @@ def test_keep_cluster_keeps_a_failed_cluster_until_pytest_exits(fake_run: InnerR
 CLAIMS_AND_FAILS = """
 def test_fails(cluster, request):
     from cutheal.fixtures.runs import RUN
-    from cutheal.harness.processes import run_directories
+    from cutheal.harness.machine.processes import run_directories
     run_directories.claim(request.config.stash[RUN].directory, os.getpid())
     assert False
 def test_passes(cluster): pass

@@ -14,8 +14,8 @@ import pytest
 
 from cutheal.fixtures.interrupts import WorkerInterruptHandler, interrupt_deferred
 from cutheal.fixtures.worker_count import CGROUPS, available_bytes, workers_for
-from cutheal.harness.processes.linux import is_running
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.linux import is_running
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.plugin.conftest import InnerRun
 
 PLENTY_REAL_S = 30.0

@@ -9,7 +9,7 @@ import signal
 import sys
 from pathlib import Path
 
-from cutheal.harness.processes import Launch, Launcher, RunDirectory
+from cutheal.harness.machine.processes import Launch, Launcher, RunDirectory
 
 
 def main(directory: Path, spawned_path: Path, owner_pid: int, *options: str) -> None:

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from cutheal import fixtures
-from cutheal.harness.processes import Launcher, linux
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.processes import Launcher, linux
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 
 VICTIM, PHASE, NUMBER = os.environ["CUTHEAL_STORM"].split(":")
 NAMES = {"proxy": ("toxiproxy", "embedded")}.get(VICTIM, (VICTIM,))

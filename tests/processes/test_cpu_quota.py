@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.processes.cpu_quota import usable_cores
+from cutheal.harness.machine.processes.cpu_quota import usable_cores
 
 
 def test_a_cgroup_quota_limits_the_usable_cores(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from cutheal import Command, ExternalProgram, NodeDied
-from cutheal.harness.failure_facts import attached_facts
-from cutheal.harness.processes.crash_reports import find_crash_report
+from cutheal.failure_facts import attached_facts
+from cutheal.harness.machine.processes.crash_reports import find_crash_report
 from cutheal.harness.report.failure_reason import failure_reason
 
 

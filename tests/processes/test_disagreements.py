@@ -1,6 +1,6 @@
 """The convergence check, on constructed views of the nodes."""
 
-from cutheal.harness.cluster.convergence import DisagreementAges, disagreements
+from cutheal.harness.cluster.waiting.convergence import DisagreementAges, disagreements
 from cutheal.harness.programs.protocol import View
 
 MEMBERS = {"s1": "a:1", "s2": "a:2"}

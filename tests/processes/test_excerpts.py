@@ -1,7 +1,7 @@
 """Long texts are shortened for messages, with a count of what was left out."""
 
-from cutheal.harness.cluster.convergence import DisagreementAges
-from cutheal.harness.excerpt import LINES_MAX, TEXT_CHARS_MAX, excerpt
+from cutheal.excerpt import LINES_MAX, TEXT_CHARS_MAX, excerpt
+from cutheal.harness.cluster.waiting.convergence import DisagreementAges
 
 
 def test_a_long_text_keeps_its_beginning_and_end() -> None:

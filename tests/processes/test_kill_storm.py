@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from cutheal.fixtures.settings import SETTINGS
-from cutheal.harness.processes.stall_canary import Canary
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.processes.stall_canary import Canary
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from tests.plugin.warm_pytest import DISABLED_PLUGINS, WarmPytest
 
 HERE = Path(__file__).parent

@@ -14,7 +14,7 @@ import pytest
 
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.processes import (
+from cutheal.harness.machine.processes import (
     Launch,
     Launcher,
     LauncherDied,
@@ -23,9 +23,9 @@ from cutheal.harness.processes import (
     ProcessesSurvived,
     linux,
 )
-from cutheal.harness.processes.launcher_client import PendingRequests
-from cutheal.harness.processes.launcher_protocol import Decoder, LauncherReady, Signal, Spawn, encode
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.launcher_client import PendingRequests
+from cutheal.harness.machine.processes.launcher_protocol import Decoder, LauncherReady, Signal, Spawn, encode
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.processes.alarms import Interrupted, alarms, call_with_alarm
 
 TIMEOUT_REAL_S = 60.0

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.processes.leader_lines import claims_leadership, system_of, term_of
+from cutheal.harness.machine.processes.leader_lines import claims_leadership, system_of, term_of
 
 MONGODB = '{"t":{"$date":"2026-12-26T15:40:36.680+00:00"},"s":"I",  "c":"REPL", "msg":"%s","attr":{%s}}'
 MONGODB_OWN = MONGODB % ("Replica set state transition", '"newState":"%s","oldState":"%s"')

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from cutheal.harness.processes import ProcessDied
-from cutheal.harness.processes.launch_spec import Exit
-from cutheal.harness.processes.log_tail import last_lines
-from cutheal.harness.processes.logs import Log, Mark
-from cutheal.harness.processes.waiting import WaitTimeout
+from cutheal.harness.machine.processes import ProcessDied
+from cutheal.harness.machine.processes.launch_spec import Exit
+from cutheal.harness.machine.processes.log_tail import last_lines
+from cutheal.harness.machine.processes.logs import Log, Mark
+from cutheal.harness.machine.processes.waiting import WaitTimeout
 
 TIMEOUT_REAL_S = 60.0
 

@@ -2,7 +2,7 @@
 
 import socket
 
-from cutheal.harness.processes.open_connections import DESCRIPTORS, connected_to
+from cutheal.harness.machine.processes.open_connections import DESCRIPTORS, connected_to
 
 
 def test_open_and_half_closed_connections_are_found_by_their_peer() -> None:

@@ -12,16 +12,16 @@ from pathlib import Path
 
 import pytest
 
-import cutheal.harness.processes.ports
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.processes.ports import PortTaken, Reservations
+import cutheal.harness.machine.processes.ports
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.machine.processes.ports import PortTaken, Reservations
 from tests.messages import in_order
 
 PORTS_PER_PROCESS = 100
 
 RESERVE_PROGRAM = f"""
 import sys
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.machine.processes.ports import Reservations
 with Reservations() as ports:
     print(" ".join(ports.reserve({PORTS_PER_PROCESS})), flush=True)
     sys.stdin.read()
@@ -143,7 +143,7 @@ def test_an_address_that_is_reserved_again_is_not_reported_as_released(
         holders.append(socket.socket())
         return "127.0.0.1:4000", holders[-1]
 
-    monkeypatch.setattr(cutheal.harness.processes.ports, "_bind_ephemeral_port", bind_same_port)
+    monkeypatch.setattr(cutheal.harness.machine.processes.ports, "_bind_ephemeral_port", bind_same_port)
     with Reservations() as ports:
         ports.release(ports.reserve(1))
         ports.reserve(1)

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.processes import Launch, Launcher, LaunchRefused, ProcessDied, linux
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.processes import Launch, Launcher, LaunchRefused, ProcessDied, linux
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 
 TIMEOUT_REAL_S = 60.0
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.processes import linux, run_directories
-from cutheal.harness.processes.run_directories import Owner
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes import linux, run_directories
+from cutheal.harness.machine.processes.run_directories import Owner
+from cutheal.harness.machine.processes.waiting import wait_for
 
 TIMEOUT_REAL_S = 60.0
 
@@ -84,7 +84,7 @@ HIDEPID_PROGRAM = """
 import subprocess, sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from cutheal.harness.processes import linux, run_directories
+from cutheal.harness.machine.processes import linux, run_directories
 
 HIDDEN = "import ctypes, sys; ctypes.CDLL(None).prctl(4, 0); print(flush=True); sys.stdin.read()"
 with (
@@ -151,7 +151,7 @@ def test_the_next_session_sweeps_what_a_double_kill_left(keep: bool, tmp_path: P
 
 def test_a_temporary_directory_is_removed_when_its_process_is_killed() -> None:
     program = """
-from cutheal.harness.processes.run_directories import temporary_directory
+from cutheal.harness.machine.processes.run_directories import temporary_directory
 with temporary_directory("test") as directory:
     print(directory, flush=True)
     input()

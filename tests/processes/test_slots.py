@@ -9,13 +9,13 @@ from contextlib import ExitStack
 
 import pytest
 
-from cutheal.harness.processes.slots import Slots, capacity_for
-from cutheal.harness.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.processes.slots import Slots, capacity_for
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 
 HOLD_SLOTS_PROGRAM = """
 import sys
 from pathlib import Path
-from cutheal.harness.processes.slots import Slots
+from cutheal.harness.machine.processes.slots import Slots
 with Slots(Path(sys.argv[1]), 3).take(3, owner="gw1"):
     print("holds", flush=True)
     sys.stdin.readline()

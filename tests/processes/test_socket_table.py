@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 
 import pytest
 
-from cutheal.harness.processes.sockets import SocketTable
+from cutheal.harness.machine.processes.sockets import SocketTable
 
 DIAG_PROTOCOLS: dict[str, Collection[int]] = {
     "sock_diag": (socket.IPPROTO_TCP, socket.IPPROTO_UDP),

@@ -6,20 +6,20 @@ import subprocess
 import sys
 import time
 
-from cutheal.harness.processes.stall_canary import (
+from cutheal.harness.machine.processes.stall_canary import (
     NOISE_REAL_S,
     STRETCH_MAX_REAL_S,
     Canary,
     Stall,
     _part_after,
 )
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import wait_for
 
 STOPPED_REAL_S = 0.4
 
 CANARY_PROGRAM = """
 import sys, time
-from cutheal.harness.processes.stall_canary import Canary
+from cutheal.harness.machine.processes.stall_canary import Canary
 with Canary() as canary:
     begin = time.monotonic()
     print("watching", flush=True)

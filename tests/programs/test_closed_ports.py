@@ -3,9 +3,9 @@
 import pytest
 
 from cutheal import Command, ExternalProgram, ProgramError, TargetNotAnswering
-from cutheal.harness.faults.link import Channel, Target
-from cutheal.harness.links.verification.targets import Targets
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.faults.node_links import Channel, Target
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.network.proxies.verification.targets import Targets
 
 START = "echo {listen[quorum]} {nodes[s1][quorum]}; exec python3 -m http.server {port} --bind {host}"
 LEAD = "python3 -m http.server {listen[quorum].port} --bind {host} & " + START
@@ -40,7 +40,7 @@ def test_an_unexpectedly_closed_port_is_reported_by_name(cluster_factory):
 
 def test_a_program_without_a_port_is_advised_to_use_netns(monkeypatch):
     """A link to a program that does not listen cannot be verified."""
-    monkeypatch.setattr("cutheal.harness.links.verification.targets.START_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("cutheal.harness.network.proxies.verification.targets.START_TIMEOUT_S", 0.1)
     targets = Targets()
     with Reservations() as ports:
         (closed,) = ports.reserve(1)

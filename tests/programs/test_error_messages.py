@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from cutheal.fixtures.clusters import ClusterFactory
-from cutheal.harness.cluster.waits import ConditionNotMet, NodeDied
-from cutheal.harness.processes.waiting import WaitTimeout
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
+from cutheal.harness.machine.processes.waiting import WaitTimeout
 from cutheal.harness.programs import (
     Capability,
     Command,
@@ -182,7 +182,7 @@ def test_a_wrong_readiness_path_is_reported_with_the_response(cluster_factory):
 def test_a_slow_start_reports_its_progress(cluster_factory, monkeypatch):
     """Otherwise a slow database and a misconfigured one would look alike for minutes."""
     messages = []
-    monkeypatch.setattr("cutheal.harness.cluster.startup.FIRST_PROGRESS_REAL_S", 0.1)
+    monkeypatch.setattr("cutheal.harness.cluster.nodes.startup.FIRST_PROGRESS_REAL_S", 0.1)
     monkeypatch.setattr(ClusterFactory, "_on_progress", lambda _, message: messages.append(message))
     command = Command(["sh", "-c", "echo no such user; exec sleep 100"])
     slow = re.compile(r"s1, after [\d.]+ s: .* accept connections.*no such user")
@@ -196,14 +196,14 @@ def test_a_slow_start_reports_its_progress(cluster_factory, monkeypatch):
 def test_a_slow_restart_reports_its_progress(cluster_factory, monkeypatch):
     """A server with a declared port may well open another one first."""
     messages = []
-    monkeypatch.setattr("cutheal.harness.cluster.startup.FIRST_PROGRESS_REAL_S", 0.1)
+    monkeypatch.setattr("cutheal.harness.cluster.nodes.startup.FIRST_PROGRESS_REAL_S", 0.1)
     monkeypatch.setattr(ClusterFactory, "_on_progress", lambda _, message: messages.append(message))
     elsewhere = shlex.join([sys.executable, "-IS", "-c", LISTENS_SOMEWHERE.format(ip="0.0.0.0", port=4369)])
     server = shlex.join([sys.executable, "-m", "http.server", "8000"])
     script = f"[ ! -e begun ] || exec {elsewhere}; touch begun; exec {server}"
     program = ExternalProgram(Command(["sh", "-c", script], netns=True, port=8000))
     s1 = cluster_factory(program=program, nodes=1, time_scale=0.05).nodes[0]
-    monkeypatch.setattr("cutheal.harness.cluster.node.boot_timeout_s", lambda *_: 40)
+    monkeypatch.setattr("cutheal.harness.cluster.nodes.node.boot_timeout_s", lambda *_: 40)
     with pytest.raises(WaitTimeout, match="boot_real_s="):
         s1.restart()
     assert "s1 listens on port 4369, but not yet on 8000" in messages[-1]

@@ -14,7 +14,7 @@ import pytest
 
 from cutheal import Command, ExternalProgram, TcpOpen, Wsgi
 from cutheal.fixtures.clusters import ClusterFactory
-from cutheal.harness.http_client import ApiError, HttpClient
+from cutheal.harness.http.client import ApiError, HttpClient
 from cutheal.harness.programs.protocol import close_api
 
 PATHS = ["/notes", "/notes?of=ann", "/größe", "/all notes"]

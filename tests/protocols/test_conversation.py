@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
-from cutheal.harness.protocols.conversation import Conversation
-from cutheal.harness.protocols.exchange import Exchange
-from cutheal.harness.protocols.http1 import path_template
+from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.conversation import Conversation
+from cutheal.harness.network.protocols.exchange import Exchange
+from cutheal.harness.network.protocols.http1 import path_template
 
 
 def postgresql(kind, body=b""):

@@ -2,10 +2,10 @@
 
 import hpack
 
-from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
-from cutheal.harness.protocols.conversation import Conversation
-from cutheal.harness.protocols.exchange import Exchange
-from cutheal.harness.protocols.http2 import PREFACE
+from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.conversation import Conversation
+from cutheal.harness.network.protocols.exchange import Exchange
+from cutheal.harness.network.protocols.http2 import PREFACE
 
 DATA, HEADERS, SETTINGS, END_STREAM, END_HEADERS = 0, 1, 4, 1, 4
 CHARGE = {":method": "POST", ":path": "/bank.Bank/Charge", "content-type": "application/grpc"}

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cutheal.harness.protocols.http1 import path_template
-from cutheal.harness.protocols.sql import sql_commands
+from cutheal.harness.network.protocols.http1 import path_template
+from cutheal.harness.network.protocols.sql import sql_commands
 
 
 @pytest.mark.parametrize(

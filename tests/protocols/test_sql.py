@@ -2,8 +2,8 @@
 
 import pytest
 
-from cutheal.harness.protocols.commands import CommandEffect
-from cutheal.harness.protocols.sql import SQL_BYTES_KEPT, sql_commands
+from cutheal.harness.network.protocols.commands import CommandEffect
+from cutheal.harness.network.protocols.sql import SQL_BYTES_KEPT, sql_commands
 
 POSTGRESQL = {
     'SELECT "a"."id" FROM "public"."a" WHERE x = 1 FOR UPDATE': "SELECT public.a: read",

@@ -9,13 +9,13 @@ from typing import Any
 
 import numpy as np
 import pytest
+from harness.history import Call, History, HistoryWriter, Kind
 from harness.history_reader import read_history
 
 from cutheal import Cluster, ProcessDied, TcpOpen
 from cutheal.fixtures.clusters import ClusterFactory
 from cutheal.harness.programs.protocol import View
 from harness.checkers import MODELS, Verdict, check_linearizable
-from harness.history import Call, History, HistoryWriter, Kind
 from harness.programs import Command, ForeignProgram, Wsgi
 from tests.released import members
 from tests.released.answers import make_app

@@ -5,7 +5,7 @@ import pytest
 from cutheal._compat import prose
 from cutheal.harness.report.failure_reason import exception_message, failure_reason
 
-WAITED = "E   cutheal.harness.cluster.waits.ConditionNotMet: waited 2.016 s for"
+WAITED = "E   cutheal.harness.cluster.waiting.waits.ConditionNotMet: waited 2.016 s for"
 CHAINED = (
     "E   ConnectionRefusedError: 111\n\n"
     "During handling of the above exception, another exception occurred:\n\n"

@@ -45,7 +45,7 @@ class OtherClient:
 def test_the_uses_of_another_client_are_recorded_and_repeats_are_merged(cluster_factory, monkeypatch):
     program = store("1", connect=lambda _: OtherClient(), ready=OtherClient.ping, digest=None)
     cluster = cluster_factory(program=program, nodes=1)
-    monkeypatch.setattr("cutheal.harness.own_requests.REPEAT_WITHIN_NS", 10**12)
+    monkeypatch.setattr("cutheal.harness.http.own_requests.REPEAT_WITHIN_NS", 10**12)
     polls = count(1)
     cluster.wait_until(lambda: cluster["s1"].api.ping() and next(polls), 3, within_s=60)
     (request,) = record(cluster).requests

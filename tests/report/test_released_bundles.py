@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.checkers import Conclusion, Finding, Verdict
-from cutheal.harness.history.reader import read_history
+from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.report.document import build_document
 from tests.report.structure import structure_of, verdicts_of
 

@@ -10,9 +10,9 @@ import pytest
 from msgspec.structs import replace
 
 from cutheal import ConditionNotMet, Instance, NodeDied
+from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.recording import Recording
-from cutheal.harness.history import Call, Kind
+from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.report.document import build_document
 from cutheal.harness.report.run_record import CodeExcerpt, read_record, record_of, write_record
 from tests.report.structure import structure_of, verdicts_of

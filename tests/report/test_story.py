@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.forwarding.message_log import CapturedMessage
+from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.report.document import build_document
 from cutheal.harness.report.lanes import assign_lanes
 from cutheal.harness.report.log_times import LogTimes

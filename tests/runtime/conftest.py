@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.machine.processes.ports import Reservations
 from tests.doubles.peer import peer, read_request
 from tests.runtime.application import WsgiClient, wsgi_client
 from tests.runtime.scripted import config

@@ -10,14 +10,14 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from cutheal.harness.cli.commands.bench.measuring import wait_real_s
+from cutheal.harness.cli.commands.bench.node_usage import cpu_s, private_memory_bytes, read_counter
+from cutheal.harness.cli.commands.bench.registry_fill import INSTANCES_PER_SERVICE, fill
+from cutheal.harness.cli.commands.bench.registry_load import long_lived_instance, register, service_name
+from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.commands.bench.measuring import wait_real_s
-from cutheal.harness.commands.bench.node_usage import cpu_s, private_memory_bytes, read_counter
-from cutheal.harness.commands.bench.registry_fill import INSTANCES_PER_SERVICE, fill
-from cutheal.harness.commands.bench.registry_load import long_lived_instance, register, service_name
-from cutheal.harness.commands.command_session import add_cluster_options, command_session
 
 TIMEOUTS = ("report", "verify", "pull", "load", "sync")
 """Calls that carry megabytes. The protocol's 3 s timeout is too short for them in accelerated time."""

@@ -6,8 +6,8 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.processes.ports import Reservations
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.machine.processes.ports import Reservations
 from cutheal.nodecore.config import Limits, NodeConfig
 from cutheal.nodecore.core.model.events import NodeEffect, NodeEvent
 from cutheal.nodecore.core.model.operations import ClientOperation

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.client import Instance, NodeApi
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.http_client import ApiError
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.http.client import ApiError
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.nodecore_program.client import Instance, NodeApi
 from tests.runtime.node_process import START_REAL_S, node_process
 
 DISK_BYTES = 2_000_000

@@ -9,7 +9,7 @@ from typing import Self
 
 import pytest
 
-from cutheal.harness.faults.link import socket_address
+from cutheal.harness.faults.node_links import socket_address
 from cutheal.nodecore.config import Limits
 from cutheal.nodecore.core.model.answers import Member, MemberState, RefusedAnswer, Relayed
 from cutheal.nodecore.core.model.events import CallFailed, CallPeer, CallReturned, Lane

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cutheal import Cluster
-from cutheal.harness.cluster.applied_faults import applied_schedule
+from cutheal.harness.cluster.nemesis.applied_faults import applied_schedule
 from cutheal.harness.faults.schedule import Kill, Pause
 
 

@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 from cutheal.harness import cli
-from cutheal.harness.commands.machines import search_on
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.machines import search_on
+from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.search.replay_case import ReplayCase
 from tests.plugin.conftest import InnerRun
 
@@ -20,7 +20,7 @@ def run_python(*argv: str, directory: Path) -> "subprocess.CompletedProcess[str]
 def test_a_failure_on_one_machine_is_copied_home_although_another_cannot_start(inner: InnerRun) -> None:
     inner.prepare(
         test="""
-        from cutheal.harness.cluster.nemesis import BLOCKS
+        from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 
         @pytest.mark.cluster(nodes=1)
         def test_it(cluster):
@@ -41,9 +41,9 @@ def test_a_failure_on_one_machine_is_copied_home_although_another_cannot_start(i
 
 SHARES_AND_RECEIVES = """
 import json
-from cutheal.harness.commands import machines
-from cutheal.harness.processes.waiting import wait_for
-from cutheal.harness.search.run_protocol import RunRequest, RunOutcome, RunReport
+from cutheal.harness.cli.commands import machines
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.cluster.nemesis.run_protocol import RunRequest, RunOutcome, RunReport
 
 def search(argv, peers):
     peers.share(RunReport(request=RunRequest(), outcome=RunOutcome.PASSED, features=(int(argv[0]),)))
@@ -58,7 +58,7 @@ machines.search_here(channel, search)
 def test_a_shared_run_reaches_only_the_other_machines(tmp_path: Path) -> None:
     here = f"""
 import json
-from cutheal.harness.commands import machines
+from cutheal.harness.cli.commands import machines
 machines.REMOTE_SOURCE = {SHARES_AND_RECEIVES!r}
 first, second = machines.search_on(["popen", "popen"], lambda number: [str(number)], print)
 print(json.dumps(first.document | second.document))

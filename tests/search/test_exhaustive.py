@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.faults.schedule import Kill, Partition, SchedulePlan
 from cutheal.harness.search.exhaustive import every_partition
 from tests.plugin.conftest import InnerRun

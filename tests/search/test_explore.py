@@ -12,10 +12,10 @@ import pytest
 
 from cutheal.fixtures.replays import fail_after
 from cutheal.harness import cli
-from cutheal.harness.clocks.dilation import dilation_problem
-from cutheal.harness.commands.output import ExitCode
-from cutheal.harness.processes import linux
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.cli.commands.output import ExitCode
+from cutheal.harness.machine.clocks.dilation import dilation_problem
+from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.replay_case import ReplayCase
 from tests.plugin.conftest import InnerRun
@@ -173,9 +173,9 @@ def test_each_run_has_a_new_client_seed_which_a_replay_restores(
         test="""
         from pathlib import Path
 
-        from cutheal.harness.cluster.nemesis import BLOCKS
-        from cutheal.harness.call_generator import CallGenerator
-        from cutheal.harness.workload_plan import WorkloadPlan
+        from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
+        from cutheal.harness.workload.call_generator import CallGenerator
+        from cutheal.harness.workload.plan import WorkloadPlan
 
         @pytest.mark.cluster(nodes=1)
         def test_it(cluster):
@@ -223,7 +223,7 @@ def test_explore_adds_all_kill_and_reports_how_to_disable_it(
 ) -> None:
     inner.prepare(
         test="""
-        from cutheal.harness.cluster.nemesis import BLOCKS
+        from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 
         def test_it(cluster):
             with cluster.nemesis(for_s=4, dwell_s=1):
@@ -275,7 +275,7 @@ def test_the_first_schedule_is_accelerated_but_the_baseline_is_not(
         test="""
         from cutheal import Command, ForeignProgram, LogLine
         from cutheal.harness.cluster import reuse
-        from cutheal.harness.search.run_protocol import BUNDLES_VARIABLE
+        from cutheal.harness.cluster.nemesis.run_protocol import BUNDLES_VARIABLE
 
         reuse.SLOW_START_REAL_S = 600  # This holds however busy the machine is.
         SCRIPT = f"! printenv {BUNDLES_VARIABLE} && echo up && exec sleep 600"

@@ -8,15 +8,15 @@ import pytest
 
 from cutheal.clock import monotonic
 from cutheal.harness import cli
-from cutheal.harness.commands import explore_result
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands import explore_result
+from cutheal.harness.cli.commands.output import ExitCode
+from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
 from cutheal.harness.faults.schedule import SchedulePlan
-from cutheal.harness.processes import linux
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search import failure_search, tally, time_limits
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.pytest_runner import PytestRunner
-from cutheal.harness.search.run_protocol import RunOutcome, RunReport, RunRequest
 from tests.plugin.conftest import InnerRun
 from tests.search.test_distributed_search import run_python
 
@@ -27,7 +27,7 @@ PLAN = SchedulePlan(nodes=("s1", "s2", "s3"), for_s=60)
 HANG = """
         import os, signal, threading
         from pathlib import Path
-        from cutheal.harness.cluster.nemesis import BLOCKS
+        from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 
         def hang():
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM, signal.SIGTERM, signal.SIGINT])
@@ -74,7 +74,7 @@ def test_a_collection_that_hangs_is_stopped(
 def test_a_machine_that_never_reports_is_given_up(tmp_path: Path) -> None:
     source = """
 from cutheal.clock import monotonic
-from cutheal.harness.commands import machines
+from cutheal.harness.cli.commands import machines
 machines.REMOTE_SOURCE = "channel.receive(); channel.receive()"
 assert machines.search_on(["popen"], lambda _: [], print, monotonic()) == []
 """

@@ -3,8 +3,8 @@
 import pytest
 
 from cutheal.fixtures.inconclusive_runs import timed_out_in_stall
-from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.processes.waiting import WaitTimeout
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.machine.processes.waiting import WaitTimeout
 
 
 @pytest.mark.parametrize(

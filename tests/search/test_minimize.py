@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from cutheal.harness import cli
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
+from cutheal.harness.cluster.reuse.age import EarlierRun
 from cutheal.harness.faults.schedule import OneWay, Partition, Pause, Schedule
-from cutheal.harness.processes.waiting import wait_for
-from cutheal.harness.search.age import EarlierRun
+from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search.replay_case import ReplayCase
 from tests.plugin.conftest import InnerRun
 

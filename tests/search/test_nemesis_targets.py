@@ -8,8 +8,8 @@ import pytest
 
 from cutheal import Cluster, Command, ExternalProgram, FaultNotApplied
 from cutheal.harness import cli
-from cutheal.harness.cluster import fault_targets
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
+from cutheal.harness.cluster.nemesis import fault_targets
 from tests.plugin.conftest import InnerRun
 
 

@@ -4,11 +4,11 @@ from itertools import islice
 from pathlib import Path
 from unittest.mock import Mock
 
-from cutheal.harness.commands.machines import PeerChannel
+from cutheal.harness.cli.commands.machines import PeerChannel
+from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
 from cutheal.harness.faults.schedule import SchedulePlan
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.novelty import NoveltySearch, extract_features
-from cutheal.harness.search.run_protocol import RunOutcome, RunReport, RunRequest
 
 PLAN = SchedulePlan(nodes=("s1", "s2", "s3"), for_s=60, dwell_s=2)
 

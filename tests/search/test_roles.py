@@ -20,10 +20,11 @@ from cutheal import (
     Unsupported,
 )
 from cutheal.fixtures.clusters import ClusterFactory
-from cutheal.harness.cluster import fault_targets, leader_finder
-from cutheal.harness.cluster.nemesis import BLOCKS
-from cutheal.harness.cluster.reset import ClusterReset
-from cutheal.harness.cluster.roles import CommandRoles, RoleNotResolved
+from cutheal.harness.cluster.leaders import leader_finder
+from cutheal.harness.cluster.leaders.roles import CommandRoles, RoleNotResolved
+from cutheal.harness.cluster.nemesis import fault_targets
+from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
+from cutheal.harness.cluster.reuse.reset import ClusterReset
 from cutheal.harness.faults.cluster_commands import (
     ClusterCommand,
     KillNode,
@@ -33,7 +34,7 @@ from cutheal.harness.faults.cluster_commands import (
     Resume,
 )
 from cutheal.harness.faults.schedule import Fault, Kill, Partition, Pause
-from cutheal.harness.processes import Mark
+from cutheal.harness.machine.processes import Mark
 from tests.search.examples.elected import LOGS_ITS_ROLE, NAMES_THE_LEADER, REPORTS_ITS_ROLE
 
 QUIET = {"quiet": True}

@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, ProgramError, Schedule, Unsupported
-from cutheal.harness.cluster import node_base
+from cutheal.harness.cluster.nodes import node_base
 from cutheal.harness.faults.schedule import Upgrade
 from cutheal.harness.search.fault_script import FaultScript, Phase, WorkloadSize
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.commands.output import ExitCode
+from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.nodecore.core.model.answers import Answer, Done
 from cutheal.nodecore.core.model.events import ClientRequest, NodeEffect, NodeEvent, Reply, Tick
 from cutheal.nodecore.core.model.operations import ClientOperation, DeregisterInstance

@@ -12,17 +12,17 @@ from msgspec.structs import replace
 from cutheal import Inconclusive, Verdict, require
 from cutheal.harness import cli
 from cutheal.harness.checkers.verdict import Conclusion
-from cutheal.harness.clocks.dilation import dilation_problem
-from cutheal.harness.commands.explore_result import result_document
-from cutheal.harness.commands.output import ExitCode
-from cutheal.harness.deterministic.kernel import VARIABLE, platform_problem
+from cutheal.harness.cli.commands.explore_result import result_document
+from cutheal.harness.cli.commands.output import ExitCode
+from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.reuse.age import EarlierRun
 from cutheal.harness.faults.schedule import SchedulePlan
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.clocks.dilation import dilation_problem
+from cutheal.harness.machine.deterministic.kernel import VARIABLE, platform_problem
+from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search import deterministic_runner
-from cutheal.harness.search.age import EarlierRun
 from cutheal.harness.search.failure_search import NOT_ON_NEW_CLUSTER, FailureSearch, SearchOptions
 from cutheal.harness.search.replay_case import ReplayCase
-from cutheal.harness.search.run_protocol import RunOutcome, RunReport, RunRequest
 from cutheal.harness.search.set_aside import BUNDLES_PER_CAUSE, SetAside
 from cutheal.harness.search.violations import is_violation
 from tests.plugin.conftest import InnerRun
@@ -111,7 +111,7 @@ def test_a_restart_on_the_initial_data_is_replayed_too(inner: InnerRun, capsys: 
 REJECTS = """
     from cutheal import FaultNotApplied, Verdict, require
     from cutheal.harness.checkers.verdict import Conclusion
-    from cutheal.harness.cluster.nemesis import BLOCKS
+    from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 
     def check():
         require(Conclusion(verdict=Verdict.YES if BLOCKS.request.fault_free else Verdict.NO, judged=1))
@@ -190,7 +190,7 @@ def test_deterministic_searches_never_share_a_bundle_directory(
 
 SETS_ASIDE = """
     from cutheal import Inconclusive
-    from cutheal.harness.cluster.nemesis import BLOCKS
+    from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 
     @pytest.mark.cluster(nodes=2)
     def test_it(cluster):

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cutheal.harness.protocols.commands import WireProtocol
-from cutheal.harness.protocols.sql import sql_commands
+from cutheal.harness.network.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.sql import sql_commands
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
 from cutheal.harness.sweep.messages import Phase, Response

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from cutheal import FaultNotApplied, Schedule
-from cutheal.harness.cluster.nemesis import BLOCKS
-from cutheal.harness.cluster.scheduled_triggers import ScheduledTriggers
+from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
+from cutheal.harness.cluster.nemesis.scheduled_triggers import ScheduledTriggers
 from cutheal.harness.faults.schedule import Kill, OneWay, OnLog
 from cutheal.harness.interactive.command_json import MalformedCommand, parse_json_command
 from tests.triggers.traffic import connect, request, tell

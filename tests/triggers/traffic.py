@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import Cluster, Command, ExternalProgram, LogLine, Node
-from cutheal.harness.processes import Mark
+from cutheal.harness.machine.processes import Mark
 from tests.triggers.recorder import PORT
 
 SOURCE = Path(__file__).with_name("recorder.py").read_text()

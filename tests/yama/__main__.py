@@ -18,8 +18,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Timer
 
-from cutheal.harness.deterministic import kernel
-from cutheal.harness.processes import linux
+from cutheal.harness.machine.deterministic import kernel
+from cutheal.harness.machine.processes import linux
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from cutheal import Command, ExternalProgram, Function, LogLine, Unsupported
-from cutheal.harness.clocks.dilation import dilation_problem
-from cutheal.harness.commands.doctor import tools
-from cutheal.harness.commands.doctor.finding import FindingState
-from cutheal.harness.deterministic.kernel import VARIABLE as KERNEL_VARIABLE
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.cli.commands.doctor import tools
+from cutheal.harness.cli.commands.doctor.finding import FindingState
+from cutheal.harness.machine.clocks.dilation import dilation_problem
+from cutheal.harness.machine.deterministic.kernel import VARIABLE as KERNEL_VARIABLE
+from cutheal.harness.machine.processes.waiting import wait_for
 from tests.yama import clock_node
 
 SCOPE_FILE = Path("/proc/sys/kernel/yama/ptrace_scope")

@@ -2,7 +2,7 @@
 
 import re
 
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.checks.effects import is_session_write
 from cutheal.harness.sweep.effects.changes import Store
 from cutheal.harness.sweep.messages import BODY, Phase

@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import Location, project_callers
 from cutheal.harness.sweep.checks.effects import is_log, is_session_write, without_schema
 from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, enclosing_frame, lost_write_cause

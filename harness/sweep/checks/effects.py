@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import Location
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.checks.retries import describe_retry, find_repeated_write

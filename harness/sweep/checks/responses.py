@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from cutheal.harness.protocols.commands import CommandEffect
+from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, describe_fault
 from cutheal.harness.sweep.messages import Phase, Response
 from cutheal.harness.sweep.results import FindingKind

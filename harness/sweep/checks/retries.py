@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from cutheal.harness.excerpt import pluralize
-from cutheal.harness.protocols.commands import SQL_PROTOCOLS, WireProtocol
+from cutheal.excerpt import pluralize
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, WireProtocol
 from cutheal.harness.sweep.call_sites import Location, statement_of
 from cutheal.harness.sweep.checks.suspects import (
     FAULT_PHRASES,

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from cutheal.harness.excerpt import pluralize
+from cutheal.excerpt import pluralize
 from cutheal.harness.sweep.effects.changes import AMOUNT_SCALE, Action, Change, Effect, Store
 
 PHRASES_MAX = 3

@@ -6,7 +6,7 @@ from io import BufferedReader
 from typing import Any, NamedTuple, Self
 
 from cutheal.errors import CuthealError
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.effects.tables import Row, Table, parse_number
 from cutheal.harness.sweep.interception.records import ConnectionRecord
 

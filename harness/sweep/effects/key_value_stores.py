@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.effects.key_value_client import READ_ERRORS, Database, KeyValueClient, Value
 from cutheal.harness.sweep.effects.tables import changes_between

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 from weakref import WeakSet
 
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.effects.changes import Effect
 from cutheal.harness.sweep.effects.sql_tables import Query, TableReader

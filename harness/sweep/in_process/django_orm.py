@@ -11,7 +11,7 @@ from functools import partial
 from types import ModuleType
 from typing import Any
 
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.effects.tables import Row
 from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking

@@ -6,7 +6,7 @@ The tests compare them with what the same drivers raise behind the proxy.
 import sys
 from typing import NamedTuple
 
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 
 _POSTGRESQL_RESET = "server closed the connection unexpectedly"
 _MYSQL_RESET = (2013, "Lost connection to MySQL server during query")

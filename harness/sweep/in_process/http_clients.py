@@ -17,9 +17,9 @@ from types import ModuleType
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from cutheal.harness.protocols.commands import Reply, WireProtocol
-from cutheal.harness.protocols.exchange import new_hasher
-from cutheal.harness.protocols.http1 import http_command
+from cutheal.harness.network.protocols.commands import Reply, WireProtocol
+from cutheal.harness.network.protocols.exchange import new_hasher
+from cutheal.harness.network.protocols.http1 import http_command
 from cutheal.harness.sweep.in_process import client_responses
 from cutheal.harness.sweep.in_process.calling import Method, Perform, after_init, as_awaitable, run_blocking
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from cutheal.harness.protocols.http1 import path_template
+from cutheal.harness.network.protocols.http1 import path_template
 from cutheal.harness.sweep.messages import Response
 
 BODY_BYTES_MAX = 512 * 1024

@@ -11,7 +11,7 @@ from types import ModuleType
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.effects.tables import Row
 from cutheal.harness.sweep.in_process.calling import Method, after_init, hook, run_blocking, run_in_thread

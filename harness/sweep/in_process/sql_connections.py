@@ -6,9 +6,9 @@ from functools import lru_cache
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
-from cutheal.harness.protocols.commands import Command, CommandEffect, Reply, WireProtocol
-from cutheal.harness.protocols.exchange import new_hasher
-from cutheal.harness.protocols.sql import SQL_BYTES_KEPT, sql_commands, with_parameters
+from cutheal.harness.network.protocols.commands import Command, CommandEffect, Reply, WireProtocol
+from cutheal.harness.network.protocols.exchange import new_hasher
+from cutheal.harness.network.protocols.sql import SQL_BYTES_KEPT, sql_commands, with_parameters
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.in_process.calling import Perform
 from cutheal.harness.sweep.in_process.databases import Databases, Source

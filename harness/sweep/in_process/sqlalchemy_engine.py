@@ -13,7 +13,7 @@ from types import ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.effects.tables import Row
 from cutheal.harness.sweep.in_process.calling import (

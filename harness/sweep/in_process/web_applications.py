@@ -8,7 +8,7 @@ from itertools import chain, islice
 from types import FunctionType, ModuleType
 from typing import Any
 
-from cutheal.harness.protocols.http1 import path_template
+from cutheal.harness.network.protocols.http1 import path_template
 from cutheal.harness.sweep.in_process.calling import Method, after_init, hook, run_blocking
 from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations, WebRequest
 from cutheal.harness.sweep.messages import Phase

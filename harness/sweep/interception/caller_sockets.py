@@ -14,8 +14,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple, Protocol
 
-from cutheal.harness.forwarding.event_loop import EventLoop
-from cutheal.harness.processes.seccomp import Notification, Rule, syscall
+from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.machine.processes.seccomp import Notification, Rule, syscall
 from cutheal.harness.sweep.interception.threads import inode_of, shares_our_network, thread_status
 
 Handlers = dict[Rule, Callable[[Notification], object]]

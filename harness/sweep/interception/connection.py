@@ -13,16 +13,16 @@ from dataclasses import dataclass, field
 from random import Random
 
 from cutheal.clock import monotonic_ns
-from cutheal.harness.forwarding.event_loop import CHUNK_BYTES, READ, EventLoop
-from cutheal.harness.forwarding.preview import preview
-from cutheal.harness.protocols.commands import OPAQUE_PROTOCOLS, CommandEffect, Reply, WireProtocol
-from cutheal.harness.protocols.conversation import Conversation
-from cutheal.harness.protocols.exchange import Exchange
-from cutheal.harness.server_link.proxy.closing import LingeringClose
-from cutheal.harness.server_link.proxy.commands import Message
-from cutheal.harness.server_link.proxy.pipe import End
-from cutheal.harness.server_link.proxy.relay import Relay, Side
-from cutheal.harness.server_link.proxy.transcript import HEAD_BYTES
+from cutheal.harness.link.proxy.closing import LingeringClose
+from cutheal.harness.link.proxy.commands import Message
+from cutheal.harness.link.proxy.pipe import End
+from cutheal.harness.link.proxy.relay import Relay, Side
+from cutheal.harness.link.proxy.transcript import HEAD_BYTES
+from cutheal.harness.machine.event_loop import CHUNK_BYTES, READ, EventLoop
+from cutheal.harness.network.forwarding.preview import preview
+from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, CommandEffect, Reply, WireProtocol
+from cutheal.harness.network.protocols.conversation import Conversation
+from cutheal.harness.network.protocols.exchange import Exchange
 from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES, ErrorResponse
 from cutheal.harness.sweep.interception.journal_reader import JournalReader
 from cutheal.harness.sweep.interception.records import (

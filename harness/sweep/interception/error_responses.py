@@ -3,7 +3,7 @@
 from http import HTTPStatus
 from typing import NamedTuple
 
-from cutheal.harness.protocols.http1 import encode_response
+from cutheal.harness.network.protocols.http1 import encode_response
 
 RETRY_AFTER_S = 1
 

@@ -11,9 +11,9 @@ from itertools import count
 from threading import get_native_id
 
 from cutheal.clock import monotonic_ns
-from cutheal.harness.forwarding.event_loop import EventLoop
-from cutheal.harness.processes.seccomp import Notification, Rule
-from cutheal.harness.protocols.commands import CommandEffect
+from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.machine.processes.seccomp import Notification, Rule
+from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception import journal_format
 from cutheal.harness.sweep.interception.caller_sockets import Handlers, caller_sockets
 from cutheal.harness.sweep.interception.connection import ProxiedConnection, ProxyState

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
-from cutheal.harness.protocols.commands import Command, CommandEffect, Reply, WireProtocol
+from cutheal.harness.network.protocols.commands import Command, CommandEffect, Reply, WireProtocol
 
 
 class StackFrame(NamedTuple):

@@ -13,8 +13,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import cast
 
-from cutheal.harness.forwarding.event_loop import WRITE, EventLoop
-from cutheal.harness.processes.seccomp import Notification, syscall
+from cutheal.harness.machine.event_loop import WRITE, EventLoop
+from cutheal.harness.machine.processes.seccomp import Notification, syscall
 from cutheal.harness.sweep.interception.caller_sockets import CallerSockets
 from cutheal.harness.sweep.interception.destinations import (
     Destination,

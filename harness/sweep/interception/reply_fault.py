@@ -3,9 +3,9 @@
 from collections.abc import Callable
 
 from cutheal.harness.faults.effects import Effect, EffectKind
-from cutheal.harness.forwarding.event_loop import EventLoop
-from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
-from cutheal.harness.server_link.proxy.relay import Relay
+from cutheal.harness.link.proxy.relay import Relay
+from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
 
 _REPLY_S_MAX = 10.0

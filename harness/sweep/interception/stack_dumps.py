@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from cutheal.harness.forwarding.event_loop import EventLoop
-from cutheal.harness.processes.seccomp import Notification, syscall
+from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.machine.processes.seccomp import Notification, syscall
 from cutheal.harness.sweep.interception.journal_format import STACK_DUMP_SIGNAL
 from cutheal.harness.sweep.interception.journal_reader import create_memory_file
 

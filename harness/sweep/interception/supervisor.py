@@ -16,8 +16,8 @@ from queue import SimpleQueue
 from threading import Thread
 from typing import Any, TypeVar
 
-from cutheal.harness.forwarding.event_loop import READ, EventLoop
-from cutheal.harness.processes import linux, process_tree, seccomp
+from cutheal.harness.machine.event_loop import READ, EventLoop
+from cutheal.harness.machine.processes import linux, process_tree, seccomp
 from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
 from cutheal.harness.sweep.interception.keeper import keep_daemons_working

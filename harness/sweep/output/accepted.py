@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from cutheal.harness.excerpt import printable
+from cutheal.excerpt import printable
 from cutheal.harness.sweep.output.files import UnwritableFile, write_file
 from cutheal.harness.sweep.results import Finding
 from cutheal.text_files import UnreadableFile, read_bytes, read_text, read_toml

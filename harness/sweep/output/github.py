@@ -3,7 +3,7 @@
 from html import escape
 from pathlib import Path
 
-from cutheal.harness.excerpt import printable
+from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import CallSite, Frame

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from cutheal.harness.excerpt import pluralize
+from cutheal.excerpt import pluralize
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import (
     BlindSpot,

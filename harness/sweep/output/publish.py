@@ -8,7 +8,7 @@ from pathlib import Path
 from rich.console import Console
 
 from cutheal.dependencies import find_problem
-from cutheal.harness.excerpt import pluralize
+from cutheal.excerpt import pluralize
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.accepted import AcceptedFinding, add_accepted, read_accepted
 from cutheal.harness.sweep.output.files import UnwritableFile, check_writable, write_file

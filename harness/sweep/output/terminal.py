@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from rich.console import Console
 from rich.text import Text
 
-from cutheal.harness.excerpt import printable
+from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import RequestOutcome, RequestRecord

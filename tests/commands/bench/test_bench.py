@@ -12,9 +12,7 @@ from typing import Any
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.cluster.session import SessionOptions
-from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.commands.bench import (
+from cutheal.harness.cli.commands.bench import (
     check,
     client_api,
     databases,
@@ -25,11 +23,13 @@ from cutheal.harness.commands.bench import (
     tcp_traffic,
     whole_tests,
 )
-from cutheal.harness.commands.bench.command import BENCHES
-from cutheal.harness.commands.bench.measuring import BenchCase, BenchRun, Goal
-from cutheal.harness.commands.bench.ratio_charts import draw
-from cutheal.harness.commands.bench.results import document
-from cutheal.harness.commands.demo_scenario import DemoResult
+from cutheal.harness.cli.commands.bench.command import BENCHES
+from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal
+from cutheal.harness.cli.commands.bench.ratio_charts import draw
+from cutheal.harness.cli.commands.bench.results import document
+from cutheal.harness.cluster.session import SessionOptions
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.nodecore_program.demo_scenario import DemoResult
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
 

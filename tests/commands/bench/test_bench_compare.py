@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.commands.bench.comparison import compared
-from cutheal.harness.commands.bench.measuring import BenchCase
-from cutheal.harness.commands.bench.results import document
+from cutheal.harness.cli.commands.bench.comparison import compared
+from cutheal.harness.cli.commands.bench.measuring import BenchCase
+from cutheal.harness.cli.commands.bench.results import document
 
 CONDITIONS = {"cores": 2, "links": "toxiproxy 2.12.0"}
 

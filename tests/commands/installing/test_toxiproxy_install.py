@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.commands.installing import InstallFailed
-from cutheal.harness.commands.toxiproxy import install_from
-from cutheal.harness.links import toxiproxy_build
-from cutheal.harness.links.backends import NoLinkServer, choose, find_server
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.cli.commands.installing import InstallFailed
+from cutheal.harness.cli.commands.toxiproxy import install_from
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.proxies import toxiproxy_build
+from cutheal.harness.network.proxies.backends import NoLinkServer, choose, find_server
 from tests.commands.installing.conftest import custom, pinned, script, sha256, toxiproxy, web
 from tests.doubles.closed_home import closed_home
 from tests.doubles.world import DEAF

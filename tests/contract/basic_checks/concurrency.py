@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from cutheal.harness.links.toxiproxy_api import (
+from cutheal.harness.network.proxies.toxiproxy_api import (
     ApiCall,
     Toxic,
     ToxiproxyApi,

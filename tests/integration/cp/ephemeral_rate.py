@@ -13,15 +13,15 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from cutheal.harness.client import Instance, NodeApi
+from cutheal.harness.cli.commands.bench.registry_load import RequestTimings, register_request, send_all
+from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
+from cutheal.harness.cli.commands.output import ExitCode, parse_arguments, print_result
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.ownership import owner_of
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.commands.bench.registry_load import RequestTimings, register_request, send_all
-from cutheal.harness.commands.command_session import add_cluster_options, command_session
-from cutheal.harness.commands.output import ExitCode, parse_arguments, print_result
-from cutheal.harness.http_client import ApiError, Unreachable
+from cutheal.harness.http.client import ApiError, Unreachable
+from cutheal.harness.nodecore_program.client import Instance, NodeApi
+from cutheal.harness.nodecore_program.ownership import owner_of
 
 GOAL = 0.9
 CONNECTIONS = 4

@@ -12,15 +12,15 @@ from pathlib import Path
 
 from cutheal.harness.checkers import MODELS, Outcome, Verdict, check_acknowledged, check_linearizable
 from cutheal.harness.checkers.acknowledged import explain_lost_write
+from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.linearizable import explain_counterexample
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.cluster.recording import Recording
-from cutheal.harness.cluster.waits import ConditionNotMet
-from cutheal.harness.history import History
-from cutheal.harness.processes.stall_canary import Canary
-from cutheal.harness.processes.waiting import WaitTimeout
-from cutheal.harness.workload import Workload, WorkloadPlan, read_each
+from cutheal.harness.cluster.checks.recording import Recording
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.machine.processes.stall_canary import Canary
+from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.workload.workload import Workload, WorkloadPlan, read_each
 from tests.integration.cp.registers import Registers, keys, prepare
 
 STALL_MAX_REAL_S = 0.3

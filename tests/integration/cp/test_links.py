@@ -5,10 +5,10 @@ from contextlib import ExitStack
 import pytest
 
 from cutheal.harness.checkers import Outcome
+from cutheal.harness.checkers.history import Call
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.node import Node
-from cutheal.harness.history import Call
-from cutheal.harness.workload import Indeterminate, Refused
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.workload.workload import Indeterminate, Refused
 from tests.integration.cp.conftest import CheckScenario
 from tests.integration.cp.ephemeral_rate import measure
 from tests.integration.cp.registers import Registers

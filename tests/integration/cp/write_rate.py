@@ -22,10 +22,10 @@ from typing import NamedTuple
 import psutil
 from cryptography.fernet import Fernet
 
-from cutheal.harness.client import Instance, NodeApi
-from cutheal.harness.http_client import ApiError
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.http.client import ApiError
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.nodecore_program.client import Instance, NodeApi
 from tests.integration.cp.registers import SERVICE, create_service
 
 THIS_CHECKOUT = Path(__file__).parents[3]

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cutheal.harness.links.embedded.addresses import (
+from cutheal.harness.network.proxies.embedded.addresses import (
     BadAddress,
     LoopbackAddress,
     NotLoopback,

@@ -12,9 +12,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from cutheal.harness.faults.link import socket_address
-from cutheal.harness.links.embedded.main import main
-from cutheal.harness.links.toxiproxy_api import (
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.machine.processes.log_tail import lack_of_files
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.proxies.embedded.main import main
+from cutheal.harness.network.proxies.toxiproxy_api import (
     ApiCall,
     LinkServerRefused,
     Proxy,
@@ -23,9 +26,6 @@ from cutheal.harness.links.toxiproxy_api import (
     add_toxic,
     remove_toxic,
 )
-from cutheal.harness.processes.log_tail import lack_of_files
-from cutheal.harness.processes.ports import Reservations
-from cutheal.harness.processes.waiting import wait_for
 from tests.doubles.world import EMBEDDED, LinkServerProcess
 from tests.messages import says
 

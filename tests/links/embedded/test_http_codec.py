@@ -5,7 +5,7 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cutheal.harness.links.embedded.http_codec import (
+from cutheal.harness.network.proxies.embedded.http_codec import (
     REQUEST_MAX_BYTES,
     ApiRequest,
     ApiResponse,

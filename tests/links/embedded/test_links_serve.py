@@ -14,8 +14,8 @@ import pytest
 import requests
 
 from cutheal.harness import cli
-from cutheal.harness.links.backends import locate
-from cutheal.harness.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.proxies.backends import locate
 
 LIMIT_REAL_S = 60.0
 COMMAND = (sys.executable, "-m", "cutheal.harness.cli", "links", "serve")

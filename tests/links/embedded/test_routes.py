@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cutheal.harness.forwarding.event_loop import EventLoop
-from cutheal.harness.links.embedded.http_codec import (
+from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.network.proxies.embedded.http_codec import (
     ApiRequest,
     ApiResponse,
 )
-from cutheal.harness.links.embedded.routes import Routes
+from cutheal.harness.network.proxies.embedded.routes import Routes
 from tests.messages import says
 
 values = st.recursive(

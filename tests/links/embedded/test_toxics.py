@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cutheal.harness.links.embedded.toxics import (
+from cutheal.harness.network.proxies.embedded.toxics import (
     CLOSE,
     IDLE,
     TOXIC_TYPES,

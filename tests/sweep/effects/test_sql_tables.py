@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from cutheal.harness.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.effects.comparison import compare, describe, describe_excess
 from cutheal.harness.sweep.effects.sql_tables import SMALL_ROWS_MAX, TableReader
 from cutheal.harness.sweep.in_process.calling import run_blocking

@@ -6,8 +6,8 @@ import textwrap
 from itertools import count
 from pathlib import Path
 
-from cutheal.harness.processes.waiting import START_REAL_S
-from cutheal.harness.protocols.commands import CommandEffect
+from cutheal.harness.machine.processes.waiting import START_REAL_S
+from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import FaultChooser, Request, RequestFault
 

@@ -4,7 +4,7 @@ import ssl
 
 import pytest
 
-from cutheal.harness.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import BlockedWait, ClientReaction, RequestFault
 from tests.sweep.interception.clients import Clients, finish, once

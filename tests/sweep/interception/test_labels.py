@@ -4,7 +4,7 @@ import tracemalloc
 
 import pytest
 
-from cutheal.harness.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.effects.key_value_stores import RedisCommands
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import RequestFault

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from cutheal.harness.commands.doctor.finding import FindingState
-from cutheal.harness.commands.doctor.interception import check_sweeps
-from cutheal.harness.processes import linux
+from cutheal.harness.cli.commands.doctor.finding import FindingState
+from cutheal.harness.cli.commands.doctor.interception import check_sweeps
+from cutheal.harness.machine.processes import linux
 from cutheal.harness.sweep.interception import redirector, self_check
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
 
@@ -22,7 +22,7 @@ def test_other_system_is_refused(monkeypatch):
 
 def test_doctor_warns_below_another_seccomp_listener(clients):
     state, message = clients.run("""
-        from cutheal.harness.commands.doctor.interception import check_sweeps
+        from cutheal.harness.cli.commands.doctor.interception import check_sweeps
         finding = check_sweeps()
         print(finding.state, finding.seen, sep="\\n")
     """)

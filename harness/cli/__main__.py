@@ -1,0 +1,7 @@
+"""Runs the `cutheal` command as `python -m cutheal.harness.cli`."""
+
+import sys
+
+from cutheal.harness.cli import main
+
+sys.exit(main())

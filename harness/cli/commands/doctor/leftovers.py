@@ -1,0 +1,76 @@
+"""Checks for directories and processes that earlier runs have left behind."""
+
+import os
+import tempfile
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+import psutil
+
+from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
+from cutheal.harness.machine.processes import run_directories
+
+LAUNCHER = "cutheal.harness.machine.processes.launcher"
+
+
+def run_checks() -> list[MachineFinding]:
+    """Check the temporary directory and the process table."""
+    try:
+        parent = Path(tempfile.gettempdir())
+    except FileNotFoundError:  # The "temporary files" check reports this.
+        return []
+    owners = {
+        directory: run_directories.owner_of(directory)
+        for directory in run_directories.find_run_directories(parent)
+    }
+    dead = [directory for directory, owner in owners.items() if owner is run_directories.Owner.DEAD]
+    unknown = [directory for directory, owner in owners.items() if owner is run_directories.Owner.UNKNOWN]
+    in_use = len(owners) - len(dead) - len(unknown)
+    return [check_directories(in_use, dead, unknown), check_processes(dead)]
+
+
+def check_directories(in_use: int, dead: Sequence[Path], unknown: Sequence[Path]) -> MachineFinding:
+    """Report the run directories whose owner is dead or unknown."""
+    seen = f"{in_use} in use, {len(dead)} left by killed runs, {len(unknown)} kept or without an owner"
+    advice = []
+    if dead:
+        advice.append(f"the next run removes {_join_paths(dead)}")
+    if unknown:
+        advice.append(f"if neither you nor a container needs them: rm -r {_join_paths(unknown)}")
+    state = FindingState.WARNING if advice else FindingState.OK
+    return MachineFinding("run directories", seen, state, "; ".join(advice))
+
+
+def check_processes(dead: Sequence[Path]) -> MachineFinding:
+    """Report orphaned launchers, and processes whose command line names the directory of a dead run."""
+    name = "leftover processes"
+    leftovers = [process for process in psutil.process_iter(["name"]) if _is_leftover(process, dead)]
+    if not leftovers:
+        return MachineFinding(name, "none")
+    labels = ", ".join(f"{process.info['name'] or 'process'} (pid {process.pid})" for process in leftovers)
+    pids = " ".join(str(process.pid) for process in leftovers)
+    advice = f"run `kill -9 {pids}`, and please report this as a bug in cutheal"
+    return MachineFinding(name, f"left by earlier runs: {labels}", FindingState.PROBLEM, advice)
+
+
+def _is_leftover(process: psutil.Process, dead: Iterable[Path]) -> bool:
+    try:
+        if process.uids().real != os.getuid() or process.status() == psutil.STATUS_ZOMBIE:
+            return False
+        argv = process.cmdline()
+        if LAUNCHER in argv:
+            original_parent = argv[-1]  # A launcher's last argument is the pid of its pytest process.
+            return original_parent != str(process.ppid()) and not _is_forked(process)
+        return any(str(directory) in argument for directory in dead for argument in argv)
+    except psutil.Error:  # The process has just exited, or is hidden from this user.
+        return False
+
+
+def _is_forked(process: psutil.Process) -> bool:
+    """Return whether the process was forked by a launcher, whose command line it then inherits."""
+    parent = process.parent()
+    return parent is not None and LAUNCHER in parent.cmdline()
+
+
+def _join_paths(paths: Iterable[Path]) -> str:
+    return " ".join(map(str, paths))

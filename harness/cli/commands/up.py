@@ -1,0 +1,252 @@
+"""`cutheal up`: runs a cluster until Ctrl-C, for interactive use or for another program."""
+
+import argparse
+import json
+import os
+import signal
+import sys
+import warnings
+from contextlib import suppress
+
+from cutheal import dependencies
+from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
+from cutheal.harness.cli.commands.output import ExitCode, add_integer_option, print_diagnostic
+from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.session import Session
+from cutheal.harness.cluster.spec import (
+    NETNS_NODES_MAX,
+    NODES_MAX,
+    TIME_SCALE_DEFAULT,
+    BadSpec,
+    ClusterSpec,
+    spec_of_system,
+)
+from cutheal.harness.interactive.control_api import serve_control_api
+from cutheal.harness.interactive.recorded_session import ClusterSetup
+from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
+from cutheal.harness.nodecore_program.demo_scenario import SERVICES
+from cutheal.harness.programs import Compose, Nodecore, program_named
+from cutheal.harness.programs.protocol import Capability, Program, ProgramError, require, uses_netns
+from cutheal.harness.programs.system import System
+
+AGENTS_MAX = 1000
+"""There is a limit because each agent is a process."""
+
+
+def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+    """Register the `up` subcommand."""
+    parser = commands.add_parser(
+        "up",
+        help="start a cluster and inject faults interactively",
+        description="Start a cluster that runs until Ctrl-C. On a terminal, a prompt accepts commands such "
+        "as `partition s1 | s2 s3`, `kill leader`, `ask s1 GET /`, `heal` and `save test_found.py`; "
+        "`help` lists them. "
+        "The printed control URL serves a web UI and accepts the same commands as JSON: "
+        'POST URL/commands with {"command": "partition", "sides": [["s1"], ["s2", "s3"]]}.',
+    )
+    parser.add_argument("files", nargs="*", metavar="COMPOSE_FILE", help="run its services as the nodes")
+    parser.add_argument(
+        "--nodes",
+        type=int,
+        default=3,
+        metavar="N",
+        help=f"number of nodes, from 1 to {NODES_MAX}, or to {NETNS_NODES_MAX} in namespace mode "
+        "(default: %(default)s)",
+    )
+    add_integer_option(
+        parser, "--agents", "nodecore: number of heartbeat clients", 0, least=0, most=AGENTS_MAX
+    )
+    parser.add_argument("--cp", action="store_true", help="nodecore: also run Raft, for persistent data")
+    parser.add_argument(
+        "--program",
+        metavar="NAME",
+        help="system under test, such as shop.programs:SHOP or shop/programs.py:SHOP (default: nodecore)",
+    )
+    parser.add_argument(
+        "--disk", action="store_true", help="give each node a simulated disk, for `lose_power` and `disk`"
+    )
+    parser.add_argument("--until-eof", action="store_true", help="exit when stdin is closed")
+    parser.add_argument(
+        "--speed",
+        type=float,
+        metavar="K",
+        help="time dilation in namespace mode: the nodes' clocks run K times as fast, from 1 to 20",
+    )
+    add_cluster_options(parser)
+    parser.set_defaults(run=_run)
+
+
+def _run(arguments: argparse.Namespace) -> int:
+    """Run a cluster until SIGINT or SIGTERM, which are the normal way to stop it."""
+    spec = _compose_spec(arguments) if arguments.files else _program_spec(arguments)
+    for stop_signal in (signal.SIGINT, signal.SIGTERM):  # A shell starts background jobs with SIGINT ignored.
+        signal.signal(stop_signal, signal.default_int_handler)
+    with command_session(arguments) as session:
+        cluster = session.cluster(spec, owner="cutheal up", on_progress=print_diagnostic)
+        setup = _cluster_setup(arguments, spec, cluster)
+        for name, services in setup.agents.items():
+            cluster.agent(name, services)
+        with suppress(KeyboardInterrupt), serve_control_api(cluster, setup) as (console, control_url):
+            has_prompt = not arguments.json and _is_foreground_terminal()
+            if arguments.json:
+                print(json.dumps(_json_summary(session, cluster, control_url)), flush=True)
+            else:
+                lines = _address_lines(session, cluster)
+                lines += _usage_lines(spec, cluster, control_url, has_prompt=has_prompt)
+                print("\n".join(lines), flush=True)
+            if has_prompt:
+                dependencies.require("prompt-toolkit")
+                from cutheal.harness.interactive.prompt import run_prompt  # noqa: PLC0415 - takes 0.2 s
+
+                run_prompt(console)
+            elif arguments.until_eof:
+                wait_for_signal(sys.stdin.fileno())
+            else:
+                wait_for_signal()
+    return ExitCode.OK
+
+
+def _compose_spec(arguments: argparse.Namespace) -> ClusterSpec:
+    if arguments.program or arguments.agents or arguments.cp:
+        raise BadSpec(
+            "a Compose file defines all nodes, so it cannot be used with --program, --agents or --cp"
+        )
+    with warnings.catch_warnings(record=True) as caught_warnings:
+        warnings.simplefilter("always")
+        spec = spec_of_system(Compose(*arguments.files), speed=arguments.speed, disk=arguments.disk)
+    for warning in caught_warnings:
+        print_diagnostic(str(warning.message))
+    return spec
+
+
+def _program_spec(arguments: argparse.Namespace) -> ClusterSpec:
+    program = _load_program(arguments)
+    try:
+        if isinstance(program, System):
+            return spec_of_system(
+                program.programs, cp=arguments.cp, speed=arguments.speed, disk=arguments.disk
+            )
+        return ClusterSpec(
+            nodes=arguments.nodes,
+            program=program,
+            cp=arguments.cp,
+            speed=arguments.speed,
+            disk=arguments.disk,
+        )
+    except BadSpec as error:
+        # The message names the Python argument, but the user typed the option.
+        message = str(error).replace("cp=True", "--cp").replace("disk=True", "--disk")
+        raise BadSpec(message) from error
+
+
+def _load_program(arguments: argparse.Namespace) -> Program:
+    if arguments.program is None:
+        return Nodecore()
+    try:
+        program = program_named(arguments.program)
+    except ProgramError as error:
+        raise BadSpec(f"--program: {error}") from error
+    if arguments.agents:
+        require(program, Capability.SERVICES, f"--agents {arguments.agents}")
+    return program
+
+
+def _cluster_setup(arguments: argparse.Namespace, spec: ClusterSpec, cluster: Cluster) -> ClusterSetup:
+    """Return what a saved test needs in order to start the same cluster."""
+    command_line = ["cutheal up", *arguments.files]
+    if arguments.program:
+        command_line += ["--program", arguments.program]
+    time_scale = spec.time_scale or arguments.time_scale
+    return ClusterSetup(
+        mark_arguments=_mark_arguments(arguments, spec),
+        program=arguments.program,
+        nodes=[node.name for node in cluster.nodes],
+        agents={f"C{number}": SERVICES for number in range(1, arguments.agents + 1)},
+        netns=uses_netns(spec.program),
+        has_disks=arguments.disk,
+        time_scale=1 / spec.speed if spec.speed else time_scale,
+        command_line=" ".join(command_line),
+    )
+
+
+def _mark_arguments(arguments: argparse.Namespace, spec: ClusterSpec) -> dict[str, str]:
+    """Translate the options into the arguments of `pytest.mark.cluster`, each as Python source code."""
+    mark_arguments = {}
+    if arguments.files:
+        mark_arguments["nodes"] = f"Compose({', '.join(map(repr, arguments.files))})"
+    elif not isinstance(spec.program, System):
+        mark_arguments["nodes"] = str(arguments.nodes)
+    if arguments.cp:
+        mark_arguments["cp"] = "True"
+    if arguments.disk:
+        mark_arguments["disk"] = "True"
+    if arguments.program:
+        mark_arguments["nodes" if isinstance(spec.program, System) else "program"] = (
+            arguments.program.rpartition(":")[2]
+        )
+    if arguments.speed:
+        mark_arguments["speed"] = f"{arguments.speed:g}"
+    elif arguments.time_scale != TIME_SCALE_DEFAULT and spec.time_scale is None:
+        mark_arguments["time_scale"] = f"{arguments.time_scale:g}"
+    return mark_arguments
+
+
+def _is_foreground_terminal() -> bool:
+    """Return whether a prompt can be shown. A background job that read the terminal would get SIGTTIN."""
+    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+        return False
+    try:
+        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()
+    except OSError:  # It is not this process's controlling terminal, so job control does not apply.
+        return True
+
+
+def _json_summary(session: Session, cluster: Cluster, control_url: str) -> dict[str, object]:
+    nodes = []
+    for node in cluster.nodes:
+        entry = {
+            "name": node.name,
+            "client_url": f"http://{node.plan.client_address}",
+            "peer_url": f"http://{node.plan.peer_address}",
+            "pid": node.pid,
+        }
+        if node.plan.raft_address:
+            entry["raft"] = node.plan.raft_address
+        nodes.append(entry)
+    agents = [
+        {"name": agent.name, "instance": str(agent.instance), "pid": agent.pid} for agent in cluster.agents
+    ]
+    proxy = session.link_server
+    links = {"backend": proxy.backend, "version": proxy.version, "api": f"http://{proxy.api_address}"}
+    return {"nodes": nodes, "agents": agents, "links": links, "control": control_url}
+
+
+def _address_lines(session: Session, cluster: Cluster) -> list[str]:
+    """Return a line for each node, for each agent, and for the proxy."""
+    uses_proxy = not uses_netns(cluster.program)
+    scheme = "http://" if uses_proxy else ""  # A program in a namespace may speak any protocol.
+    lines = []
+    for node in cluster.nodes:
+        raft = f"  raft {node.plan.raft_address}" if node.plan.raft_address else ""
+        lines.append(f"{node.name}  {scheme}{node.address}{raft}  pid {node.pid}  log {node.log.path}")
+    lines += [f"{agent.name}  {agent.instance}  pid {agent.pid}" for agent in cluster.agents]
+    if uses_proxy:
+        lines.append(f"links  {cluster.links.title}  http://{session.link_server.api_address}/proxies")
+    return lines
+
+
+def _usage_lines(spec: ClusterSpec, cluster: Cluster, control_url: str, *, has_prompt: bool) -> list[str]:
+    """Return the lines that tell the user what to do next."""
+    node_url = f"http://{cluster.nodes[0].address}"
+    lines = []
+    if spec.cp:
+        register_url = f"{node_url}/nacos/v1/ns/instance?serviceName=orders&ip=127.0.0.1&port=8080"
+        lines.append(f"try: curl -X POST '{register_url}&ephemeral=false'; curl '{node_url}/cutheal/raft'")
+    elif Capability.SERVICES in spec.program.capabilities:
+        lines.append(f"try: curl '{node_url}/nacos/v1/ns/instance/list?serviceName={SERVICES[0]}'")
+    lines.append(f"control  {control_url}  (open it in a browser for the web UI)")
+    if has_prompt:
+        lines.append("Type `help` to list the commands. Press Tab to complete a word, or Ctrl-D to exit.")
+    else:
+        lines.append("Press Ctrl-C to stop the cluster.")
+    return lines

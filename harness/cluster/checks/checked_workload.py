@@ -1,0 +1,321 @@
+"""`cluster.check`: concurrent clients, a final read and a checker's verdict, in one `with` block.
+
+The block fails only on what a checker has proved. If the final read gets no response, or there is nothing to
+check, the test is inconclusive and says why.
+"""
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import count
+from typing import Any, Self
+
+from cutheal.coroutines import ThreadedAsyncContext
+from cutheal.excerpt import pluralize
+from cutheal.failure_facts import with_facts
+from cutheal.harness.checkers import Inconclusive, Verdict, require
+from cutheal.harness.checkers.dependencies import transactions_of
+from cutheal.harness.checkers.history import Call, History, Kind
+from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.checkers.verdict import CheckerResult
+from cutheal.harness.cluster.checks.recording import Recording
+from cutheal.harness.cluster.controls import ClusterControls
+from cutheal.harness.cluster.deployment import Deployment
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.workload.clients import FunctionClient, Functions
+from cutheal.harness.workload.plan import WorkloadPlan
+from cutheal.harness.workload.workload import Indeterminate, Refused, Workload, perform
+
+__tracebackhide__ = True  # pytest shows an error at the test's own line, unless --full-trace is given.
+
+POLL_REAL_S = 0.2
+"""The pause between two attempts at a final read. Every attempt is recorded in the history."""
+
+EXIT_DETECTION_REAL_S = 0.5
+"""How long it can take until this process learns that a node has exited."""
+
+MAX_KEYS_PER_FINAL_READ = 100
+
+MODELS_WITH_LATE_WRITES = ("set", "acknowledged")
+"""The models that the final read decides. A write that it misses may still appear a little later."""
+
+
+class CheckedWorkload(ThreadedAsyncContext):
+    """The clients of a `Cluster.check` block. Their history is checked when the block ends."""
+
+    def __init__(
+        self,
+        cluster: ClusterControls,
+        deployment: Deployment,
+        model: str,
+        functions: Functions,
+        plan: WorkloadPlan,
+        nodes: Sequence[Node],
+        connect: Callable[[NodePlan], Any],
+        within_s: float,
+    ) -> None:
+        self._recording = Recording(cluster, deployment.directory, model)
+        self._model = model
+        self._functions = functions
+        self._plan = plan
+        self._within_real_s = deployment.timeouts.real_s(within_s)
+
+        names_by_address = {
+            address: node.name
+            for node in cluster.nodes
+            for address in (node.address, node.plan.address, *node.plan.ports.values())
+        }
+
+        def make_client(number: int) -> FunctionClient:
+            node = nodes[number % len(nodes)]
+            errors = cluster.program.no_answer
+            return FunctionClient(
+                functions,
+                node.plan,
+                connect,
+                errors,
+                short_timeouts=cluster.is_quick,
+                names_by_address=names_by_address,
+            )
+
+        self._clients = deque(map(make_client, range(len(nodes))))
+        """The clients for setup and final reads. The last to respond is first: its node may lead."""
+        self._failed_clients: set[FunctionClient] = set()
+        self._cluster = cluster
+        self._nodes = nodes
+        self._check_alive = cluster.check_alive_now
+        self._workload = Workload(plan, self._recording.writer, make_client)
+        self._attempt_numbers = count(1)
+        used_keys = cluster._keys.used  # noqa: SLF001 - this class is the implementation of Cluster.check
+        self._reused_keys = [key for key in plan.keys if key in used_keys]
+        used_keys.update(plan.keys)
+
+    def __enter__(self) -> Self:
+        self._recording.__enter__()
+        try:
+            if "setup" in self._functions:
+                keys = list(self._plan.keys)
+                self._on_any_node("setup", lambda client: client.invoke(self._functions["setup"], keys))
+            self._require_empty_keys()
+        except BaseException:
+            self._close()
+            raise
+        self._workload.__enter__()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, raised: BaseException | None, *_: object) -> None:
+        try:
+            self._workload.__exit__(kind)
+            if raised is None:
+                self._require_valid(self._final_result())
+                self._check_alive()
+            elif client_errors := self._most_common_error(min_fraction=0.5):
+                with_facts(raised, client_errors=client_errors).add_note(client_errors)
+        except AssertionError:
+            raise
+        except Exception:
+            # If a node has crashed, report that instead of the errors that its clients got as a result.
+            with suppress(WaitTimeout):
+                wait_for("a node to exit", self._check_alive, bool, EXIT_DETECTION_REAL_S)
+            raise
+        finally:
+            self._close()
+
+    @property
+    def acknowledged(self) -> int:
+        """The number of operations other than reads that have been acknowledged so far."""
+        return self._workload.acknowledged
+
+    def stop(self) -> None:
+        """Stop the clients before the block ends, so that the system can settle before the final read.
+
+        It returns when the operations in flight have ended.
+
+        Example:
+            with cluster.check("set", add=submit_job, read=read_results) as clients:
+                with cluster.nemesis(for_s=30):
+                    pass
+                clients.stop()
+                cluster.wait_until(count_unfinished_jobs, 0, within_s=60)
+
+        Raises:
+            WorkloadStuck: A client did not stop.
+        """
+        self._workload.stop()
+
+    def history(self) -> History:
+        """Return the history that has been recorded so far."""
+        return self._recording.history()
+
+    def _require_empty_keys(self) -> None:
+        """Reject keys that hold data from an earlier block, because every model assumes empty keys."""
+        if not self._reused_keys or "transfer" in self._functions:  # `setup` resets a bank's accounts.
+            return
+        for call in _final_reads(self._functions, replace(self._plan, keys=self._reused_keys)):
+            if call.f != "dequeue":
+                self._on_any_node("the first read", partial(_require_empty, call))
+
+    def _close(self) -> None:
+        self._recording.__exit__()
+        for client in self._clients:
+            client.close()
+
+    def _require_valid(self, result: CheckerResult) -> None:
+        """Fail on a violation. If the check proves nothing, raise `Inconclusive` with the clients' errors."""
+        if result.verdict is Verdict.NO:
+            require(result)
+        has_writes = self._plan.mix.keys() != {"read"}
+        if has_writes and not self.acknowledged:
+            cause = "nothing was acknowledged"
+        elif result.verdict is Verdict.YES:
+            return
+        else:
+            cause = str(result)
+        client_errors = self._most_common_error()
+        raise Inconclusive(f"{cause}; {client_errors}" if client_errors else cause)
+
+    def _most_common_error(self, min_fraction: float = 0.0) -> str | None:
+        """Describe the most common client error, if it ended more than a given fraction of all operations."""
+        operations = self._recording.history().operations
+        errors = Counter(operation.error for operation in operations if operation.error)
+        if not errors:
+            return None
+        [(error, occurrences)] = errors.most_common(1)
+        if occurrences <= min_fraction * len(operations):
+            return None
+        return f"{pluralize(occurrences, 'operation')} ended with: {error}"
+
+    def _final_result(self) -> CheckerResult:
+        """Read the final state and check the history. Writes that are only late get some time to appear."""
+        self._failed_clients.clear()
+        result = self._read_and_check()
+        if self._model not in MODELS_WITH_LATE_WRITES:
+            return result
+        result = self._wait_for_late_writes(result, self._within_real_s / 4)
+        if result.verdict is Verdict.YES and self._is_fault_free():
+            return self._confirm_on_other_nodes(result)
+        return result
+
+    def _is_fault_free(self) -> bool:
+        """Return whether every node can be expected to catch up."""
+        has_faults = any(fault.ended is None for fault in self._cluster.faults)
+        return not has_faults and all(node.is_running for node in self._nodes)
+
+    def _confirm_on_other_nodes(self, result: CheckerResult) -> CheckerResult:
+        """Repeat the final read on each node that has not been tried, and return the first violation.
+
+        One node is not enough. A deposed leader still returns the writes that it is about to discard.
+        """
+        for client in list(self._clients)[1:]:
+            if client in self._failed_clients:
+                continue
+            try:
+                for call in _final_reads(self._functions, self._plan):
+                    self._perform_final(call, client)
+            except (Refused, Indeterminate):
+                continue
+            self._clients.rotate(-self._clients.index(client))
+            # Another node has every write, so this one may only be lagging. It gets the whole timeout.
+            result = check_history(self._model, self._recording.history())
+            result = self._wait_for_late_writes(result, self._within_real_s)
+            if result.verdict is not Verdict.YES:
+                break
+        return result
+
+    def _wait_for_late_writes(self, result: CheckerResult, grace_real_s: float) -> CheckerResult:
+        """Repeat the final read for as long as it shows a violation, and return the last result."""
+        if result.verdict is not Verdict.NO:
+            return result
+
+        def check_again() -> CheckerResult:
+            nonlocal result
+            result = self._read_and_check()
+            return result
+
+        try:
+            return wait_for("late writes", check_again, _has_no_violation, grace_real_s, POLL_REAL_S)
+        except (WaitTimeout, Inconclusive):  # A read without a response does not undo the last verdict.
+            return result
+
+    def _read_and_check(self) -> CheckerResult:
+        for call in _final_reads(self._functions, self._plan, self._transaction_keys()):
+            self._on_any_node(f"the final {call.f}", partial(self._perform_final, call))
+        return check_history(self._model, self._recording.history())
+
+    def _transaction_keys(self) -> list[str]:
+        """Return all keys that transactions have used, if the workload creates new keys as it goes."""
+        if not self._plan.key_appends:
+            return []
+        transactions = transactions_of(self._recording.history().operations)
+        return sorted({str(step.key) for transaction in transactions for step in transaction.steps})
+
+    def _perform_final(self, call: Call, client: FunctionClient) -> None:
+        """Perform a final read and record it. A dequeue is repeated until the queue is empty."""
+        while True:
+            kind, result = perform(
+                self._recording.writer, f"last-{next(self._attempt_numbers)}", client, call
+            )
+            if kind is not Kind.OK:
+                raise Indeterminate(result)
+            if call.f != "dequeue" or result is None:
+                return
+
+    def _on_any_node(self, description: str, action: Callable[[FunctionClient], object]) -> None:
+        """Try the nodes in turn until one responds. Once all have failed, also check whether one crashed."""
+        errors: list[str] = []
+
+        def try_next_node() -> bool:
+            try:
+                action(self._clients[0])
+            except (Refused, Indeterminate) as error:
+                errors.append(str(error))
+                self._failed_clients.add(self._clients[0])
+                self._clients.rotate(-1)
+                return False
+            return True
+
+        def check_alive() -> None:
+            if len(errors) >= len(self._clients):
+                self._check_alive()
+
+        try:
+            wait_for(
+                description, try_next_node, bool, self._within_real_s, POLL_REAL_S, interrupt=check_alive
+            )
+        except WaitTimeout:
+            effort = f"within {self._within_real_s:.3g} s ({pluralize(len(errors), 'attempt')})"
+            raise Inconclusive(f"no node responded to {description} {effort}: {errors[-1]}") from None
+
+
+def _has_no_violation(result: CheckerResult) -> bool:
+    return result.verdict is not Verdict.NO
+
+
+def _require_empty(call: Call, client: FunctionClient) -> None:
+    leftover = client.do(call)
+    if call.f == "txn":
+        leftover = [[f, key, value] for f, key, value in leftover if value]
+    if leftover:
+        raise ValueError(
+            f"cluster.check: an earlier block has left {leftover!r} in {call.key or 'its keys'}: "
+            "give each block its own keys with plan=WorkloadPlan(keys=[...])"
+        )
+
+
+def _final_reads(functions: Functions, plan: WorkloadPlan, txn_keys: Sequence[str] = ()) -> Iterator[Call]:
+    """Yield the calls that read the whole state. For transactions, `txn_keys` overrides the plan's keys."""
+    if "txn" in functions:
+        keys = list(txn_keys or plan.keys)
+        for start in range(0, len(keys), MAX_KEYS_PER_FINAL_READ):
+            batch = keys[start : start + MAX_KEYS_PER_FINAL_READ]
+            yield Call(f="txn", value=[["r", key, None] for key in batch])
+    elif "transfer" in functions:
+        yield Call(f="read")
+    else:
+        for f in ("read", "dequeue"):
+            if f in functions:
+                yield from (Call(f=f, key=key) for key in plan.keys)

@@ -1,0 +1,105 @@
+"""Records the history of a cluster: the operations of clients, and the faults that were active.
+
+A fault gets one event when it is verified, and another when healing begins. A period in which a node is
+paused or down is recorded as a fault too.
+"""
+
+from itertools import chain, count
+from pathlib import Path
+from typing import Self
+
+import msgspec
+
+from cutheal.harness.checkers.history import FAULT, NEMESIS, Call, History, HistoryWriter, Kind
+from cutheal.harness.checkers.history.reader import read_history
+from cutheal.harness.cluster.controls import ClusterControls
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.faults.cause import with_cause
+from cutheal.harness.faults.facts import FaultFacts, process_facts
+from cutheal.harness.faults.fault import ActiveFault
+
+_NS_PER_S = 1_000_000_000
+
+
+class Recording:
+    """Writes a history for the duration of a `with` block. `Cluster.record` creates one.
+
+    Example:
+        with cluster.record() as recording, Workload(plan, recording.writer, connect):
+            cluster.run_for(10)
+        require(check_acknowledged(recording.history().operations))
+    """
+
+    def __init__(self, cluster: ClusterControls, directory: Path, model: str | None = None) -> None:
+        self.path = _unused_path(directory, f"history-{model}" if model else "history")
+        """The history file. Its name includes the model, so that the report can check it the same way."""
+        cluster.histories.append(self.path)
+        self._cluster = cluster
+        self._fault_numbers = count(1)
+        self._downtimes: dict[str, tuple[int, str]] = {}
+        """The fault number and description of each node that is not running."""
+        self._followed: list[Node] = []
+        self.writer = HistoryWriter(self.path, cluster.pace)
+        """Pass this to a workload, or write the events of your own client to it."""
+
+    def __enter__(self) -> Self:
+        for fault in self._cluster.faults:
+            if fault.ended is None:
+                self.begin(fault)
+        for node in self._cluster.nodes:
+            self.follow(node)
+        self._cluster.recordings.append(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._cluster.recordings.remove(self)
+        for node in self._followed:
+            node.watchers.remove(self._on_state_change)
+        self.writer.close()
+
+    def history(self) -> History:
+        """Return everything that has been recorded so far.
+
+        Example:
+            assert recording.history().count(Outcome.OK, "write") > 0
+        """
+        return read_history(self.path)
+
+    def begin(self, fault: ActiveFault) -> None:
+        """Record the start of a verified fault now, and its end when it is healed."""
+        number = self._write_start(fault.description, fault.facts, fault.active_since)
+        fault.watchers.append(lambda ended_s: self._write_end(number, fault.full_description, ended_s))
+
+    def follow(self, node: Node) -> None:
+        """Record the state changes of a node's process from now on."""
+        self._followed.append(node)
+        node.watchers.append(self._on_state_change)
+        self._on_state_change(node)
+
+    def _on_state_change(self, node: Node) -> None:
+        since_s, condition = node.conditions[-1]
+        if downtime := self._downtimes.pop(node.name, None):
+            number, description = downtime
+            self._write_end(number, description, since_s)
+        if condition.is_fault:
+            description = with_cause(f"{node.name} {condition}")
+            number = self._write_start(description, process_facts(node.name, condition), since_s)
+            self._downtimes[node.name] = (number, description)
+
+    def _write_start(self, description: str, facts: FaultFacts, time_s: float) -> int:
+        number = next(self._fault_numbers)
+        call = Call(f=FAULT, key=number, value=description)
+        time_ns = round(time_s * _NS_PER_S)
+        self.writer.write(NEMESIS, Kind.INVOKE, call, time_ns=time_ns, fault=msgspec.to_builtins(facts))
+        return number
+
+    def _write_end(self, number: int, description: str, time_s: float) -> None:
+        if self in self._cluster.recordings:  # The fault may outlast the recording.
+            call = Call(f=FAULT, key=number, value=description)
+            self.writer.write(NEMESIS, Kind.OK, call, time_ns=round(time_s * _NS_PER_S))
+
+
+def _unused_path(directory: Path, stem: str) -> Path:
+    numbered = (f"{stem}-{number}" for number in count(2))
+    candidates = (directory / f"{name}.jsonl" for name in chain([stem], numbered))
+    return next(path for path in candidates if not path.exists())

@@ -1,0 +1,1 @@
+"""Finds out which nodes lead, and resolves the roles that faults name."""

@@ -1,0 +1,287 @@
+"""Finds the leaders of a running cluster: from nodecore's Raft state, a program's `leader=`, or the logs.
+
+Each group of nodes that holds an election has its own leader. A call that asks for *the* leader means the
+only group among its nodes, and raises if there are several.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, replace
+from functools import partial
+from threading import Thread
+from typing import Any
+from urllib.parse import urlsplit
+
+from cutheal.harness.cluster.leaders.election_groups import (
+    Group,
+    Voter,
+    election_groups,
+    group_label,
+    is_alone,
+)
+from cutheal.harness.cluster.leaders.leader import Claim, agreed_leader, claimed_leader, describe_views
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.faults.fault import ActiveCut, ActiveFault
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.protocol import Capability, ProgramError, Unsupported, close_api, is_refusal
+from cutheal.harness.programs.system import System, program_of
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+QUERY_WITHIN_REAL_S = 5.0
+"""How long the nemesis waits for `leader=`. A node may not respond until the nemesis has healed a fault."""
+
+
+class AmbiguousLeader(Unsupported):
+    """Several groups of nodes elect a leader, and a call does not say which one it means."""
+
+    def __init__(self, groups: Sequence[Group]) -> None:
+        self.problem = f"{' and '.join(str(list(group)) for group in groups)} each elect their own leader"
+        super().__init__(f"{self.problem}; choose one with among=")
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderSurvey:
+    """The roles in one group of nodes at one moment.
+
+    Args:
+        leader: The leader's name, or None if there is none or it is unclear which of several leads.
+        followers: The other running nodes of the leader's group, starting with the one after the leader.
+        details: What each node reported, on one indented line each.
+        group: All nodes that were asked, including those that are down. It is empty if that is every node.
+    """
+
+    leader: str | None = None
+    followers: tuple[str, ...] = ()
+    details: str = ""
+    group: Group = ()
+
+
+class LeaderFinder:
+    """Queries the running nodes of one cluster for their roles. A paused or dead node never leads."""
+
+    def __init__(self, roster: Roster) -> None:
+        self._roster = roster
+        self._program = roster.spec.program
+        self._is_nodecore = Capability.CP in self._program.capabilities
+        self.faults: Sequence[ActiveFault] = ()
+        """The cluster's faults, which show whether a node that claims to lead is cut off."""
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether a program of the cluster has `leader=`."""
+        return any(map(self._declaring_program, self._roster.nodes))
+
+    @property
+    def is_supported(self) -> bool:
+        """Whether the cluster may have a leader that cutheal can find."""
+        return self._roster.spec.cp or not self._is_nodecore
+
+    @property
+    def is_reported(self) -> bool:
+        """Whether the nodes respond to a query for their role, so that their logs are not needed."""
+        return self._roster.spec.cp or self.is_declared
+
+    def require(self, call: str) -> None:
+        """Raise Unsupported if the cluster certainly has no leader."""
+        if self._is_nodecore:
+            self._roster.require_raft(call)
+
+    def require_known(self, call: str) -> None:
+        """Raise Unsupported unless finding no leader would mean that there is none.
+
+        Logs count once one of them has named a leader, which shows that their wording is known.
+        """
+        self.require(call)
+        if self.is_reported:
+            return
+        self._read_logs()
+        if not self._roster.role_logs.past_leaders:
+            raise Unsupported(
+                f"no node of {self._program.name} has logged that it is the leader so far; give the program "
+                "leader=, a function of node.api that returns whether a node leads",
+                call=call,
+            ) from None
+
+    def groups(self) -> list[Group]:
+        """Return every group that is known to elect a leader so far."""
+        if not isinstance(self._program, System):
+            return [tuple(node.name for node in self._roster.nodes)]
+        return election_groups(self._voters())
+
+    def group_labels(self) -> dict[str, str]:
+        """Return the name of each node's group for reports, which need none if there is only one group."""
+        groups = self.groups()
+        labels = [group_label(group) for group in groups]
+        if len(set(labels)) < len(labels):
+            labels = [group[0] for group in groups]
+        by_node = {name: label for group, label in zip(groups, labels, strict=True) for name in group}
+        return by_node if len(groups) > 1 else {}
+
+    def candidates(self, among: Collection[str] | None = None) -> list[Group]:
+        """Return the groups that a call about these nodes can mean, each without its other nodes."""
+        names = [node.name for node in self._roster.nodes if among is None or node.name in among]
+        if not isinstance(self._program, System):
+            return [tuple(names)]
+        everyone = self._voters()
+        voters = [voter for voter in everyone if voter.name in names]
+        voters = [voter for voter in voters if voter.is_declared] or voters
+        all_names = [node.name for node in self._roster.nodes]
+        voters = [voter for voter in voters if not is_alone(voter, everyone, all_names)] or voters
+        return election_groups(voters) or [tuple(names)]
+
+    def survey(self, among: Collection[str] | None = None, *, from_test_thread: bool = True) -> LeaderSurvey:
+        """Query the group of some nodes, or of all, and return which of those nodes leads.
+
+        Another thread gets connections of its own, because `node.api` need not be thread-safe.
+
+        Raises:
+            AmbiguousLeader: The nodes are in several groups.
+        """
+        group, *others = groups = self.candidates(among)
+        if others:
+            raise AmbiguousLeader(groups)
+        nodes = [node for node in self._roster.nodes if node.name in group]
+        if self._is_nodecore:
+            views = {node.name: node.raft_or_reason() for node in nodes if node.is_running}
+            return _survey(agreed_leader(views), nodes, describe_views(views))
+        is_declared = any(map(self._declaring_program, nodes))
+        claim_of = partial(self._claim_or_reason, from_test_thread=from_test_thread)
+        if is_declared and not from_test_thread:
+            claims = _query_in_parallel(nodes, claim_of)
+        else:
+            claims = {node.name: claim_of(node) for node in nodes}
+        details = describe_views(claims)
+        if not is_declared:
+            details += "\n  these roles are read from the logs; leader= lets the program report them itself"
+        if self.candidates(among) != groups:  # A node has just logged its first role.
+            return LeaderSurvey(details=details)
+        survey = _survey(claimed_leader(claims, self._cut_off(self._whole(group))), nodes, details)
+        return survey if len(nodes) == len(self._roster.nodes) else replace(survey, group=group)
+
+    def only_group(self, among: Collection[str]) -> Group:
+        """Return all nodes of the group that some nodes choose. Raises AmbiguousLeader."""
+        groups = self.candidates(among)
+        if len(groups) > 1:
+            raise AmbiguousLeader(groups)
+        return self._whole(groups[0]) or groups[0]
+
+    def _whole(self, part: Group) -> Group:
+        return tuple(name for group in self.groups() if set(group) & set(part) for name in group)
+
+    def _declaring_program(self, node: Node) -> ExternalProgram | None:
+        program = node.program
+        return program if isinstance(program, ExternalProgram) and program.leader is not None else None
+
+    def _voters(self) -> list[Voter]:
+        """Return the nodes that take part in elections, which an application next to a database does not."""
+        self._read_logs()
+        logs = self._roster.role_logs
+        logged = dict(logs.systems)
+        voters = []
+        for node in self._roster.nodes:
+            program = program_of(self._program, node.name)
+            # A node that has not logged a role yet will do so like the others that run its program.
+            systems = [logged[name] for name in logged if program_of(self._program, name) == program]
+            if self._declaring_program(node):
+                voters.append(Voter(name=node.name, program=program, is_declared=True))
+            elif systems:
+                system = next(filter(None, systems), None)
+                has_led = node.name in logs.past_leaders
+                voters.append(Voter(name=node.name, program=program, system=system, has_led=has_led))
+        return voters
+
+    def _read_logs(self) -> None:
+        for node in self._roster.nodes:
+            self._logged_claim(node)
+
+    def _logged_claim(self, node: Node) -> Claim | None:
+        return self._roster.role_logs.claim_of(node, self._roster.nodes)
+
+    def _claim_or_reason(self, node: Node, *, from_test_thread: bool) -> Claim | str:
+        if not node.is_running:
+            return str(node.condition)
+        program = self._declaring_program(node)
+        if program is None:
+            return self._logged_claim(node) or "has logged no role"
+        try:
+            result = _read_leader(program, node, from_test_thread=from_test_thread)
+        except ProgramError:
+            raise
+        except Exception as error:
+            if isinstance(error, program.no_answer) or is_refusal(error):
+                return f"{type(error).__name__}: {error}"
+            error.add_note(f"raised by leader= of {program.name}, for {node.name}")
+            raise
+        follows = self._node_called(result) if isinstance(result, str) else None
+        if isinstance(result, str) and follows is None:
+            return f"leader= returned {result!r}, which is not the name or address of a node"
+        is_leader = result is True or follows == node.name
+        logged = self._logged_claim(node)
+        term = logged.term if logged and logged.is_leader == is_leader else None
+        return Claim(is_leader=is_leader, term=term, follows=follows)
+
+    def _node_called(self, text: str) -> str | None:
+        """Return the node that a name, an address or a URL refers to."""
+        address = urlsplit(text).netloc if "://" in text else text
+        host = address.rpartition(":")[0] or address
+        nodes = self._roster.nodes
+        for matches in (
+            [node for node in nodes if address in self._addresses_of(node)],
+            [node for node in nodes if host in (node.name, node.address.rpartition(":")[0])],
+        ):
+            if len(matches) == 1:
+                return matches[0].name
+        return None
+
+    def _addresses_of(self, node: Node) -> set[str]:
+        """Return the addresses under which a node itself, or any other node, knows it."""
+        plan = node.plan
+        addresses = {node.address, plan.address, plan.peer_address, *plan.ports.values()}
+        addresses.update(plan.doors.get(node.name, {}).values())
+        addresses.update(other.plan.links.get(node.name, "") for other in self._roster.nodes)
+        return addresses - {""}
+
+    def _cut_off(self, group: Collection[str]) -> set[str]:
+        """Return the nodes of a group that active network faults separate from its majority."""
+        cuts = [fault for fault in list(self.faults) if isinstance(fault, ActiveCut) and fault.ended is None]
+        edges = {frozenset(edge) for cut in cuts for edge in cut.edges}
+        reachable = {name: sum(frozenset((name, peer)) not in edges for peer in group) for name in group}
+        return {name for name, count in reachable.items() if count <= len(group) // 2}
+
+
+def _query_in_parallel(
+    nodes: Sequence[Node], claim_of: Callable[[Node], Claim | str]
+) -> dict[str, Claim | str]:
+    """Query each node in a daemon thread, which is abandoned if the node does not respond in time."""
+    futures: dict[str, Future[Claim | str]] = {node.name: Future() for node in nodes}
+
+    def query(node: Node) -> None:
+        try:
+            futures[node.name].set_result(claim_of(node))
+        except Exception as error:  # noqa: BLE001 - `result` raises it in the calling thread
+            futures[node.name].set_exception(error)
+
+    for node in nodes:
+        Thread(target=query, args=(node,), name=f"cutheal-leader-{node.name}", daemon=True).start()
+    wait(futures.values(), QUERY_WITHIN_REAL_S)
+    no_response = f"leader= did not return within {QUERY_WITHIN_REAL_S:g} s"
+    return {name: future.result() if future.done() else no_response for name, future in futures.items()}
+
+
+def _read_leader(program: ExternalProgram, node: Node, *, from_test_thread: bool) -> bool | str:
+    api: Any = node.api if from_test_thread else program.connect(node.plan)
+    try:
+        return program._read_leader(api)  # noqa: SLF001 - it is not meant for tests
+    finally:
+        if not from_test_thread:
+            close_api(api)
+
+
+def _survey(leader: str | None, group: Sequence[Node], details: str) -> LeaderSurvey:
+    names = [node.name for node in group if node.is_running]
+    if leader not in names:  # It may have been stopped while the others were queried.
+        return LeaderSurvey(details=details)
+    position = names.index(leader)
+    return LeaderSurvey(leader, tuple(names[position + 1 :] + names[:position]), details)

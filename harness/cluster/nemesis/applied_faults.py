@@ -1,0 +1,145 @@
+"""Reconstructs a schedule from the faults that were actually injected into a cluster.
+
+Each fault is recorded with the interval in which it was certainly active, relative to the cluster's start.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import pairwise, permutations
+from typing import TypedDict
+
+from msgspec import UNSET
+
+from cutheal.clock import monotonic
+from cutheal.harness.cluster.controls import ClusterControls
+from cutheal.harness.faults.cut import Cut
+from cutheal.harness.faults.fault import ActiveCut, ClockFault
+from cutheal.harness.faults.schedule import (
+    Clock,
+    Disk,
+    Fault,
+    Kill,
+    OneWay,
+    Partition,
+    Pause,
+    Power,
+    Schedule,
+    Upgrade,
+)
+from cutheal.harness.faults.scheduled import SelectedRequests
+from cutheal.harness.faults.selector import Selector, Times
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.machine.disks.disk_control import DiskFault
+from cutheal.harness.machine.processes.process import ProcessState
+
+_FAULT_BY_CONDITION: dict[ProcessState, type[Kill | Pause]] = {
+    ProcessState.KILLED: Kill,
+    ProcessState.TERMINATED: Kill,
+    ProcessState.PAUSED: Pause,
+}
+"""A crash is not listed here, because it is not a fault that we injected."""
+
+_INLINE_FLAGS = {re.IGNORECASE: "i", re.MULTILINE: "m", re.DOTALL: "s", re.VERBOSE: "x"}
+
+
+class _Interval(TypedDict):
+    at_s: float
+    for_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class _Timeline:
+    """Converts `monotonic()` times to scaled seconds since the start of a cluster."""
+
+    started: float
+    now: float
+    time_scale: float
+
+    def scaled_s(self, time: float) -> float:
+        """Return a time in scaled seconds, rounded to a tenth."""
+        return round(max(0.0, time - self.started) / self.time_scale, 1)
+
+    def interval(self, start: float, end: float | None) -> _Interval:
+        """Round the two ends rather than the length, so that consecutive faults never appear to overlap."""
+        at_s = self.scaled_s(start)
+        until_s = self.scaled_s(self.now if end is None else end)
+        return _Interval(at_s=at_s, for_s=round(max(0.0, until_s - at_s), 1))
+
+
+def applied_schedule(cluster: ClusterControls, since: float, seed: int | None = None) -> Schedule:
+    """Return all faults that were injected into a cluster, with times relative to `since`."""
+    timeline = _Timeline(since, monotonic(), cluster.time_scale)
+    faults = [*_healable_faults(cluster, timeline), *_process_faults(cluster, timeline)]
+    faults.sort(key=lambda fault: fault.at_s)
+    names = [node.name for node in cluster.nodes]
+    other_endpoints = {name for fault in faults for name in fault.nodes} - set(names)
+    names += sorted(other_endpoints)
+    return Schedule(
+        nodes=tuple(names), faults=tuple(faults), for_s=timeline.scaled_s(timeline.now), seed=seed
+    )
+
+
+def _healable_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[Fault]:
+    for fault in cluster.faults:
+        interval = timeline.interval(fault.active_since, fault.ended)
+        match fault:
+            case DiskFault():
+                yield Disk(node=fault.node, trouble=fault.kind, ms=fault.ms, **interval)
+            case ClockFault():
+                yield Clock(node=fault.node, wrong=fault.text, **interval)
+            case ActiveCut():
+                yield from _network_faults(fault, interval)
+            case _:  # `_process_faults` derives the others from the nodes' conditions.
+                pass
+
+
+def _process_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[Fault]:
+    for node in cluster.nodes:
+        power_seeds = iter(node._power_seeds)
+        for (start, condition), (end, _) in pairwise([*node.conditions, (timeline.now, None)]):
+            interval = timeline.interval(start, end)
+            if condition is ProcessState.POWERED_OFF:
+                yield Power(node=node.name, seed=next(power_seeds), **interval)
+            elif any(start <= time <= end for time in node._upgrade_times):
+                yield Upgrade(node=node.name, **interval)
+            elif condition in _FAULT_BY_CONDITION:
+                yield _FAULT_BY_CONDITION[condition](node=node.name, **interval)
+
+
+def _network_faults(fault: ActiveCut, interval: _Interval) -> Iterator[Fault]:
+    """Yield the partition that cuts exactly these edges or, if there is none, one fault for each edge."""
+    edges, cut = fault.edges, fault.cut
+    requests = UNSET if fault.selector is None else _selected_requests(fault.selector)
+    cut_text = str(Cut(cut.kind, cut.amounts))  # A schedule has a separate field for the port.
+    port = UNSET if cut.port is None else cut.port
+    sides = _sides(edges)
+    between_sides = {
+        (source, target) for side, other in permutations(sides, 2) for source in side for target in other
+    }
+    if len(sides) > 1 and between_sides == set(edges):
+        yield Partition(sides=tuple(sides), cut=cut_text, port=port, requests=requests, **interval)
+        return
+    for source, target in edges:
+        yield OneWay(source=source, target=target, cut=cut_text, port=port, requests=requests, **interval)
+
+
+def _selected_requests(selector: Selector) -> SelectedRequests:
+    pattern = None
+    if selector.pattern is not None and selector.literal is None:
+        flags = "".join(letter for flag, letter in _INLINE_FLAGS.items() if selector.pattern.flags & flag)
+        pattern = (f"(?{flags})" if flags else "") + selector.pattern.pattern.decode("latin-1")
+    times: Times = "all" if selector.times is None else selector.times
+    return SelectedRequests(matching=selector.literal, pattern=pattern, after=selector.after, times=times)
+
+
+def _sides(edges: Iterable[Edge]) -> list[tuple[str, ...]]:
+    """Group the endpoints that are cut off from the same set of other endpoints."""
+    cut_from: dict[str, set[str]] = {}
+    for source, target in edges:
+        cut_from.setdefault(source, set()).add(target)
+        cut_from.setdefault(target, set())
+    sides: dict[frozenset[str], list[str]] = {}
+    for name in sorted(cut_from):
+        sides.setdefault(frozenset(cut_from[name]), []).append(name)
+    return [tuple(side) for side in sides.values()]

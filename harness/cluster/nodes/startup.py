@@ -1,0 +1,71 @@
+"""The deadline for a node's start, and the messages about a start that is slow or has timed out.
+
+A readiness check yields a `View` of the node's state, or a string that says why the node did not respond.
+"""
+
+from collections.abc import Callable
+
+from cutheal.clock import monotonic
+from cutheal.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
+from cutheal.harness.machine.processes.node_log import NodeLog
+from cutheal.harness.programs.protocol import Program, View
+
+READY_WITHIN_S = 200.0
+"""The scaled seconds that a node has to start, unless its program sets a limit. nodecore takes about 2."""
+
+FIRST_PROGRESS_REAL_S = 10.0
+"""A slow start reports what it is waiting for after this time, and again whenever the time has doubled."""
+
+LOG_TAIL_LINES = 5
+
+
+def boot_timeout_s(program: Program, time_scale: float) -> float:
+    """Return the number of scaled seconds that a node has to become ready."""
+    return READY_WITHIN_S if program.boot_real_s is None else program.boot_real_s / time_scale
+
+
+def with_progress(
+    is_ready: Callable[[View | str], bool],
+    name: str,
+    describe: Callable[[View | str], str],
+    on_progress: Callable[[str], None],
+) -> Callable[[View | str], bool]:
+    """Wrap a readiness predicate, so that it also reports progress while the node is slow to start."""
+    start = monotonic()
+    next_report_real_s = FIRST_PROGRESS_REAL_S
+
+    def check_and_report(view: View | str) -> bool:
+        nonlocal next_report_real_s
+        if is_ready(view):
+            return True
+        if monotonic() - start > next_report_real_s:
+            on_progress(excerpt(f"{name}, after {next_report_real_s:g} s: {describe(view)}", LINE_CHARS_MAX))
+            next_report_real_s *= 2
+        return False
+
+    return check_and_report
+
+
+def boot_timeout_hint(program: Program) -> str:
+    """Return a line to append to a timeout's message, which says how to allow more time."""
+    if not program.boot_real_s:
+        return ""
+    return f"\nit has {program.boot_real_s:g} s to start; set boot_real_s= on its program to allow more"
+
+
+def summarize_view(view: View | str) -> str:
+    """Return a node's view, or the reason why it has none, as one line."""
+    if isinstance(view, str):
+        return view
+    return "; ".join(view.lines) or ("ready" if view.ready else "not ready")
+
+
+def last_log_line(name: str, log: NodeLog) -> str:
+    """Return a clause with the last line of a node's log, to append to a message."""
+    return "".join(f"; {name} logged: {line.strip()}" for line in log.last_lines(1))
+
+
+def log_tail(name: str, log: NodeLog) -> str:
+    """Return the end of a node's log, where a program that fails to start has often explained why."""
+    lines = excerpt_of_lines(log.last_lines(LOG_TAIL_LINES)) or ("(nothing)",)
+    return "\n".join([f"last lines of {name}:", *(f"    {line}" for line in lines)])

@@ -1,0 +1,138 @@
+"""A pool of at most one idle cluster, which the next test of the session gets if it has the same spec.
+
+A cluster is kept only if no other worker is waiting for its slots, and it is checked again before it is
+handed out. The previous test's `Cluster` object can no longer close it.
+
+A *search* (`cutheal explore`, `replay` or `minimize`) runs one test many times, and uses the pool in two
+more ways. It may take a cluster that still holds the data of earlier runs, and may accelerate its time. And
+a replay first *ages* a new cluster, by repeating the runs that came before the failure (`AGING`).
+"""
+
+from collections.abc import Mapping
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+from weakref import WeakKeyDictionary
+
+from cutheal.harness.cluster.cluster import Cluster
+from cutheal.harness.cluster.deployment import Deployment
+from cutheal.harness.cluster.reuse.age import AGING
+from cutheal.harness.cluster.reuse.reset import ClusterReset
+from cutheal.harness.cluster.reuse.search_reuse import (
+    SLOW_START_REAL_S,
+    ReuseMode,
+    SearchReuse,
+    speed_in_search,
+)
+from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.cluster.usage import CheckedKeys, RunMode
+from cutheal.harness.machine.processes.slots import Slots
+from cutheal.harness.nodecore_program.program import Nodecore
+from cutheal.harness.programs.protocol import View
+
+
+@dataclass(frozen=True, kw_only=True)
+class PooledCluster:
+    """Everything about a cluster that outlives the `Cluster` object of one test."""
+
+    deployment: Deployment
+    reset: ClusterReset | SearchReuse
+    mode: RunMode
+    keys: CheckedKeys
+    release: ExitStack
+    """Closing this stops the cluster and frees its resources."""
+
+
+class ClusterPool:
+    """Keeps the cluster of a finished test for the next one.
+
+    Args:
+        slots: The machine's slots, for which other workers may be waiting.
+        fast_start_marker: A file, shared by all workers, that exists once a search's cluster started quickly.
+    """
+
+    def __init__(self, slots: Slots, fast_start_marker: Path) -> None:
+        self._slots = slots
+        self._fast_start_marker = fast_start_marker
+        self._in_use: WeakKeyDictionary[Cluster, PooledCluster] = WeakKeyDictionary()
+        self._idle: PooledCluster | None = None
+        self.mode = ReuseMode.RESET
+        """The state in which the current test accepts the previous test's cluster."""
+
+    @property
+    def _accepts_unreset_cluster(self) -> bool:
+        """Whether the current test belongs to a search, and accepts a cluster that is not like new."""
+        return self.mode is not ReuseMode.RESET
+
+    def choose_reset(
+        self, deployment: Deployment, views: Mapping[str, View], boot_real_s: float, keys: CheckedKeys
+    ) -> ClusterReset | SearchReuse:
+        """Return the strategy that will prepare a newly started cluster for the next test."""
+        if not self._accepts_unreset_cluster or isinstance(deployment.spec.program, Nodecore):
+            return ClusterReset(deployment, views, keys)
+        if boot_real_s < SLOW_START_REAL_S:
+            self._fast_start_marker.touch()
+        return SearchReuse(deployment, boot_real_s, keys)
+
+    def search_speed(self, spec: ClusterSpec, time_scale: float) -> float | None:
+        """Return the speed at which a search runs its nodes, or None if they are not accelerated.
+
+        They are accelerated only after one cluster has started quickly. A CPU-bound start would take as long
+        as ever, while the nodes' timeouts would expire sooner.
+        """
+        if AGING.age_to_reproduce is not None:  # A replay uses the speed of the run that failed.
+            return AGING.age_to_reproduce.speed if AGING.age_to_reproduce.speed > 1 else None
+        may_accelerate = (
+            self._accepts_unreset_cluster and time_scale == 1 and self._fast_start_marker.exists()
+        )
+        return speed_in_search(spec) if may_accelerate else None
+
+    def register(self, cluster: Cluster, pooled: PooledCluster) -> None:
+        """Remember the parts of a cluster that is ready, so that it can be kept later."""
+        self._in_use[cluster] = pooled
+
+    def keep(self, cluster: Cluster) -> str | None:
+        """Reset a cluster and keep it for the next test, or close it if that is not possible.
+
+        Exceptions from the code of the user's program propagate, after the cluster has been closed.
+
+        Returns:
+            None if the cluster was kept. Otherwise the reason: something that the test did may still have an
+            effect, the reset failed, or other workers are waiting for its slots.
+        """
+        pooled = self._in_use.pop(cluster, None)
+        with closing(cluster):
+            obstacle: str | None
+            if pooled is None:
+                obstacle = "it never became ready"
+            elif self._slots.has_waiters and AGING.age_to_reproduce is None:
+                obstacle = "other workers are waiting for slots"
+            else:
+                obstacle = pooled.reset.prepare_for_reuse(self.mode)
+            if pooled is None or obstacle:
+                cluster.check_alive()  # The test's last request may have crashed a node.
+                return obstacle
+            self.end()
+            mode = replace(pooled.mode, reused=isinstance(pooled.reset, SearchReuse))
+            # Moving the callbacks to a new stack turns `close` on the old `Cluster` object into a no-op.
+            self._idle = replace(pooled, mode=mode, release=pooled.release.pop_all())
+            return None
+
+    def take(self, spec: ClusterSpec, speed: float) -> PooledCluster | None:
+        """Return the idle cluster if it matches and is still intact. Otherwise close it and return None."""
+        pooled = self._idle
+        if pooled is None:
+            return None
+        matches = pooled.deployment.spec == spec and pooled.deployment.speed == speed
+        is_acceptable = self._accepts_unreset_cluster or not isinstance(pooled.reset, SearchReuse)
+        if not matches or not is_acceptable or pooled.reset.health_problem():
+            self.end()
+            return None
+        self._idle = None
+        return pooled
+
+    def end(self) -> None:
+        """Close the idle cluster, if there is one."""
+        pooled, self._idle = self._idle, None
+        if pooled is not None:
+            pooled.release.close()

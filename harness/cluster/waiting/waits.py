@@ -1,0 +1,520 @@
+"""The part of `Cluster` that waits for conditions, each with a name and a deadline in scaled seconds.
+
+A wait ends as soon as a node exits unexpectedly. If its deadline passes, the error shows what was last
+observed, and the state of every node.
+"""
+
+import re
+import signal
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from functools import partial
+from typing import TypeVar, overload
+
+from cutheal.coroutines import wait_in_thread
+from cutheal.errors import CuthealError
+from cutheal.excerpt import excerpt
+from cutheal.failure_facts import NodeExit, with_facts
+from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder, LeaderSurvey
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.node_base import EXIT_REAL_S
+from cutheal.harness.cluster.nodes.startup import boot_timeout_hint, last_log_line, log_tail, with_progress
+from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.cluster.snapshot import take_snapshot
+from cutheal.harness.cluster.waiting.convergence import DisagreementAges, NodeViews, disagreements
+from cutheal.harness.cluster.waiting.observation import Expected, Observation, Observe
+from cutheal.harness.machine.clocks.dilation import SHIM_NOT_PERMITTED
+from cutheal.harness.machine.processes import Exit, Process, ProcessDied
+from cutheal.harness.machine.processes.linux import is_ending
+from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S, WaitTimeout, wait_for
+from cutheal.harness.nodecore_program.program import Nodecore
+from cutheal.harness.programs.container_status import UP, ContainerReport
+from cutheal.harness.programs.protocol import Capability, Unsupported, View, view_or_reason
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+T = TypeVar("T")
+
+BOOT_POLL_REAL_S = 0.010
+"""The interval between polls of a starting node. Each poll takes 2 ms of CPU time away from the start."""
+
+LEADER_POLL_REAL_S = 0.020
+"""The interval between polls for a leader. An election takes 0.15 s, and polling slows the voters down."""
+
+SHORT_WAIT_REAL_S = 5.0
+"""A wait up to this long may be too short for a program's timers, so its error mentions the time scale."""
+
+_CRASH_SIGNALS = (signal.SIGSEGV, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL)
+
+_MISSING_FILE = re.compile(
+    r"^(?!cannot execute).*(no such file or directory|ENOENT|cannot find (module|the file)"
+    r"|no module named|could not import)",
+    re.IGNORECASE | re.MULTILINE,
+)
+"""Matches the ways in which common runtimes report that a file or module was not found."""
+
+
+class ConditionNotMet(CuthealError, AssertionError):
+    """A wait reached its deadline. pytest reports this as a failure of the test, like a failed assertion.
+
+    Example:
+        with cluster.isolate(s1), pytest.raises(ConditionNotMet):
+            cluster.wait_converged(within_s=10)
+    """
+
+
+class NodeDied(CuthealError):
+    """A node exited although the test had not stopped it. The message has the end of its log.
+
+    Example:
+        with s1.disk.full(), pytest.raises(NodeDied):
+            cluster.run_for(10)
+    """
+
+
+class Waits:
+    """Waits on one cluster. Every wait raises `NodeDied` as soon as a node exits unexpectedly."""
+
+    def __init__(self, roster: Roster) -> None:
+        self._roster = roster
+        self.program = roster.spec.program
+        """The system under test."""
+        self._leader_finder = LeaderFinder(roster)
+
+    @overload
+    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T: ...
+
+    @overload  # With a predicate, mypy cannot infer T from the union above.
+    def wait_until(  # type: ignore[overload-cannot-match]
+        self, observe: Callable[[], Awaitable[T]], expected: Callable[[T], object], *, within_s: float
+    ) -> T: ...
+
+    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
+        """Call a function repeatedly until its result is the expected one, and return that result.
+
+        If a node does not respond, or responds with an error, the wait continues.
+
+        Example:
+            cluster.wait_until(lambda: s3.api.get("/messages"), ["hello"], within_s=60)
+
+        Args:
+            observe: A function or coroutine function that queries the cluster.
+            expected: The value to wait for, or a predicate.
+            within_s: The deadline, in scaled seconds.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has the last result and each node's state.
+            NodeDied: A node exited unexpectedly.
+            TypeError: An asynchronous test passed a coroutine function. Use `until` there.
+        """
+        alternative = "await cluster.until(observe, expected, within_s=)"
+        within_real_s = self._roster.timeouts.real_s(within_s)
+        # An upgraded node may have another client, with its own exceptions.
+        programs = [self.program, *(node.program for node in self._roster.nodes)]
+        no_answer = tuple({error for program in programs for error in program.no_answer})
+        observation = Observation(observe, expected, no_answer, within_real_s, alternative)
+        return observation.awaited(self.wait, within_s)
+
+    @overload
+    async def until(
+        self, observe: Callable[[], Awaitable[T]], expected: Expected[T], *, within_s: float
+    ) -> T: ...
+
+    @overload
+    async def until(self, observe: Callable[[], T], expected: Expected[T], *, within_s: float) -> T: ...
+
+    async def until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
+        """Like `wait_until`, for asynchronous tests. The test's event loop keeps running the coroutines.
+
+        Example:
+            await cluster.until(lambda: client.get("greeting"), b"hello", within_s=60)
+        """
+        result: T = await wait_in_thread(partial(self.wait_until, observe, expected, within_s=within_s))
+        return result
+
+    def run_for(self, for_s: float) -> None:
+        """Let the cluster run for some scaled seconds, for example so that its timers expire.
+
+        Example:
+            with cluster.isolate(s1):
+                cluster.run_for(20)
+
+        Raises:
+            NodeDied: A node exited unexpectedly.
+        """
+        timeouts = self._roster.timeouts
+        timeouts.real_s(for_s, "for_s")  # This rejects an invalid duration under the right name.
+        start_s = timeouts.now_s()
+
+        def elapsed_s() -> float:
+            return timeouts.now_s() - start_s
+
+        self.wait(f"{for_s} s to pass", elapsed_s, lambda seconds: seconds >= for_s, for_s)
+
+    def wait_converged(self, *, within_s: float) -> list[Node]:
+        """Wait until the running nodes are ready, see each other, have nothing to send, and have equal data.
+
+        Example:
+            assert cluster.wait_converged(within_s=60) == cluster.nodes
+
+        Args:
+            within_s: The deadline, in scaled seconds.
+
+        Returns:
+            The nodes that were compared. Paused and dead nodes are left out.
+
+        Raises:
+            ConditionNotMet: The message lists each difference with its age, and the nodes that were left out.
+            NodeDied: A node exited unexpectedly.
+        """
+        self._roster.require("wait_converged", Capability.CONVERGENCE)
+        ages = DisagreementAges()
+        now_s = self._roster.timeouts.now_s
+        compared: list[Node] = []
+
+        def differences() -> list[str]:
+            compared[:] = self._running()
+            members = {node.name: node.address for node in compared}
+            lines = disagreements(self.views(), members) if compared else ["no node is running"]
+            return ages.update(lines, now_s())
+
+        try:
+            self.wait(
+                "wait_converged",
+                differences,
+                lambda lines: not lines,
+                within_s,
+                describe=lambda _: f"\n{ages.describe(now_s())}\n{self._describe_compared(compared)}",
+            )
+        except ConditionNotMet as error:
+            with_facts(error, divergence=ages.most_relevant())
+            raise
+        return compared
+
+    def wait_ready(self, *, within_s: float, converged: bool = True) -> dict[str, View]:
+        """Wait until every node is ready and considers the others healthy, and then until all agree.
+
+        The fixtures do this for a new cluster. The result is each node's view when it became ready.
+
+        Example:
+            for node in cluster.nodes:
+                node.restart()
+            cluster.wait_ready(within_s=60)
+
+        Args:
+            within_s: The deadline for each step, in scaled seconds.
+            converged: If False, each node only has to be ready itself, whatever members and data it reports.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has the state of every node.
+            NodeDied: A node exited while starting. The message has its exit status and last log lines.
+        """
+        nodes = self._roster.nodes
+        members = {node.name: node.address for node in nodes}
+        # The nodes are polled one at a time, because polling slows a node's start down.
+        views = {node.name: self._wait_node_ready(node, within_s, converged=converged) for node in nodes}
+        self.check_alive()
+        for node in nodes:
+            if note := node._adopt_container_port():
+                node._on_progress(f"{node.name}: {note}{last_log_line(node.name, node.log)}")
+        if (
+            converged
+            and Capability.CONVERGENCE in self.program.capabilities
+            and disagreements(views, members)
+        ):
+            self.wait_converged(within_s=within_s)
+        if self._roster.spec.cp:
+            self.wait_leader(within_s=within_s)
+        return {name: view for name, view in views.items() if isinstance(view, View)}
+
+    def wait_members(
+        self,
+        expected: Mapping[Node, Collection[Node]] | Mapping[str, Collection[str]] | None = None,
+        *,
+        within_s: float,
+    ) -> None:
+        """Wait until each node considers exactly the expected nodes healthy, including itself.
+
+        Example:
+            with cluster.isolate(s3):
+                cluster.wait_members({s1: [s1, s2], s3: [s3]}, within_s=60)
+
+        Args:
+            expected: For each observer, the nodes that it should consider healthy. By default, every running
+                node should see all running nodes.
+            within_s: The deadline, in scaled seconds.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has what each observer last reported.
+            NodeDied: A node exited unexpectedly.
+        """
+        self._roster.require("wait_members", Capability.MEMBERS)
+        goal = {
+            self._roster.node(observer).name: sorted(self._roster.node(member).name for member in members)
+            for observer, members in (expected or self._full_membership()).items()
+        }
+        observers = [self._roster.node(name) for name in goal]
+        reported: dict[str, list[str]] = {}
+
+        def poll() -> dict[str, list[str]]:
+            lagging = [node for node in observers if reported.get(node.name) != goal[node.name]]
+            reported.update(self._healthy_members(lagging))
+            if reported == goal and len(lagging) < len(observers):
+                # The other reports are old by now, and the goal must hold for all nodes at the same time.
+                reported.update(self._healthy_members(observers))
+            return reported
+
+        self.wait("wait_members", poll, lambda members: bool(goal) and members == goal, within_s)
+
+    def leader(self, *, among: Collection[Node | str] | None = None) -> Node | None:
+        """Return the current leader, or None if there is none or it is unclear which of several leads.
+
+        cutheal calls the program's `leader=` on each running node, or else reads the nodes' logs. If several
+        nodes claim to lead, the one with the highest term wins, and then the one that can reach a majority.
+        With `cp=True`, a majority must follow the leader.
+
+        Example:
+            assert cluster.leader() is not s1
+
+        Args:
+            among: The nodes to query, such as one side of a partition, or one of several groups that each
+                elect a leader. The default is all nodes.
+
+        Raises:
+            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
+                has logged a role so far. For nodecore, the cluster was not created with `cp=True`.
+        """
+        self._leader_finder.require_known("cluster.leader()")
+        name = self._leader_finder.survey(self._names_of(among)).leader
+        return None if name is None else self._roster.node(name)
+
+    def wait_leader(self, *, within_s: float, among: Collection[Node | str] | None = None) -> Node:
+        """Wait until there is a leader, and return it. See `leader` for how it is found.
+
+        Example:
+            with cluster.isolate(s1):
+                leader = cluster.wait_leader(within_s=60, among=[s2, s3])
+
+        Args:
+            within_s: The deadline, in scaled seconds. An election takes a few.
+            among: The nodes to query, such as one side of a partition, or one of several groups that each
+                elect a leader. The default is all nodes.
+
+        Raises:
+            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
+                has logged a role by the deadline. For nodecore, the cluster was not created with `cp=True`.
+            ConditionNotMet: The deadline passed. The message has what each node last reported.
+            NodeDied: A node exited unexpectedly.
+        """
+        leader = self._wait_for_leader(within_s, among).leader
+        assert leader is not None, "the wait accepts only a survey with a leader"
+        return self._roster.node(leader)
+
+    def views(self) -> NodeViews:
+        """Return each running node's view, or the reason why it has none. The queries bypass all cuts.
+
+        Example:
+            print(cluster.views()["s1"])
+        """
+        return {node.name: node.view_or_reason() for node in self._running()}
+
+    def check_alive(self) -> None:
+        """Raise `NodeDied` if a node has exited unexpectedly. Each exit is reported only once.
+
+        Example:
+            for key in keys:
+                client.set(key, 1)
+                cluster.check_alive()
+        """
+        for node in self._roster.nodes:
+            if not self._roster.is_closed:
+                node._check_disk()
+            elif node.process.exit is None or node.process.exit.signal not in _CRASH_SIGNALS:
+                continue  # Closing has stopped all nodes, so only a crash signal is certainly not our doing.
+            if (end := node._detect_crash()) is not None:
+                raise self._error_for_exit(node, end)
+
+    def check_alive_now(self) -> None:
+        """Like `check_alive`, but first wait for the exit status of any node that is exiting right now.
+
+        Example:
+            with suppress(ConnectionError):
+                client.execute_command("DEBUG", "RELOAD")
+            cluster.check_alive_now()
+        """
+        for node in self._roster.nodes:
+            if node.is_running and all(map(is_ending, node.process.live_pids)):
+                _wait_for_exit_status(node.name, node.process)
+        self.check_alive()
+
+    def wait(
+        self,
+        name: str,
+        observe: Callable[[], T],
+        accept: Callable[[T], bool],
+        within_s: float,
+        describe: Callable[[T], str] = repr,
+        poll_real_s: float = POLL_MIN_REAL_S,
+    ) -> T:
+        """Poll until a result is accepted, and return it. Unlike `wait_until`, this tolerates no exceptions.
+
+        Example:
+            cluster.wait("two replicas", count_replicas, lambda count: count >= 2, within_s=60)
+
+        Args:
+            name: What is being waited for, for the error message.
+            observe: The function that is called at each poll.
+            accept: A predicate on its result.
+            within_s: The deadline, in scaled seconds.
+            describe: Formats the last result for the error message.
+            poll_real_s: The shortest interval between polls, in wall-clock seconds.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has the last result and each node's state.
+            NodeDied: A node exited unexpectedly.
+        """
+        self._roster.require(name)
+        timeouts = self._roster.timeouts
+        try:
+            return wait_for(
+                name,
+                observe,
+                accept,
+                timeouts.real_s(within_s),
+                poll_real_s,
+                describe,
+                interrupt=self.check_alive,
+                stalled_s_since=timeouts.stalled_s_since,
+            )
+        except WaitTimeout as timeout:
+            for node in self._roster.nodes:
+                node._dump_stacks()
+            lines = [excerpt(str(timeout)), take_snapshot(self._roster).text()]
+            if hint := self._time_scale_hint(within_s):
+                lines.append(hint)
+            raise ConditionNotMet("\n".join(lines)) from None
+
+    def _names_of(self, nodes: Collection[Node | str] | None) -> list[str]:
+        """Return the names of some nodes of this cluster, or of all for None."""
+        if isinstance(nodes, str):
+            raise TypeError(f"among: expected a list of nodes, such as [{nodes!r}], got a string")
+        return [self._roster.node(node).name for node in (self._roster.nodes if nodes is None else nodes)]
+
+    def _wait_for_leader(self, within_s: float, among: Collection[Node | str] | None = None) -> LeaderSurvey:
+        call = "cluster.wait_leader()"
+        self._leader_finder.require(call)
+        candidates = self._names_of(among)
+        try:
+            return self.wait(
+                f"a leader among {', '.join(candidates)}",
+                lambda: self._leader_finder.survey(candidates),
+                lambda survey: survey.leader is not None,
+                within_s,
+                describe=lambda survey: survey.details,
+                poll_real_s=LEADER_POLL_REAL_S,
+            )
+        except ConditionNotMet:
+            # Logs that never mention a role do not show that there is no leader, which a test may expect.
+            self._leader_finder.require_known(call)
+            raise
+
+    def _wait_node_ready(self, node: Node, within_s: float, *, converged: bool = True) -> View | str:
+        program = node.program
+        members = tuple(sorted(node.plan.members))
+        goal = f"{node.name} {program.ready_when}"
+        if converged and Capability.MEMBERS in program.capabilities:
+            goal += f" and to consider all {len(members)} nodes healthy"
+
+        def observe() -> View | str:
+            # A log line or a container's status is still there when the node has been stopped.
+            is_stopped = node.condition.is_fault and node.condition is not ProcessState.CRASHED
+            return f"{node.name} is {node.condition}" if is_stopped else node.view_or_reason()
+
+        def is_ready(view: View | str) -> bool:
+            return isinstance(view, View) and view.ready and (not converged or view.sees in (None, members))
+
+        def describe_timeout(view: View | str) -> str:
+            status = node._startup_status(view)
+            blocker = self._blocker_of(node)
+            return f"{status}\n{log_tail(blocker.name, blocker.log)}{boot_timeout_hint(program)}"
+
+        return self.wait(
+            goal,
+            observe,
+            with_progress(is_ready, node.name, partial(self._startup_progress, node), node._on_progress),
+            within_s,
+            describe=describe_timeout,
+            poll_real_s=BOOT_POLL_REAL_S,
+        )
+
+    def _startup_progress(self, node: Node, view: View | str) -> str:
+        """Describe a slow start: the node's status, its blocker's last log line, and the ready containers."""
+        status = node._startup_status(view)
+        blocker = self._blocker_of(node)
+        line = status + last_log_line(blocker.name, blocker.log)
+        others = [other for other in self._roster.nodes if other is not node]
+        reports = {other.name: ContainerReport.read(other.plan.stage_path) for other in others}
+        ready = [f"{name} ({report.why})" for name, report in reports.items() if report.stage in UP]
+        return f"{line}; ready: {', '.join(ready)}" if ready else line
+
+    def _blocker_of(self, node: Node) -> Node:
+        """Follow a starting node's dependencies to the node that waits for no other. It may be this one."""
+        for _ in self._roster.nodes:  # This bounds the search in case the dependencies form a cycle.
+            view = node.view_or_reason()
+            if not isinstance(view, View) or not view.awaits:
+                break
+            node = self._roster.node(view.awaits[0])
+        return node
+
+    def _error_for_exit(self, node: Node, end: Exit) -> Exception:
+        for line in end.last_lines:
+            if line.startswith(SHIM_NOT_PERMITTED):
+                return Unsupported(f"speed={self._roster.speed:g}: {line}")
+        died = ProcessDied(end)
+        message = f"a node exited unexpectedly: {died}"
+        if node._working_directory and _MISSING_FILE.search("\n".join(end.last_lines)):
+            message += f"\n    it starts in {node._working_directory}: use absolute paths, or set cwd="
+        return with_facts(NodeDied(message), node_exit=NodeExit(node.name, died.summary))
+
+    def _time_scale_hint(self, within_s: float) -> str | None:
+        """Point out how short a wait really was, for programs whose timers may run in wall-clock time."""
+        real_s = within_s * self._roster.timeouts.time_scale
+        if real_s in (0, within_s) or real_s > SHORT_WAIT_REAL_S or isinstance(self.program, Nodecore):
+            return None
+        conversion = f"{within_s:g} scaled seconds are {real_s:g} wall-clock seconds"
+        if self._roster.speed > 1:
+            return f"{conversion} at speed={self._roster.speed:g}"
+        return f"{conversion} here; with time_scale=1 both are equal"
+
+    def _running(self) -> list[Node]:
+        return [node for node in self._roster.nodes if node.is_running]
+
+    def _full_membership(self) -> dict[Node, list[Node]]:
+        """Return the running peers of each running node whose program reports its members."""
+        running = self._running()
+        return {
+            node: [peer for peer in running if peer.address in node.plan.members]
+            for node in running
+            if Capability.MEMBERS in node.program.capabilities
+        }
+
+    def _healthy_members(self, observers: Collection[Node]) -> dict[str, list[str]]:
+        """Return the names that each observer considers healthy, or the reason why it did not respond."""
+        names = {node.address: node.name for node in self._roster.nodes}
+        members = {}
+        for node in observers:
+            view = view_or_reason(node.program, node, with_data=False)
+            if isinstance(view, str):
+                members[node.name] = [view]
+            else:
+                members[node.name] = sorted(names.get(address, address) for address in view.sees or ())
+        return members
+
+    def _describe_compared(self, compared: Collection[Node]) -> str:
+        left_out = [f"{node.name} ({node.condition})" for node in self._roster.nodes if node not in compared]
+        groups = {"compared": [node.name for node in compared], "not compared": left_out}
+        return "; ".join(f"{label}: {', '.join(names)}" for label, names in groups.items() if names)
+
+
+def _wait_for_exit_status(name: str, process: Process) -> None:
+    wait_for(f"the exit status of {name}", lambda: process.exit, bool, EXIT_REAL_S)

@@ -1,0 +1,1 @@
+"""The HTTP client with which cutheal and tests reach a node directly."""

@@ -1,0 +1,313 @@
+"""An HTTP client for one node. It connects directly to the node, so cuts do not affect it.
+
+An error status raises `ApiError`, and a missing response raises `Unreachable`. `get`, `put`, `post`, `delete`
+and `call` use `requests`, which is imported on first use. `ask` and `read` are the faster path that the
+harness itself uses.
+"""
+
+import json
+import re
+from collections import deque
+from collections.abc import Mapping
+from http import HTTPStatus
+from http.client import HTTPException
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlencode
+
+from cutheal.clock import monotonic_ns
+from cutheal.errors import CuthealError
+from cutheal.harness.http.own_requests import OwnRequests
+from cutheal.harness.http.pool import ConnectionPool, HttpReply, NotConnected
+from cutheal.harness.http.request_count import note_request
+
+if TYPE_CHECKING:
+    import requests
+
+__tracebackhide__ = True  # pytest shows errors at the test's own line; --full-trace shows these frames
+
+TIMEOUT_REAL_S = 5.0
+"""Longer than any stall that a valid run may have, and than a node's own timeout for forwarded requests."""
+
+NO_HEADERS: Mapping[str, str] = {}
+ACCEPT_ANY = {"Accept": "*/*"}
+
+WHITESPACE_OR_CONTROL = re.compile(r"[\0- \x7f]")
+
+OUTCOME_HEADER = "X-Outcome"
+"""Sent with an error: `definite` if the request had no effect, `indefinite` if it may have or may yet."""
+
+TIMEOUT_HINTS: deque[str] = deque(maxlen=1)
+"""Describes the latest call with a `timeout=` keyword, until the pytest plugin takes it for its summary."""
+
+
+class ApiError(CuthealError):
+    """The node responded with an error status.
+
+    `is_definite` is true if the request certainly had no effect and never will: either the node says so in
+    the header `X-Outcome`, or the status is a 4xx.
+
+    Example:
+        with pytest.raises(ApiError) as caught:
+            node.api.get("/no-such-page")
+        assert caught.value.status == 404
+    """
+
+    def __init__(self, status: int, message: str, url: str, outcome: str = "") -> None:
+        super().__init__(f"{status} {message} ({url})")
+        self.status = status
+        self.message = message
+        self.is_definite = outcome == "definite" or (not outcome and status < 500)
+
+
+class Unreachable(CuthealError):
+    """The node did not respond, because it is dead, paused, or not listening yet.
+
+    `is_definite` is true if no connection could be opened, so that the request was certainly not sent.
+
+    Example:
+        node.kill()
+        with pytest.raises(Unreachable):
+            node.api.get("/")
+    """
+
+    def __init__(self, message: str, *, is_definite: bool = False) -> None:
+        super().__init__(message)
+        self.is_definite = is_definite
+
+
+class HttpClient:
+    """A keep-alive HTTP client for one node. This is `node.api`, unless the program supplies its own client.
+
+    Example:
+        node.api.post("/messages", json={"text": "hello"})
+        assert node.api.get("/messages", limit=1).json() == [{"text": "hello"}]
+
+    Args:
+        url: the node's base URL, `http://ip:port`.
+        timeout_real_s: wall-clock seconds after which a request raises `Unreachable`.
+    """
+
+    _own_requests: OwnRequests | None = None
+    """Where requests are recorded for the report. A node sets this on its `api`."""
+
+    def __init__(self, url: str, timeout_real_s: float = TIMEOUT_REAL_S) -> None:
+        self.url = url
+        self._timeout_real_s = timeout_real_s
+        self._pool = ConnectionPool(url.removeprefix("http://"), timeout_real_s)
+        self._requests_session: requests.Session | None = None
+        self._plain_paths: set[str] = set()
+        """The paths whose responses have needed none of the features of `requests`."""
+
+    def close(self) -> None:
+        """Close all connections."""
+        self._pool.close()
+        if self._requests_session is not None:
+            self._requests_session.close()
+
+    @property
+    def has_cookies(self) -> bool:
+        """Whether the node has set a cookie. `ask` and `read` never send cookies."""
+        return self._requests_session is not None and bool(self._requests_session.cookies)
+
+    def document(self, path: str) -> Any:
+        """Return `get(path).json()`, with less overhead for waits that poll fifty times per second.
+
+        Once a response has shown that the path needs no cookies, decompression or charset handling, later
+        calls bypass `requests`. This raises the same errors as `call`.
+
+        Example:
+            assert node.api.document("/status")["role"] == "leader"
+        """
+        if path in self._plain_paths:
+            reply = self.ask("GET", path, {}, ACCEPT_ANY)
+            if _is_plain(reply.headers):
+                return json.loads(reply.body)
+        response = self.get(path)
+        if not _is_plain(response.headers) or self.has_cookies:
+            return response.json()
+        if path.isascii() and not WHITESPACE_OR_CONTROL.search(path):
+            self._plain_paths.add(path)
+        return json.loads(response.content)
+
+    def read(self, path: str, parameters: Mapping[str, Any]) -> Any:
+        """Send a GET request with `ask`, and return the parsed JSON body.
+
+        Example:
+            messages = node.api.read("/messages", {"limit": 10})
+        """
+        return json.loads(self.ask("GET", path, parameters).body)
+
+    def ask(
+        self,
+        method: str,
+        path: str,
+        parameters: Mapping[str, Any],
+        headers: Mapping[str, str] = NO_HEADERS,
+        body: str | None = None,
+    ) -> HttpReply:
+        """Send one request with query parameters, bypassing `requests`, and return the response.
+
+        Example:
+            assert node.api.ask("GET", "/health", {}).text == "ok"
+
+        Raises:
+            ApiError: the status is 400 or above.
+            Unreachable: the node did not respond.
+        """
+        target = f"{path}?{urlencode(parameters, doseq=True)}" if parameters else path
+        note_request()
+        since_ns = monotonic_ns()
+        try:
+            response = self._pool.send(method, target, headers, body)
+        except (OSError, HTTPException) as error:
+            self._record(since_ns, method, target, None)
+            message = f"{method} {self.url}{target}: no answer: {str(error) or type(error).__name__}"
+            raise Unreachable(message, is_definite=isinstance(error, NotConnected)) from None
+        self._record(since_ns, method, target, response.status)
+        if not response.is_ok:
+            outcome = response.headers.get(OUTCOME_HEADER.lower(), "")
+            raise ApiError(response.status, response.text.strip(), f"{method} {self.url}{path}", outcome)
+        return response
+
+    def get(self, path: str, **parameters: Any) -> "requests.Response":
+        """Send a GET request with the keywords as query parameters. See `call` for the errors.
+
+        Example:
+            node.api.get("/messages", limit=10).json()
+        """
+        _note_timeout_keyword("GET", path, parameters)
+        return self.call("GET", path, parameters)
+
+    def put(self, path: str, body: str | bytes = b"", **parameters: Any) -> "requests.Response":
+        """Send a PUT request with `body`, `data=` or `json=`. Other keywords are query parameters.
+
+        Example:
+            node.api.put("/keys/color", "blue")
+        """
+        return self._call_with_body("PUT", path, parameters, body)
+
+    def post(self, path: str, body: str | bytes = b"", **parameters: Any) -> "requests.Response":
+        """Send a POST request with `body`, `data=` or `json=`. Other keywords are query parameters.
+
+        Example:
+            node.api.post("/messages", json={"text": "hello"})
+        """
+        return self._call_with_body("POST", path, parameters, body)
+
+    def delete(self, path: str, **parameters: Any) -> "requests.Response":
+        """Send a DELETE request with the keywords as query parameters.
+
+        Example:
+            node.api.delete("/keys/color")
+        """
+        _note_timeout_keyword("DELETE", path, parameters)
+        return self.call("DELETE", path, parameters)
+
+    def call(
+        self,
+        method: str,
+        path: str,
+        parameters: dict[str, Any],
+        body: "str | bytes | Mapping[str, Any]" = b"",
+        headers: Mapping[str, str] | None = None,
+        *,
+        timeout_real_s: float | None = None,
+    ) -> "requests.Response":
+        """Send one request with query parameters, and return the response. Redirects are not followed.
+
+        A mapping as `body` is sent as a form. `timeout_real_s` overrides the client's timeout this once,
+        in wall-clock seconds.
+
+        Example:
+            node.api.call("GET", "/health", {}, timeout_real_s=1)
+
+        Raises:
+            ApiError: the status is 400 or above.
+            Unreachable: the node did not respond.
+            TypeError: a query parameter is a mapping, as in `get(path, headers={...})`.
+        """
+        for name, value in parameters.items():
+            if isinstance(value, Mapping):  # `requests` would silently send only its keys
+                raise TypeError(
+                    f"{method} {path}: the query parameter {name} must be a string or a number, got "
+                    f"{value!r}; pass a body with json=, and headers with "
+                    f".call({method!r}, {path!r}, {{}}, headers=)"
+                )
+        from requests import RequestException  # noqa: PLC0415 - the import takes 0.1 s
+
+        note_request()
+        since_ns = monotonic_ns()
+        target = f"{path}?" if parameters else path
+        try:
+            response = self._session().request(
+                method,
+                self.url + path,
+                params=parameters,
+                data=body,
+                headers=headers,
+                timeout=self._timeout_real_s if timeout_real_s is None else timeout_real_s,
+                allow_redirects=False,
+            )
+        except RequestException as error:
+            self._record(since_ns, method, target, None)
+            message = f"{method} {self.url}{path}: no answer: {error}"
+            raise Unreachable(message, is_definite=_failed_to_connect(error)) from None
+        self._record(since_ns, method, target, response.status_code)
+        if not response.ok:
+            outcome = response.headers.get(OUTCOME_HEADER, "")
+            raise ApiError(response.status_code, response.text.strip(), f"{method} {self.url}{path}", outcome)
+        return response
+
+    def _record(self, since_ns: int, method: str, target: str, status: int | None) -> None:
+        if self._own_requests is None:
+            return
+        path, has_query, _ = target.partition("?")
+        request = f"{method} {path}?..." if has_query else f"{method} {path}"
+        has_failed = status is None or status >= HTTPStatus.BAD_REQUEST
+        self._own_requests.record(since_ns, request, str(status or "no response"), has_failed=has_failed)
+
+    def _call_with_body(
+        self, method: str, path: str, parameters: dict[str, Any], body: str | bytes
+    ) -> "requests.Response":
+        """Send `data=` or `json=` as the body. If `json` is a string, it is a query parameter."""
+        _note_timeout_keyword(method, path, parameters)
+        body = body or parameters.pop("data", b"")
+        if body or isinstance(parameters.get("json"), str | None):
+            return self.call(method, path, parameters, body)
+        body = json.dumps(parameters.pop("json"))
+        return self.call(method, path, parameters, body, {"Content-Type": "application/json"})
+
+    def _session(self) -> "requests.Session":
+        if self._requests_session is None:
+            from requests import Session  # noqa: PLC0415
+
+            self._requests_session = Session()
+            self._requests_session.trust_env = False
+        return self._requests_session
+
+
+def _note_timeout_keyword(method: str, path: str, parameters: Mapping[str, Any]) -> None:
+    """Record a hint for `timeout=`, which is a query parameter here but a timeout in `requests`."""
+    timeout = parameters.get("timeout")
+    if isinstance(timeout, int | float | tuple):  # a string such as "30s" is meant for the server
+        TIMEOUT_HINTS.append(
+            f"timeout={timeout!r} went into the URL of {method} {path}; to limit the wait, use "
+            f"node.api.call({method!r}, {path!r}, {{}}, timeout_real_s={timeout!r})"
+        )
+
+
+def _is_plain(headers: Mapping[str, str]) -> bool:
+    """Return whether a response is uncompressed UTF-8 and sets no cookie."""
+    _, _, charset = headers.get("content-type", "").lower().partition("charset=")
+    is_utf8 = charset.strip(' "') in ("", "utf-8")
+    names = {name.lower() for name in headers}
+    return is_utf8 and names.isdisjoint({"content-encoding", "set-cookie"})
+
+
+def _failed_to_connect(error: "requests.RequestException") -> bool:
+    """Return whether the request failed before there was a connection to send it over."""
+    from requests import ConnectTimeout  # noqa: PLC0415
+    from urllib3.exceptions import NewConnectionError  # noqa: PLC0415
+
+    cause = error.args[0] if error.args else None
+    return isinstance(error, ConnectTimeout) or isinstance(getattr(cause, "reason", None), NewConnectionError)

@@ -1,0 +1,124 @@
+"""The process that runs the proxies for a cluster's advertised addresses, and its bypass detector.
+
+Run it as `main(["127.0.0.1:CONTROL_PORT"])`. No input on any of its ports ends it. Its control commands are:
+
+- `open`: start the proxies for an `AdvertisedAddress`.
+- `set_processes`: set the root processes of each endpoint (`roots`) and the pid of the `launcher`.
+- `set_cuts`: as `set_processes`, and set the active cuts. `refusing` lists the proxies that refuse
+  connections, as "s2" for all of a node's or "s1 -> s2" for that of one client. `reject_unidentified` lists
+  nodes, `lost` the edges that drop datagrams, and `cut_pairs` the pairs that must not be connected.
+- `status`: report the connections that went around a cut (`bypasses`), and count by node those that were
+  `rejected`, or whose process was `uninspectable`. `set_cuts` responds with this too.
+- `messages`: return the recorded messages after `since_ns`.
+"""
+
+import sys
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from time import process_time
+from typing import Any
+
+from msgspec import convert
+
+from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.machine.control_channel import CommandServer
+from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.machine.processes.sockets import SocketTable
+from cutheal.harness.network.forwarding.message_log import MessageLog
+from cutheal.harness.network.proxies.advertised.address_proxies import (
+    AdvertisedAddress,
+    NodePort,
+    TcpAddressProxy,
+    UdpAddressProxies,
+)
+from cutheal.harness.network.proxies.advertised.bypass_detector import BypassDetector
+from cutheal.harness.network.proxies.advertised.client_lookup import ClientLookup
+
+POLL_INTERVAL_MIN_S = 0.005
+
+
+def main(argv: Sequence[str]) -> int:
+    """Serve until the process is killed."""
+    loop = EventLoop()
+    CommandServer(loop, socket_address(argv[0]), AddressProxyServer(loop).handle_command)
+    loop.run()
+    return 0
+
+
+class AddressProxyServer:
+    """Owns the proxies and the bypass detector of one cluster, and executes control commands."""
+
+    def __init__(self, loop: EventLoop) -> None:
+        self._loop = loop
+        table = SocketTable()
+        self._lookup = ClientLookup(table)
+        self._log = MessageLog()
+        self._tcp_proxies: list[TcpAddressProxy] = []
+        self._udp_proxies = UdpAddressProxies(loop, self._lookup)
+        self._detector = BypassDetector(table)
+        self._is_polling = False
+
+    def handle_command(self, command: Mapping[str, Any]) -> dict[str, object]:
+        """Execute a control command and return its response."""
+        match command["do"]:
+            case "open":
+                self._open(convert(command, AdvertisedAddress))
+                return {}
+            case "set_processes":
+                self._lookup.set_processes(command["roots"], command["launcher"])
+                return {}
+            case "set_cuts":
+                self._detector.poll()  # a last time for the cuts that were active until now
+                self._set_cuts(command)
+                self._detector.poll()
+                if not self._is_polling:
+                    self._poll_while_cut()
+                return self._report()
+            case "status":
+                self._detector.poll()
+                return self._report()
+            case "messages":
+                return {"messages": self._log.rows_since(command["since_ns"])}
+            case unknown:
+                raise ValueError(f"unknown command {unknown!r}")
+
+    def _open(self, address: AdvertisedAddress) -> None:
+        proxy = TcpAddressProxy(self._loop, self._lookup, self._log, address)
+        proxy.open()
+        self._tcp_proxies.append(proxy)
+        if not address.only_client:
+            self._udp_proxies.open(NodePort(address.node, address.port), proxy.listen, proxy.upstream)
+
+    def _set_cuts(self, command: Mapping[str, Any]) -> None:
+        self._lookup.set_processes(command["roots"], command["launcher"])
+        refusing = set(command["refusing"])
+        for proxy in self._tcp_proxies:
+            proxy.set_rejects_unidentified(proxy.node in command["reject_unidentified"])
+            if proxy.node in refusing or f"{proxy.only_client} -> {proxy.node}" in refusing:
+                proxy.close()
+            else:
+                proxy.open()
+        lost_edges = {(source, target) for source, target in command["lost"]}
+        self._udp_proxies.lost_edges = lost_edges
+        self._log.lost_edges = lost_edges
+        self._detector.watch(command["roots"], {frozenset(pair) for pair in command["cut_pairs"]})
+
+    def _report(self) -> dict[str, object]:
+        hidden = Counter[str]()
+        for proxy in self._tcp_proxies:
+            if proxy.hidden_count:
+                hidden[proxy.node] += proxy.hidden_count
+                proxy.hidden_count = 0
+        rejected = {proxy.node: proxy.rejected_count for proxy in self._tcp_proxies if proxy.rejected_count}
+        return {"bypasses": self._detector.take_bypasses(), "rejected": rejected, "uninspectable": hidden}
+
+    def _poll_while_cut(self) -> None:
+        self._is_polling = bool(self._detector.cut_pairs)
+        if self._is_polling:
+            cpu_start_s = process_time()
+            self._detector.poll()
+            self._loop.call_throttled(self._poll_while_cut, cpu_start_s, POLL_INTERVAL_MIN_S)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

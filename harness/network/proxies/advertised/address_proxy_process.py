@@ -1,0 +1,131 @@
+"""Starts and controls the process in `address_proxy_main`, from the harness.
+
+The process learns of each cut and heal before they are verified, so its findings are part of the result.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from msgspec import to_builtins
+
+from cutheal.harness.faults.effects import Effect
+from cutheal.harness.faults.ledger import Wanted
+from cutheal.harness.faults.node_links import Link
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.machine.control_channel import CommandClient
+from cutheal.harness.machine.processes import Launcher
+from cutheal.harness.machine.processes.process import wait_until_reachable
+from cutheal.harness.machine.processes.sockets import SocketTable
+from cutheal.harness.network.forwarding.message_log import CapturedMessage
+from cutheal.harness.network.proxies.advertised.address_proxies import AdvertisedAddress
+from cutheal.harness.network.proxies.advertised.bypass_detector import Bypass
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
+
+ENTRY = "cutheal.harness.network.proxies.advertised.address_proxy_main:main"
+
+RESPONSE_TIMEOUT_S = 30.0
+"""A crash is noticed at once. A process that is alive is this slow only on an overloaded machine."""
+
+RootPids = Callable[[], Mapping[str, list[int]]]
+"""A function that returns the current root pids of each endpoint."""
+
+
+def can_identify_clients() -> bool:
+    """Return whether the kernel reports the owners of sockets, which only Linux does."""
+    try:
+        SocketTable().close()
+    except (AttributeError, OSError):  # other systems have no AF_NETLINK
+        return False
+    return True
+
+
+class AddressProxyProcess:
+    """A running process that proxies the advertised addresses of one cluster and detects bypasses."""
+
+    def __init__(
+        self, launcher: Launcher, control_address: str, directory: Path, root_pids: RootPids
+    ) -> None:
+        self._launcher = launcher
+        self._control_address = control_address
+        self._root_pids = root_pids
+        self._advertised_by_upstream: dict[str, str] = {}
+        self._lost_edges: frozenset[Edge] = frozenset()
+        directory.mkdir(parents=True, exist_ok=True)
+        self.process = launcher.fork("guard", directory, ENTRY, control_address)
+        self._control = wait_until_reachable(
+            self.process, lambda: CommandClient(control_address, RESPONSE_TIMEOUT_S)
+        )
+        self.sync_processes()
+
+    def open(self, addresses: Iterable[AdvertisedAddress]) -> None:
+        """Start proxies on these addresses."""
+        for address in addresses:
+            self._send(do="open", **to_builtins(address))
+            self._advertised_by_upstream[address.upstream] = address.listen
+
+    def sync_processes(self) -> None:
+        """Send the current pids of the endpoints. Call this after starting a process."""
+        self._send(do="set_processes", roots=self._root_pids(), launcher=self._launcher.pid)
+
+    def on_loss(self, edges_lost: frozenset[Edge]) -> None:
+        """Drop datagrams on these edges, from the next `sync_cuts` on."""
+        self._lost_edges = edges_lost
+
+    def sync_cuts(self, links: Collection[Link], wanted: Wanted) -> tuple[str, ...]:
+        """Send the active cuts. Return a message for each bypass, and for clients that had to be rejected."""
+        cut_links = {(link.source, link.target): link for link in links if wanted[link.name]}
+        refused = {link for link in links if Effect.REFUSED in wanted[link.name]}
+        reachable_nodes = {link.target for link in links if link not in refused}
+        refusing = sorted({link.target for link in refused} - reachable_nodes)
+        refusing += [f"{link.source} -> {link.target}" for link in cut_links.values() if link in refused]
+        report = self._send(
+            do="set_cuts",
+            roots=self._root_pids(),
+            launcher=self._launcher.pid,
+            refusing=refusing,
+            reject_unidentified=sorted({target for _, target in cut_links}),
+            lost=sorted(self._lost_edges),
+            cut_pairs=sorted(cut_links),
+        )
+        bypasses = [self._describe(Bypass(*fields), cut_links) for fields in report["bypasses"]]
+        rejections = [
+            f"{count} connections to {node} were rejected, because cutheal may not inspect the processes "
+            "that opened them: run pytest as their user, or with the capability SYS_PTRACE"
+            for node, count in report["uninspectable"].items()
+        ]
+        return (*dict.fromkeys(bypasses), *rejections)
+
+    def messages(self, since_ns: int = 0) -> tuple[CapturedMessage, ...]:
+        """Return the recently proxied messages, or none if the process has died."""
+        try:
+            rows = self._send(do="messages", since_ns=since_ns)["messages"]
+        except LinkServerDied:
+            return ()
+        return tuple(CapturedMessage(*row) for row in rows)
+
+    def close(self) -> None:
+        """Stop the process."""
+        self.process.end()
+
+    def _describe(self, bypass: Bypass, cut_links: Mapping[Edge, Link]) -> str:
+        source, target, address = bypass
+        link = cut_links.get((source, target)) or cut_links.get((target, source))
+        link_address = link.listen if link else "its link"
+        correct_address = self._advertised_by_upstream.get(address, link_address)
+        return (
+            f"{source} is connected to {target} at {address}, bypassing the proxy: "
+            f"configure it to connect to {correct_address}"
+        )
+
+    def _send(self, **command: object) -> dict[str, Any]:
+        description = f"the proxy for advertised addresses at {self._control_address}"
+        try:
+            return self._control.request(**command)
+        except TimeoutError as error:
+            raise LinkServerDied(
+                f"inconclusive: {description} is running but did not respond for {RESPONSE_TIMEOUT_S:g} s, "
+                "so this machine is too busy to verify the cut"
+            ) from error
+        except OSError as error:
+            raise LinkServerDied(f"{description} does not respond: {error}") from error

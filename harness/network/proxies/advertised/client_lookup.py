@@ -1,0 +1,138 @@
+"""Finds the endpoint that owns a local socket: sock_diag gives the inode, and /proc gives its process.
+
+A client is attributed to an endpoint only if one of that endpoint's processes holds the socket, and counts as
+external only if some other process does. In all other cases it is unidentified.
+"""
+
+import os
+import socket
+from collections import deque
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from enum import StrEnum
+
+from msgspec import Struct
+
+from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.processes.sockets import SocketAddress, SocketTable
+
+SEARCH_ATTEMPTS = 2
+"""A socket may be passed from one process to another during a search, which then misses it."""
+
+RECENT_CLIENTS_MAX = 32
+
+
+class OtherClient(StrEnum):
+    """The result of a lookup that did not find an endpoint."""
+
+    EXTERNAL = "outside"
+    """The process belongs to no endpoint. The test's own process is an example."""
+    STARTING = "not yet known"
+    """The launcher has started the process, and it is about to be registered as an endpoint."""
+    GONE = "unknown"
+    """The client's socket no longer exists."""
+    HIDDEN = "hidden"
+    """The socket exists, but we lack the permission to inspect the process that holds it."""
+
+
+UNIDENTIFIED = (OtherClient.STARTING, OtherClient.GONE, OtherClient.HIDDEN)
+"""Each of these may be an endpoint that is cut off."""
+
+
+class _RecentClient(Struct):
+    """A process that has connected before.
+
+    Args:
+        name: its endpoint, or `OtherClient.EXTERNAL`.
+        pid: its process ID.
+        fd_directory: an open descriptor for its /proc/PID/fd.
+        last_descriptor: the number of the socket that it used last.
+    """
+
+    name: str
+    pid: int
+    fd_directory: int
+    last_descriptor: int
+
+
+class ClientLookup:
+    """Identifies the client of a connection, or the sender of a datagram.
+
+    Example:
+        lookup.set_processes({"s1": [4711]})
+        lookup.identify(("127.0.0.1", 40001), ("127.0.0.1", 7000))  # "s1" for 4711 and its descendants
+    """
+
+    def __init__(self, table: SocketTable) -> None:
+        self._table = table
+        self._root_pids: Mapping[str, Sequence[int]] = {}
+        self._launcher_pid = 0
+        self._recent: deque[_RecentClient] = deque()
+        """The most recent client is first."""
+
+    def set_processes(self, root_pids: Mapping[str, Sequence[int]], launcher_pid: int = 0) -> None:
+        """Set the root processes of each endpoint, and the launcher that has started them."""
+        self._root_pids = dict(root_pids)
+        self._launcher_pid = launcher_pid
+        while self._recent:
+            os.close(self._recent.pop().fd_directory)
+
+    def identify(
+        self, client: SocketAddress, server: SocketAddress, protocol: int = socket.IPPROTO_TCP
+    ) -> str:
+        """Return the name of the client's endpoint, or a member of `OtherClient`."""
+        inode = self._table.inode(client, server, protocol)
+        if not inode:
+            return OtherClient.GONE
+        for _ in range(SEARCH_ATTEMPTS):
+            name = self._search_recent_clients(inode) or self._search_all_processes(inode)
+            if name is not None:
+                return name
+            if self._table.inode(client, server, protocol) != inode:
+                return OtherClient.GONE
+        return OtherClient.HIDDEN
+
+    def _search_recent_clients(self, inode: int) -> str | None:
+        socket_name = linux.socket_name(inode)
+        # A new socket gets the lowest free descriptor, which is usually the last one used or the next.
+        for client in self._recent:
+            for descriptor in (client.last_descriptor, client.last_descriptor + 1):
+                if linux.descriptor_target(client.fd_directory, descriptor) == socket_name:
+                    return self._promote(client, descriptor)
+        for client in self._recent:
+            if holder := linux.socket_owner(inode, [client.pid]):
+                _, descriptor = holder
+                if linux.descriptor_target(client.fd_directory, descriptor) == socket_name:
+                    return self._promote(client, descriptor)
+        return None
+
+    def _promote(self, client: _RecentClient, descriptor: int) -> str:
+        client.last_descriptor = descriptor
+        if client is not self._recent[0]:
+            self._recent.remove(client)
+            self._recent.appendleft(client)
+        return client.name
+
+    def _search_all_processes(self, inode: int) -> str | None:
+        for endpoint, root_pids in self._root_pids.items():
+            if holder := linux.socket_owner(inode, linux.with_descendants(root_pids)):
+                pid, descriptor = holder
+                return self._remember(endpoint, pid, descriptor, inode)
+        holder = linux.socket_owner(inode, linux.all_pids())
+        if holder is None:
+            return None
+        pid, descriptor = holder
+        if self._launcher_pid and pid in linux.with_descendants([self._launcher_pid]):
+            return OtherClient.STARTING
+        return self._remember(OtherClient.EXTERNAL, pid, descriptor, inode)
+
+    def _remember(self, name: str, pid: int, descriptor: int, inode: int) -> str:
+        with suppress(OSError):  # the process has exited
+            fd_directory = linux.open_fd_directory(pid)
+            if linux.descriptor_target(fd_directory, descriptor) == linux.socket_name(inode):
+                self._recent.appendleft(_RecentClient(name, pid, fd_directory, descriptor))
+            else:  # the pid has been reused
+                os.close(fd_directory)
+        if len(self._recent) > RECENT_CLIENTS_MAX:
+            os.close(self._recent.pop().fd_directory)
+        return name

@@ -1,0 +1,360 @@
+"""The network for nodes that share this machine's loopback interface: their ports and the links between them.
+
+Each ordered pair of nodes has a link on every channel that the nodes use, so that a cut leaves no path open.
+Every node, including one that is added later, has a link to each health-checked instance.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import permutations, product
+from pathlib import Path
+from typing import NoReturn
+
+from cutheal.harness.faults.node_links import Channel, Link, socket_address
+from cutheal.harness.faults.topology import Edge
+from cutheal.harness.machine.processes import Launch, Process
+from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, stop_processes
+from cutheal.harness.network.forwarding.message_log import CapturedMessage
+from cutheal.harness.network.proxies.advertised.address_proxies import AdvertisedAddress
+from cutheal.harness.network.proxies.advertised.address_proxy_process import (
+    AddressProxyProcess,
+    RootPids,
+    can_identify_clients,
+)
+from cutheal.harness.network.proxies.backend_process import BackendProcess
+from cutheal.harness.network.proxies.links import Links
+from cutheal.harness.network.proxies.proxies import Proxies
+from cutheal.harness.network.proxies.udp_links import ManagedUdpLinks
+from cutheal.harness.network.proxies.verification.targets import Targets
+from cutheal.harness.nodecore_program.client import Instance
+from cutheal.harness.nodecore_program.program import Nodecore
+from cutheal.harness.programs import protocol
+from cutheal.harness.programs.plan import Address, NodePlan, Ports
+from cutheal.harness.programs.protocol import Program, Unsupported
+from cutheal.harness.programs.system import program_of
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CheckedInstance:
+    """A server that nodes health-check through links, so that a test can cut them off from it.
+
+    Example:
+        checked = cluster.probe_links("127.0.0.1:8080")
+        node.api.register("web", checked.instance, ephemeral=False)
+        cluster.cut(node, checked)
+
+    Args:
+        name: its name as an endpoint of cuts.
+        address: the address on which it listens, "127.0.0.1:PORT".
+    """
+
+    name: str
+    address: str
+
+    @property
+    def instance(self) -> Instance:
+        """The `Instance` to register for this server."""
+        return Instance(*socket_address(self.address))
+
+
+class LinkNetwork(Links):
+    """The implementation of the `Network` protocol that connects endpoints through proxies."""
+
+    time = None
+    uses_namespaces = False
+    bypass_monitor: AddressProxyProcess | None
+    datagrams: ManagedUdpLinks | None
+    """The links for pushes to agents. They are created when the first agent subscribes."""
+
+    def __init__(
+        self,
+        server: BackendProcess,
+        program: Program,
+        *,
+        directory: Path,
+        secret: str,
+        cp: bool,
+        records_messages: bool,
+    ) -> None:
+        targets = Targets(
+            lambda name: protocol.probing_of(program_of(program, name)), secret, program.boot_real_s or 0.0
+        )
+        super().__init__(Proxies(server.api, directory.name, server.replace_if_hung), targets)
+        self._program = program
+        self._directory = directory
+        self._launcher = server.launcher
+        self._reservations = server.ports
+        self._reserved_addresses: list[str] = []
+        self._uses_raft = cp
+        self._monitors_bypasses = not isinstance(program, Nodecore) and can_identify_clients()
+        """nodecore always uses its links, so it needs no monitoring."""
+        self._has_advertised_addresses = self._monitors_bypasses and protocol.advertises_proxy(program)
+        self._records_messages = self._monitors_bypasses and records_messages
+        self._ports: dict[str, Ports] = {}
+        self._recording_addresses: dict[Edge, str] = {}
+        """If messages are recorded, the address of the recording proxy in front of each peer link."""
+        self._agents: dict[str, list[str]] = {}
+        """The listen addresses of each agent's links."""
+        self.instances: list[CheckedInstance] = []
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all endpoints that a fault can target."""
+        return [*self._ports, *self._agents, *(instance.name for instance in self.instances)]
+
+    @property
+    def pids(self) -> list[int]:
+        """The pids of this network's helper processes, not counting the shared proxy backend."""
+        return [process.pid for process in self._helper_processes()]
+
+    def follow(self, roots: RootPids, check_cut: Callable[[str, Collection[str]], object]) -> None:
+        """Start watching for connections that bypass a cut."""
+        if protocol.advertises_proxy(self._program):
+            self.check_cut = check_cut
+        if self._monitors_bypasses:
+            self.bypass_monitor = AddressProxyProcess(
+                self._launcher, self._reserve_one(), self._directory, roots
+            )
+            self.observe_loss(self.bypass_monitor)
+
+    def refresh_processes(self) -> None:
+        """Send the current pids of the nodes to the bypass monitor."""
+        if self.bypass_monitor:
+            self.bypass_monitor.sync_processes()
+
+    def open(self, names: Sequence[str]) -> dict[str, Ports]:
+        """Assign ports to new nodes, and create all links from and to them."""
+        existing = set(self._ports)
+        new = self._assign_ports(names)
+        self._ports |= new
+        pairs = [pair for pair in permutations(self._ports, 2) if not existing.issuperset(pair)]
+        self.add(self._node_links(pairs, new.values()))
+        if self._records_messages:
+            self._recording_addresses |= {pair: self._reserve_one() for pair in pairs}
+        self._link_instances(names, self.instances)
+        if self.bypass_monitor:
+            self.bypass_monitor.open(
+                address for name in names for address in self._advertised_addresses(name)
+            )
+        return new
+
+    def plan_with(self, plan: NodePlan, members: Mapping[str, str]) -> NodePlan:
+        """Return a node's plan with the addresses of its links to the other members."""
+        program = program_of(self._program, plan.name)
+        # Only nodes that run the same program are members, but a node has links to all others.
+        peers = {
+            name: address for name, address in members.items() if program_of(self._program, name) == program
+        }
+        links = {name: self._peer_address(plan.name, name) for name in members if name != plan.name}
+        dial, raft_dial = [], []
+        for name, address in peers.items():
+            if name == plan.name:
+                continue
+            dial.append((address, str(links[name])))
+            if self._uses_raft:
+                raft_dial.append((address, self._link_address(Channel.RAFT, plan.name, name)))
+        probe_dial = [
+            (instance.address, self._link_address(Channel.PROBE, plan.name, instance.name))
+            for instance in self.instances
+        ]
+        return replace(
+            plan,
+            members=tuple(peers.values()),
+            links=links,
+            dial=tuple(dial),
+            raft_dial=tuple(raft_dial),
+            probe_dial=tuple(probe_dial),
+            doors={name: self._ports[name].doors for name in members if self._has_advertised_addresses},
+        )
+
+    def reached(self, plan: NodePlan) -> NodePlan:
+        """Return the plan unchanged, because the test sees the same addresses as the node."""
+        return plan
+
+    def place(self, launch: Launch) -> Launch:
+        """Return the launch unchanged, because nodes have no namespace to enter."""
+        return launch
+
+    def listening(self, _name: str) -> None:
+        """Return None, because without a namespace only its processes show where a node listens."""
+
+    def port_of(self, name: str, port: int) -> int:
+        """Raise `Unsupported`, because all ports are already on localhost."""
+        raise Unsupported(f"{name}.port_of({port}) needs network namespaces: pass netns=True to the program")
+
+    def require_hosts(self, call: str) -> NoReturn:
+        """Raise `Unsupported`, because there are no network namespaces."""
+        raise Unsupported(f"{call} needs network namespaces: pass netns=True to the program")
+
+    def remove(self, endpoint: str) -> None:
+        """Remove every link from or to an endpoint. A node's ports stay reserved."""
+        super().remove(endpoint)
+        self._ports.pop(endpoint, None)
+        self._release(self._agents.pop(endpoint, []))
+
+    def link_agent(self, name: str, nodes: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+        """Link an agent to these nodes, and return each node's name with the address of its link."""
+        links = [self._new_link(Channel.CLIENT, name, node, address) for node, address in nodes.items()]
+        self._agents[name] = [link.listen for link in links]
+        self.add(links)
+        return tuple((link.target, link.listen) for link in links)
+
+    def open_pushes(self, agent: str, nodes: Iterable[str]) -> dict[str, str]:
+        """Create a UDP link from each node to an agent, and return the address that each must send to."""
+        if self.datagrams is None:
+            self.datagrams = ManagedUdpLinks(self._launcher, self._reserve_one(), self._directory)
+            self.observe_loss(self.datagrams)
+        return {node: self.datagrams.open(node, agent) for node in nodes}
+
+    def forward_pushes(
+        self, agent: str, listening: Mapping[str, str], can_answer: Callable[[], bool]
+    ) -> None:
+        """Forward an agent's UDP links to the addresses on which it listens for each node."""
+        assert self.datagrams, "opened before"
+        for node, address in listening.items():
+            self.datagrams.set_upstream(node, agent, address, can_answer)
+
+    def check(self, address: str, name: str) -> CheckedInstance:
+        """Link every node to a health-checked instance at this address."""
+        instance = CheckedInstance(name=name, address=address)
+        socket_address(address)  # validates the format
+        if any(other.address == address for other in self.instances):
+            raise ValueError(f"{address} already has links for health checks")
+        self._link_instances(list(self._ports), [instance])
+        self.instances.append(instance)
+        return instance
+
+    def messages(self, since_ns: int = 0) -> tuple[CapturedMessage, ...]:
+        """Return the messages that the proxies for advertised addresses have recorded."""
+        return self.bypass_monitor.messages(since_ns) if self.bypass_monitor else ()
+
+    def revive(self) -> str | None:
+        """Replace the UDP relay if it does not respond, and return a message about that."""
+        return self.datagrams.replace_if_dead() if self.datagrams else None
+
+    def capture(self, _path: Path) -> NoReturn:
+        """Raise `Unsupported`, because proxies see streams and not packets."""
+        raise Unsupported("cluster.capture() needs network namespaces: pass netns=True to the program")
+
+    def remove_containers(self) -> None:
+        """Do nothing, because containers run only in namespace mode."""
+
+    def close(self) -> None:
+        """Remove all links, stop the helper processes, and release all ports."""
+        try:
+            stop_processes(self._helper_processes(), KILL_TIMEOUT_REAL_S)
+            super().close()
+        finally:
+            if self.datagrams:
+                self.datagrams.close()
+            self._release(list(self._reserved_addresses))
+
+    def _helper_processes(self) -> list[Process]:
+        return [helper.process for helper in (self.datagrams, self.bypass_monitor) if helper]
+
+    def _link_instances(self, nodes: Sequence[str], instances: Sequence[CheckedInstance]) -> None:
+        pairs = product(nodes, instances)
+        self.add([self._new_link(Channel.PROBE, node, target.name, target.address) for node, target in pairs])
+
+    def _link_address(self, channel: Channel, source: str, target: str) -> str:
+        """Return the address to which the source of a link connects."""
+        return self._proxies.links[f"{channel}-{source}-{target}"].listen
+
+    def _advertised_addresses(self, node: str) -> Iterator[AdvertisedAddress]:
+        """Yield a node's advertised addresses, and the recording proxies in front of its peer links."""
+        for (source, target), listen in self._recording_addresses.items():
+            if target == node:
+                link = self._link_address(Channel.PEER, source, node)
+                yield AdvertisedAddress(node=node, port="", listen=listen, upstream=link, only_client=source)
+        ports = self._ports[node]
+        for port, listen in ports.doors.items():
+            table = f"{Channel.PORT}-{port}" if port else Channel.PEER
+            inbound = [link for link in self.links if link.target == node and link.table == table]
+            via = {link.source: link.listen for link in inbound}
+            upstream = ports.named.get(port, ports.client)
+            yield AdvertisedAddress(node=node, port=port, listen=str(listen), upstream=upstream, via=via)
+
+    def _peer_address(self, source: str, target: str) -> Address:
+        """Return the address that one node must use to reach another."""
+        recording_address = self._recording_addresses.get((source, target))
+        return Address(recording_address or self._link_address(Channel.PEER, source, target))
+
+    def _node_links(self, pairs: Sequence[Edge], new_ports: Iterable[Ports]) -> list[Link]:
+        """Return a link for each pair on each channel, including one for each named port."""
+        links = [self._node_link(Channel.PEER, "", source, target) for source, target in pairs]
+        if self._uses_raft:
+            links += [self._node_link(Channel.RAFT, "", source, target) for source, target in pairs]
+        port_names = dict.fromkeys(port for ports in new_ports for port in ports.doors if port)
+        for port, (source, target) in product(port_names, pairs):
+            if port in self._ports[target].named:
+                links.append(self._node_link(Channel.PORT, port, source, target))
+        return links
+
+    def _assign_ports(self, names: Sequence[str]) -> dict[str, Ports]:
+        # For each port name ("" is the default port), the number that each node asks for, or 0 for any.
+        requested: dict[str, dict[str, int]] = {"": dict.fromkeys(names, 0)}
+        for name in names:
+            for port, number in protocol.ports_of(program_of(self._program, name)).items():
+                requested.setdefault(port, {})[name] = number
+        listening = {port: self._reserve_for_nodes(numbers) for port, numbers in requested.items()}
+        advertised = {
+            port: self._reserve_for_nodes(numbers)
+            for port, numbers in requested.items()
+            if self._has_advertised_addresses
+        }
+        clients = listening.pop("")
+        with_peer_port = [name for name in names if program_of(self._program, name).has_peer_port]
+        peers = clients | self._reserve_for_nodes(dict.fromkeys(with_peer_port, 0))
+        rafts = (
+            self._reserve_for_nodes(dict.fromkeys(names, 0)) if self._uses_raft else dict.fromkeys(names, "")
+        )
+        return {
+            name: Ports(
+                client=clients[name],
+                peer=peers[name],
+                raft=rafts[name],
+                named={port: by_node[name] for port, by_node in listening.items() if name in by_node},
+                doors={
+                    port: Address(by_node[name]) for port, by_node in advertised.items() if name in by_node
+                },
+            )
+            for name in names
+        }
+
+    def _reserve_for_nodes(self, numbers: Mapping[str, int]) -> dict[str, str]:
+        """Reserve an address for each node, given the port number that it asks for, or 0 for any.
+
+        Nodes that ask for the same number get their addresses in ring order.
+        """
+        addresses: dict[str, str] = {}
+        for number in dict.fromkeys(numbers.values()):
+            names = [name for name, wanted in numbers.items() if wanted == number]
+            addresses |= zip(names, self._reserve(len(names), number), strict=True)
+        return addresses
+
+    def _node_link(self, channel: Channel, port: str, source: str, target: str) -> Link:
+        ports = self._ports[target]
+        upstream = ports.raft if channel is Channel.RAFT else ports.named.get(port, ports.peer)
+        may_close = port in protocol.sometimes_closed(program_of(self._program, target))
+        link = self._new_link(channel, source, target, upstream)
+        return replace(link, probe_report_address=ports.peer, port=port, sometimes_closed=may_close)
+
+    def _new_link(self, channel: Channel, source: str, target: str, upstream: str) -> Link:
+        """Return a link with a newly reserved listen address."""
+        listen = self._reserve_one()
+        return Link(source=source, target=target, channel=channel, listen=listen, upstream=upstream)
+
+    def _reserve_one(self) -> str:
+        (address,) = self._reserve(1)
+        return address
+
+    def _reserve(self, count: int, port: int = 0) -> list[str]:
+        addresses = self._reservations.reserve(count, port)
+        self._reserved_addresses += addresses
+        return addresses
+
+    def _release(self, addresses: Sequence[str]) -> None:
+        self._reservations.release(addresses)
+        self._reserved_addresses = [
+            address for address in self._reserved_addresses if address not in addresses
+        ]

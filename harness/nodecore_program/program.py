@@ -1,0 +1,145 @@
+"""The built-in program, nodecore, which cutheal controls only through its command line and its HTTP API."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from typing import Any
+
+from cutheal.dependencies import require
+from cutheal.harness.http.client import ApiError, Unreachable
+from cutheal.harness.nodecore_program.client import IDENTITY_HEADER, NodeApi
+from cutheal.harness.programs.plan import Address, NodePlan
+from cutheal.harness.programs.protocol import ALL_CAPABILITIES, PROBE_PATH, Capability, Observed, Start, View
+
+CALLS_PER_PAIR_S = 2 / 5
+"""A node sends each other node a member report and a checksum verification every 5 scaled seconds."""
+
+RAFT_MODULES = ("cutheal.nodecore.raft.protocol",)
+"""These are imported before the fork, because they take 0.1 s with `cryptography`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Nodecore:
+    """The built-in service registry, which a cluster runs if it names no other program.
+
+    Example:
+        cluster = cluster_factory(program=Nodecore(), nodes=5)
+
+    """
+
+    name: str = "nodecore"
+    capabilities: frozenset[Capability] = ALL_CAPABILITIES
+    has_peer_port: bool = True
+    probe_path: str | None = PROBE_PATH
+    ready_when: str = "to be loaded"
+    boot_real_s: float | None = None
+    calls_per_pair_s: float = CALLS_PER_PAIR_S
+    no_answer: tuple[type[Exception], ...] = (ApiError, Unreachable)
+    calls_all_it_sees: bool = True
+
+    def start(self, plan: NodePlan) -> Start:
+        """Return the process to fork for one node."""
+        require("waitress", "prometheus-client", *(["cryptography"] if plan.raft_address else []))
+        client_address = Address(plan.client_address)
+        options = {
+            "--name": plan.name,
+            "--host": client_address.host,
+            "--client-port": client_address.port,
+            "--peer-port": plan.peer_port,
+            "--address": plan.client_address,
+            "--members-file": plan.members_file,
+            "--time-scale": plan.time_scale,
+            "--profile": plan.profile,
+            "--log-level": plan.log_level,
+        }
+        if plan.identity:
+            options |= {"--identity-header": IDENTITY_HEADER, "--identity-value": plan.identity}
+        argv = [f"{option}={value}" for option, value in options.items()]  # a value may begin with a dash
+        if plan.raft_address:
+            argv += _raft_arguments(plan)
+        for name, value in plan.config.items():
+            argv += ["--set", f"{name}={value}"]
+        for instance, link in plan.probe_dial:
+            argv += ["--probe-dial", f"{instance}={link}"]
+        preload = RAFT_MODULES if plan.raft_address else ()
+        return Start(entry="cutheal.nodecore.__main__:main", argv=tuple(argv), preload=preload)
+
+    def connect(self, plan: NodePlan) -> NodeApi:
+        """Return a client for the registry API of a node."""
+        return NodeApi(f"http://{plan.client_address}", time_scale=plan.time_scale)
+
+    def view(self, node: Observed) -> View:
+        """Read a node's state from `GET /cutheal/state`."""
+        state = node.api.state()
+        data = {key: list(map(_describe_instance, instances)) for key, instances in state["services"].items()}
+        return replace(_view(state, data), digest=state["digest"])
+
+    def outline(self, node: Observed) -> View:
+        """Read a node's state without its data, which can be too large to send within the timeout."""
+        return _view(node.api.state(data=False), {})
+
+    def begin_again(self, node: Observed) -> str:
+        """Reset a node with `POST /cutheal/reset`. Return "" when it is done, or the reason to retry."""
+        try:
+            node.api.call("POST", "/cutheal/reset", {}, headers={IDENTITY_HEADER: node.plan.identity})
+        except ApiError as refusal:
+            if refusal.status != HTTPStatus.SERVICE_UNAVAILABLE:
+                raise
+            return str(refusal)  # the node is still replicating
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class DefectiveNodecore(Nodecore):
+    """nodecore with one of the deliberate bugs that `cutheal sensitivity` uses.
+
+    Example:
+        cluster = cluster_factory(program=DefectiveNodecore(defect="hides-one"))
+
+    """
+
+    defect: str = ""
+
+    def start(self, plan: NodePlan) -> Start:
+        """Return nodecore's process, with an entry point that first applies the bug."""
+        start = Nodecore.start(self, plan)
+        return replace(start, entry="cutheal.nodecore.defects:main", argv=(self.defect, *start.argv))
+
+
+def _raft_arguments(plan: NodePlan) -> list[str]:
+    arguments = ["--raft-port", str(Address(plan.raft_address).port), "--data-dir", plan.data_dir]
+    for member, link in plan.raft_dial:
+        arguments += ["--raft-dial", f"{member}={link}"]
+    if plan.raft_join:
+        arguments.append("--raft-join")
+    if not plan.disk:
+        arguments.append("--no-raft-sync")  # only a simulated disk can lose unsynced writes in a test
+    return arguments
+
+
+def _view(state: Mapping[str, Any], data: Mapping[str, Sequence[str]]) -> View:
+    members = state["members"]
+    return View(
+        ready=state["loaded"],
+        sees=tuple(sorted(member["address"] for member in members if member["state"] == "UP")),
+        knows=tuple(member["address"] for member in members),
+        pending=state["pending"],
+        at_work=state["calls"] + state["requests"],
+        data=data,
+        lines=_describe_state(state, data),
+    )
+
+
+def _describe_instance(instance: Mapping[str, Any]) -> str:
+    address = f"{instance['ip']}:{instance['port']}"
+    return address if instance["healthy"] else f"{address} unhealthy"
+
+
+def _describe_state(state: Mapping[str, Any], data: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
+    members = " ".join(f"{member['address']}={member['state']}" for member in state["members"])
+    flags = " ".join(name for name in ("loaded", "stalled") if state[name]) or "not loaded"
+    return (
+        f"members {members}",
+        f"ring {' '.join(state['ring'])}; {flags}; {state['pending']} changes pending",
+        *(f"{key}: {', '.join(instances) or '-'}" for key, instances in data.items()),
+    )
