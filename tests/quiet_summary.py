@@ -7,10 +7,10 @@ from collections.abc import Generator
 
 import pytest
 
-from cutheal.fixtures.load_summary import LoadSummary
-from cutheal.fixtures.notes import NOTES
-from cutheal.fixtures.settings import SETTINGS
-from cutheal.fixtures.summary import OPEN_CLIENT, NoteSummary
+from cutheal.fixtures.configuration.settings import SETTINGS
+from cutheal.fixtures.loads.load_summary import LoadSummary
+from cutheal.fixtures.reporting.summary import OPEN_CLIENT, NoteSummary
+from cutheal.fixtures.workers.notes import NOTES
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

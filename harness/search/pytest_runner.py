@@ -1,7 +1,7 @@
 """Runs one test many times, in parallel, in the forked workers of a single pytest process.
 
 Starting pytest takes a second of CPU time and starting a cluster takes a tenth of that, so pytest is started
-only once. The workers are implemented by the plugin `cutheal.fixtures.replays`.
+only once. The workers are implemented by the plugin `cutheal.fixtures.search.replays`.
 """
 
 import os
@@ -32,9 +32,9 @@ SHUTDOWN_GRACE_REAL_S = 3.0
 THROTTLE_POLL_REAL_S = 1.0
 """A run can take a minute, so the throttle is also consulted while runs are in progress."""
 
-WORKER_PLUGIN = "cutheal.fixtures.replays"
+WORKER_PLUGIN = "cutheal.fixtures.search.replays"
 
-NO_REPORT_ARGUMENTS = ("-p", "no:cutheal-cutheal.fixtures.failures", "--tb=no")
+NO_REPORT_ARGUMENTS = ("-p", "no:cutheal-cutheal.fixtures.reporting.failures", "--tb=no")
 """The pytest arguments that disable failure reports, each of which takes as long as starting a cluster."""
 
 _ERROR_PATTERNS = (re.compile(r"^\S+: error: "), re.compile("^ERROR: "), re.compile("^ERROR"))

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.fixtures.settings import settings_of
+from cutheal.fixtures.configuration.settings import settings_of
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.machine.processes import launcher_client
 from tests.doubles.warm_launchers import warm_launcher

@@ -15,7 +15,7 @@ from cutheal import (
     Schedule,
     Unsupported,
 )
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.cluster.leaders.election_groups import Voter, election_groups
 from cutheal.harness.cluster.leaders.roles import CommandRoles
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS

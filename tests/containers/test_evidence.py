@@ -4,7 +4,7 @@ import pytest
 import redis
 
 from cutheal import Compose, Unsupported
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.programs.container_status import (
     LONG_IDLE_REAL_S,
     SHORT_IDLE_REAL_S,

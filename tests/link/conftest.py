@@ -10,7 +10,7 @@ from tests.plugin.conftest import inner, link_server  # noqa: F401
 @pytest.fixture(autouse=True)
 def _keep_idle_cuts_out_of_the_summary(monkeypatch):
     """Many tests here cut an idle link on purpose."""
-    monkeypatch.setattr("cutheal.fixtures.ineffective_faults.links_of", lambda _item: None)
+    monkeypatch.setattr("cutheal.fixtures.reporting.ineffective_faults.links_of", lambda _item: None)
 
 
 @pytest.fixture

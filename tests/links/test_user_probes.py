@@ -8,7 +8,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from cutheal import ForeignProgram, Function, NodePlan
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness import Cut
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.network.proxies.links import Links

@@ -149,7 +149,7 @@ def fork_spare_launcher() -> None:
 
 def pytest_configure() -> None:
     """Give a spare launcher to each worker of a search, because those workers are forks of this process."""
-    if replays := sys.modules.get("cutheal.fixtures.replays"):
+    if replays := sys.modules.get("cutheal.fixtures.search.replays"):
         worker_main = replays._worker_main
 
         def with_a_launcher(name: str, item: pytest.Item) -> None:

@@ -62,7 +62,7 @@ def test_an_unused_plugin_imports_only_its_declarations(inner: InnerRun) -> None
         def test_modules():
             loaded = {name for name in sys.modules if name.startswith("cutheal.")}
             assert "cutheal.fixtures.plugin" in loaded
-            assert not loaded & {"cutheal.harness", "cutheal.fixtures.settings"}
+            assert not loaded & {"cutheal.harness", "cutheal.fixtures.configuration.settings"}
         """
     )
     inner.pytester.run(sys.executable, "-m", "pytest").assert_outcomes(passed=1)

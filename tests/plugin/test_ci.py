@@ -8,7 +8,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from cutheal.fixtures.rerun import without_group
+from cutheal.fixtures.reporting.rerun import without_group
 from tests.plugin.conftest import InnerRun
 
 FAILS = """

@@ -8,8 +8,8 @@ from pdb import Pdb
 import pytest
 
 from cutheal import Cut
-from cutheal.fixtures.bundles import Bundle
-from cutheal.fixtures.failures import pytest_enter_pdb
+from cutheal.fixtures.reporting.bundles import Bundle
+from cutheal.fixtures.reporting.failures import pytest_enter_pdb
 from tests.plugin.conftest import InnerRun
 
 FAILS = """

@@ -9,8 +9,8 @@ from shlex import quote
 
 import pytest
 
-from cutheal.fixtures.runs import RUN, WORKER_INPUT, machine, set_up_run
-from cutheal.fixtures.settings import SETTINGS
+from cutheal.fixtures.configuration.settings import SETTINGS
+from cutheal.fixtures.workers.runs import RUN, WORKER_INPUT, machine, set_up_run
 from tests.plugin.conftest import InnerRun
 
 SHARDED = """

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from cutheal.fixtures.header import NODE_COVERAGE_HINT
+from cutheal.fixtures.reporting.header import NODE_COVERAGE_HINT
 from cutheal.harness.cli.loopback import exempt_loopback_from_proxy
 from tests.commands.installing.conftest import script
 from tests.mock_plugins import WITHOUT_MOCK_PLUGINS

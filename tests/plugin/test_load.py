@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.fixtures.load_summary import LoadSummary
+from cutheal.fixtures.loads.load_summary import LoadSummary
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.load import Load, LoadClient
 from cutheal.harness.load.load_plan import BadLoad

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.fixtures import options
-from cutheal.fixtures.requirement_ids import ALL, parse_requirements
-from cutheal.fixtures.settings import Settings, read_settings
+from cutheal.fixtures.configuration import options
+from cutheal.fixtures.configuration.requirement_ids import ALL, parse_requirements
+from cutheal.fixtures.configuration.settings import Settings, read_settings
 from cutheal.harness.cluster import spec
 from tests.doubles.closed_home import closed_home
 from tests.messages import says
@@ -316,7 +316,7 @@ def test_late_conftest_can_define_a_short_option_name(inner: InnerRun) -> None:
     late.mkdir(parents=True)
     (late / "conftest.py").write_text(OWN, encoding="utf-8")
     own = """
-from cutheal.fixtures.settings import SETTINGS
+from cutheal.fixtures.configuration.settings import SETTINGS
 
 def test_late(request):
     assert request.config.getoption("--nodes") == "2"

@@ -91,7 +91,7 @@ def test_keep_cluster_keeps_a_failed_cluster_until_pytest_exits(fake_run: InnerR
 
 CLAIMS_AND_FAILS = """
 def test_fails(cluster, request):
-    from cutheal.fixtures.runs import RUN
+    from cutheal.fixtures.workers.runs import RUN
     from cutheal.harness.machine.processes import run_directories
     run_directories.claim(request.config.stash[RUN].directory, os.getpid())
     assert False

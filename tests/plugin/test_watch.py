@@ -1,6 +1,6 @@
 """Leak checks, dead helper processes, waits that are not awaited, and trials."""
 
-from cutheal.fixtures.trials import without_trial
+from cutheal.fixtures.cluster_tests.trials import without_trial
 from tests.plugin.conftest import InnerRun
 
 

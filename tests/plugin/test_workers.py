@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from cutheal.fixtures.interrupts import WorkerInterruptHandler, interrupt_deferred
-from cutheal.fixtures.worker_count import CGROUPS, available_bytes, workers_for
+from cutheal.fixtures.workers.interrupts import WorkerInterruptHandler, interrupt_deferred
+from cutheal.fixtures.workers.worker_count import CGROUPS, available_bytes, workers_for
 from cutheal.harness.machine.processes.linux import is_running
 from cutheal.harness.machine.processes.waiting import wait_for
 from tests.plugin.conftest import InnerRun
@@ -76,7 +76,7 @@ def test_worker_exits_if_its_controller_died_during_startup(where: str, printed:
     dead = subprocess.Popen([sys.executable, "-c", ""])
     dead.wait()
     program = (
-        "from cutheal.fixtures.runs import die_with_controller, machine;"
+        "from cutheal.fixtures.workers.runs import die_with_controller, machine;"
         f"die_with_controller({{'controller_pid': {dead.pid}, 'machine': {where}}}); print('alive')"
     )
     run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)

@@ -11,7 +11,7 @@ from random import Random
 import psutil
 import pytest
 
-from cutheal.fixtures.settings import SETTINGS
+from cutheal.fixtures.configuration.settings import SETTINGS
 from cutheal.harness.machine.processes.stall_canary import Canary
 from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from tests.plugin.warm_pytest import DISABLED_PLUGINS, WarmPytest

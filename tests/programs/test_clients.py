@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from cutheal import REDIS, Command, ExternalProgram, Inconclusive, Refused, WorkloadPlan
-from cutheal.fixtures.failures import is_of_checker
+from cutheal.fixtures.reporting.failures import is_of_checker
 
 redis = pytest.importorskip("redis", reason="no Python package redis (pip install redis)")
 pytestmark = pytest.mark.skipif(

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.machine.processes.waiting import WaitTimeout
 from cutheal.harness.programs import (

@@ -13,7 +13,7 @@ from urllib.parse import quote
 import pytest
 
 from cutheal import Command, ExternalProgram, TcpOpen, Wsgi
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.http.client import ApiError, HttpClient
 from cutheal.harness.programs.protocol import close_api
 

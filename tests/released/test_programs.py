@@ -13,7 +13,7 @@ from harness.history import Call, History, HistoryWriter, Kind
 from harness.history_reader import read_history
 
 from cutheal import Cluster, ProcessDied, TcpOpen
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.programs.protocol import View
 from harness.checkers import MODELS, Verdict, check_linearizable
 from harness.programs import Command, ForeignProgram, Wsgi

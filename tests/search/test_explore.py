@@ -10,7 +10,7 @@ from threading import Event
 
 import pytest
 
-from cutheal.fixtures.replays import fail_after
+from cutheal.fixtures.search.replays import fail_after
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.machine.clocks.dilation import dilation_problem

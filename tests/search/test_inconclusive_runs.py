@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.fixtures.inconclusive_runs import timed_out_in_stall
+from cutheal.fixtures.search.inconclusive_runs import timed_out_in_stall
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.machine.processes.waiting import WaitTimeout
 

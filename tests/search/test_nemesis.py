@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from cutheal import Cluster, FaultNotApplied, Schedule, Wsgi
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.faults.schedule import (
     AllPower,
     Disk,

@@ -19,7 +19,7 @@ from cutheal import (
     Schedule,
     Unsupported,
 )
-from cutheal.fixtures.clusters import ClusterFactory
+from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.cluster.leaders import leader_finder
 from cutheal.harness.cluster.leaders.roles import CommandRoles, RoleNotResolved
 from cutheal.harness.cluster.nemesis import fault_targets

@@ -12,7 +12,7 @@ from random import Random
 import psutil
 import pytest
 
-from cutheal.fixtures.settings import SETTINGS
+from cutheal.fixtures.configuration.settings import SETTINGS
 from cutheal.harness.cluster import Cluster
 from tests.integration.registrations import CONTROL, register_lasting, wait_listed
 from tests.soak.census import growth_kib, take_census

@@ -28,7 +28,7 @@ from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.pytest_runner import PytestRunner
 
-TARGET_TEST = Path(cutheal.__file__).parent / "fixtures" / "sensitivity_target.py"
+TARGET_TEST = Path(cutheal.__file__).parent / "fixtures" / "search" / "sensitivity_target.py"
 """The test that every search runs. It does not know which bug is seeded."""
 
 DEFAULT_SCHEDULES = 20

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from cutheal.fixtures.settings import settings_of
+from cutheal.fixtures.configuration.settings import settings_of
 from cutheal.harness.cluster import Cluster
 from tests.integration.cp.scenario import LONG, SHORT, Scenario, WorkloadSize
 
