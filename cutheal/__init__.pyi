@@ -71,6 +71,7 @@ from .harness.network.proxies.verification.targets import TargetNotAnswering as 
 from .harness.nodecore_program.agent import Agent as Agent
 from .harness.nodecore_program.client import Instance as Instance
 from .harness.nodecore_program.client import NodeApi as NodeApi
+from .harness.nodecore_program.program import Nodecore as Nodecore
 from .harness.programs import Capability as Capability
 from .harness.programs import Command as Command
 from .harness.programs import Compose as Compose
@@ -79,7 +80,6 @@ from .harness.programs import ExternalProgram as ExternalProgram
 from .harness.programs import Function as Function
 from .harness.programs import HttpOk as HttpOk
 from .harness.programs import LogLine as LogLine
-from .harness.programs import Nodecore as Nodecore
 from .harness.programs import NodePlan as NodePlan
 from .harness.programs import Program as Program
 from .harness.programs import ProgramError as ProgramError

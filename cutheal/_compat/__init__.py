@@ -5,7 +5,8 @@ projects that treat warnings as errors.
 
 - `moved` has the tables of old import paths and names.
 - `imports` and `fallback` are the import hooks that apply those tables.
-- `cluster` has the old members of `Cluster`, and `signatures` reads the old names in bundles.
+- `cluster` and `node` have the old members of `Cluster` and `Node`.
+- `signatures` reads the old names in bundles.
 - `members` has the old names of renamed attributes and methods, such as those of active faults.
 - `prose` recovers structured facts from the descriptions in old histories and bundles.
 - `result_fields` has the old field names of checker results.

@@ -1,26 +1,44 @@
 """`Cluster`, the object that the `cluster` fixture provides.
 
-It inherits its waits from `Waits` and its faults from `ClusterControls`. This module adds what is built on
-top of those: the nemesis, recorded and checked workloads, and diagnostics.
+This module is the interface and its documentation. The work is done by the objects in `parts.py`.
 """
 
-from collections.abc import Callable, Collection, Sequence
+import re
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
 from cutheal._compat.cluster import ClusterAliases
 from cutheal._compat.members import with_released_members
-from cutheal.clock import monotonic
+from cutheal.clock import Pace, monotonic
+from cutheal.coroutines import wait_in_thread
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.controls import ClusterControls
+from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.nemesis.factory import NemesisFactory
+from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.roster import Endpoint
+from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
 from cutheal.harness.cluster.topologies import Topologies
+from cutheal.harness.cluster.triggers.triggers import Trigger, Triggers
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
+from cutheal.harness.cluster.waiting.convergence import NodeViews
+from cutheal.harness.cluster.waiting.observation import Expected, Observe
+from cutheal.harness.faults.cut import Cut
+from cutheal.harness.faults.fault import ActiveCut
+from cutheal.harness.faults.selector import Matching, Times
+from cutheal.harness.faults.topology import Grudge
+from cutheal.harness.machine.disks.disk_control import LostPower
+from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S
+from cutheal.harness.nodecore_program.agent import Agent, start_agent
+from cutheal.harness.nodecore_program.checked_instance import CheckedInstance
+from cutheal.harness.nodecore_program.client import grouped_names
 from cutheal.harness.nodecore_program.ownership import name_owned_by
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Capability, shortest_timeout_s
+from cutheal.harness.programs.protocol import Capability, View, shortest_timeout_s
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
@@ -32,9 +50,11 @@ if TYPE_CHECKING:
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
+T = TypeVar("T")
+
 
 @with_released_members
-class Cluster(ClusterControls, ClusterAliases):
+class Cluster(ClusterAliases):
     """A running cluster, with a link that you can cut between every two nodes.
 
     The `cluster` and `cluster_factory` fixtures provide it. Durations whose names end in `_s` are in scaled
@@ -51,17 +71,538 @@ class Cluster(ClusterControls, ClusterAliases):
     def __init__(
         self, deployment: Deployment, release: Callable[[], None], mode: RunMode, keys: CheckedKeys
     ) -> None:
-        super().__init__(deployment, mode, keys)
+        # These two are for cutheal itself. The other members are the interface for tests.
+        self.parts = ClusterParts(deployment, mode, keys, perform=lambda call: call.on(self))
+        self.triggers = Triggers(self.parts)
+        self._deployment, self._faults, self._waits = deployment, self.parts.faults, self.parts.waits
         self._release = release
-        self.topology = Topologies(self, deployment.seed)
+        self.program = deployment.spec.program
+        """The system under test."""
+        self.links = deployment.links
+        """The network between the endpoints. `print(cluster.links.matrix())` shows its connectivity."""
+        self.faults = self._faults.injected
+        """All network, clock and disk faults so far, including those that are healed."""
+        self.recordings = self._faults.recordings
+        """The observers that are notified of new faults and nodes."""
+        self.histories = self.parts.histories
+        """The history files that `record` and `check` have written, or are writing."""
+        self.topology = Topologies(self.parts, deployment.seed)
         """Creates random partition shapes, as in `cluster.grudge(cluster.topology.minority(leader=True))`."""
-        self.nemesis = NemesisFactory(self, deployment.seed)
+        self.nemesis = NemesisFactory(self.parts, deployment.seed)
         """Injects random faults during a block, as in `with cluster.nemesis(seed=7, for_s=60): ...`."""
         self.ready_since = monotonic()
         """The CLOCK_MONOTONIC time at which it became ready. Before that, nodes may wait for each other."""
 
     def __repr__(self) -> str:
         return f"<cluster {self.nodes} {self.agents}>"
+
+    def __getitem__(self, name: str) -> Node | Agent:
+        """Return the node or agent of this name, as in `cluster["s1"]`."""
+        return cast("Node | Agent", self._deployment[name])
+
+    @property
+    def nodes(self) -> list[Node]:
+        """The nodes, initially in the order s1, s2, and so on. After `add_node`, they are sorted by address.
+
+        Example:
+            s1, s2, s3 = cluster.nodes
+        """
+        return list(self._deployment.nodes)
+
+    @property
+    def agents(self) -> list[Agent]:
+        """The agents, in the order in which they were started.
+
+        Example:
+            assert all(agent.is_running for agent in cluster.agents)
+        """
+        return cast("list[Agent]", list(self._deployment.agents))
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all endpoints that a fault can target.
+
+        Example:
+            first, *others = cluster.names
+            cluster.partition([first], others)
+        """
+        return self.links.names
+
+    @property
+    def time_scale(self) -> float:
+        """The number of wall-clock seconds in one scaled second.
+
+        Example:
+            client_timeout_s = 5 * cluster.time_scale
+        """
+        return self._deployment.timeouts.time_scale
+
+    @property
+    def pace(self) -> Pace:
+        """The conversion between this machine's monotonic clock and the nodes', which reports use.
+
+        Example:
+            node_time_ns = cluster.pace.on_nodes(time.monotonic_ns())
+        """
+        return self._deployment.pace
+
+    @property
+    def is_quick(self) -> bool:
+        """Whether a search takes shortcuts with this cluster, by reusing it or by accelerating its time.
+
+        Example:
+            if not cluster.is_quick:
+                assert s1.api.get("/keys") == []
+        """
+        return self.parts.mode.takes_shortcuts
+
+    # ---- faults ----
+
+    def partition(
+        self,
+        *sides: Collection[Endpoint],
+        cut: Cut | str = Cut.BLACKHOLE,
+        port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
+    ) -> ActiveCut:
+        """Partition the network, so that endpoints on different sides cannot reach each other.
+
+        An endpoint that is on two sides is a bridge. One that is on no side keeps all of its links.
+
+        Example:
+            with cluster.partition([s1, s2], [s3]):
+                cluster.run_for(30)
+
+        Args:
+            sides: Two or more lists of nodes, agents, hosts, or their names.
+            cut: What happens to the traffic between the sides.
+            port: Cut only connections to this port, and datagrams from or to it. This needs namespace mode.
+            matching: Fault only requests that contain this string, these bytes or this compiled pattern. Like
+                `times` and `after`, it needs namespace mode, and one of the cuts "lose_requests",
+                "lose_replies", "reset", "hold" and "slow".
+            times: How many requests to fault, or "all". The default is one.
+            after: How many selected requests pass unharmed first.
+
+        Returns:
+            The active, verified fault. To end it, leave its `with` block or call its `heal`.
+
+        Raises:
+            ValueError: A side is empty, an endpoint is unknown, or `port` is used outside namespace mode.
+            Unsupported: Requests are selected outside namespace mode.
+            FaultNotApplied: A link is not cut as intended. Also when a cut that selects requests is healed,
+                if it has hit none.
+        """
+        return self._faults.partition(*sides, cut=cut, port=port, matching=matching, times=times, after=after)
+
+    def isolate(
+        self,
+        node: Endpoint,
+        cut: Cut | str = Cut.BLACKHOLE,
+        *,
+        port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
+    ) -> ActiveCut:
+        """Cut one endpoint off from all others, in both directions. See `partition` for the details.
+
+        Example:
+            with cluster.isolate(s1):
+                cluster.wait_leader(within_s=60, among=[s2, s3])
+        """
+        return self._faults.isolate(node, cut, port=port, matching=matching, times=times, after=after)
+
+    def cut(
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        cut: Cut | str = Cut.BLACKHOLE,
+        *,
+        port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
+    ) -> ActiveCut:
+        """Cut only the direction from `source` to `target`. See `partition` for the details.
+
+        Depending on its kind, the cut affects the messages in that direction or the connections that `source`
+        opens.
+
+        Example:
+            with cluster.cut(s1, s2, "slow(200)"):
+                cluster.run_for(30)
+        """
+        return self._faults.cut(source, target, cut, port=port, matching=matching, times=times, after=after)
+
+    def grudge(
+        self,
+        grudge: Grudge,
+        cut: Cut | str = Cut.BLACKHOLE,
+        description: str = "grudge",
+        *,
+        port: int | None = None,
+        matching: Matching | None = None,
+        times: Times | None = None,
+        after: int | None = None,
+    ) -> ActiveCut:
+        """Inject a partition of any shape. `description` names it in reports. See `partition` for the rest.
+
+        Example:
+            with cluster.grudge(majority_ring(cluster.nodes), description="ring"):
+                cluster.run_for(30)
+        """
+        return self._faults.grudge(
+            grudge, cut, description, port=port, matching=matching, times=times, after=after
+        )
+
+    def on_log(
+        self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
+    ) -> Trigger:
+        """Return a trigger with which a fault starts as soon as a node logs a line.
+
+        Only lines that are written after the fault is armed count. The node runs on for the few milliseconds
+        that it takes to notice the line and to inject the fault.
+
+        Example:
+            with cluster.on_log("sending snapshot").kill() as fault:
+                fault.wait(within_s=60)
+
+        Args:
+            pattern: A regular expression that the line must contain.
+            node: The node whose log is watched. The default is all of them.
+            after: How many matching lines are ignored first.
+        """
+        return self.triggers.on_log(pattern, node, after)
+
+    def on_message(
+        self,
+        matching: Matching | None = None,
+        *,
+        source: Endpoint | None = None,
+        target: Endpoint | None = None,
+        port: int | None = None,
+        after: int = 0,
+    ) -> Trigger:
+        """Return a trigger with which a fault becomes active just before a message is delivered.
+
+        The switch holds the message back until the fault is verified.
+
+        Example:
+            with cluster.on_message("COMMIT", source=s1, target=s2).kill(s2):
+                s1.api.post("/messages", "hello")
+
+        Args:
+            matching: A string, bytes or a compiled pattern that the message must contain. The default is any
+                TCP segment with data, or any datagram.
+            source: The sender. The default is any endpoint.
+            target: The receiver. The default is any node.
+            port: Watch only connections to this port, and datagrams from or to it.
+            after: How many matches are delivered first.
+
+        Raises:
+            Unsupported: The cluster is not in namespace mode.
+        """
+        return self.triggers.on_message(source, target, CutScope(port, matching, times=1, after=after))
+
+    def lose_power(self, seed: int | None = None) -> dict[str, LostPower]:
+        """Cut the power of all nodes at once, and return what each one lost. See `Node.lose_power`.
+
+        This includes paused nodes. A node that was killed earlier loses what was still in the page cache.
+
+        Example:
+            cluster.lose_power()
+            for node in cluster.nodes:
+                node.restart()
+
+        Raises:
+            Unsupported: The cluster was not created with `disk=True`.
+        """
+        return self._faults.lose_power(seed)
+
+    def heal(self) -> None:
+        """Heal every network, clock and disk fault, and verify the result.
+
+        If one fault cannot be healed, the others still are, and its error is raised afterwards.
+
+        Example:
+            cluster.cut(s1, s2)
+            cluster.cut(s2, s3)
+            cluster.heal()
+        """
+        self._faults.heal()
+
+    # ---- waits ----
+
+    @overload
+    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T: ...
+
+    @overload  # With a predicate, mypy cannot infer T from the union above.
+    def wait_until(  # type: ignore[overload-cannot-match]
+        self, observe: Callable[[], Awaitable[T]], expected: Callable[[T], object], *, within_s: float
+    ) -> T: ...
+
+    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
+        """Call a function repeatedly until its result is the expected one, and return that result.
+
+        If a node does not respond, or responds with an error, the wait continues.
+
+        Example:
+            cluster.wait_until(lambda: s3.api.get("/messages"), ["hello"], within_s=60)
+
+        Args:
+            observe: A function or coroutine function that queries the cluster.
+            expected: The value to wait for, or a predicate.
+            within_s: The deadline, in scaled seconds.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has the last result and each node's state.
+            NodeDied: A node exited unexpectedly.
+            TypeError: An asynchronous test passed a coroutine function. Use `until` there.
+        """
+        return self._waits.wait_until(observe, expected, within_s=within_s)
+
+    @overload
+    async def until(
+        self, observe: Callable[[], Awaitable[T]], expected: Expected[T], *, within_s: float
+    ) -> T: ...
+
+    @overload
+    async def until(self, observe: Callable[[], T], expected: Expected[T], *, within_s: float) -> T: ...
+
+    async def until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
+        """Like `wait_until`, for asynchronous tests. The test's event loop keeps running the coroutines.
+
+        Example:
+            await cluster.until(lambda: client.get("greeting"), b"hello", within_s=60)
+        """
+        result: T = await wait_in_thread(partial(self.wait_until, observe, expected, within_s=within_s))
+        return result
+
+    def run_for(self, for_s: float) -> None:
+        """Let the cluster run for some scaled seconds, for example so that its timers expire.
+
+        Example:
+            with cluster.isolate(s1):
+                cluster.run_for(20)
+
+        Raises:
+            NodeDied: A node exited unexpectedly.
+        """
+        self._waits.run_for(for_s)
+
+    def wait_converged(self, *, within_s: float) -> list[Node]:
+        """Wait until the running nodes are ready, see each other, have nothing to send, and have equal data.
+
+        Example:
+            assert cluster.wait_converged(within_s=60) == cluster.nodes
+
+        Args:
+            within_s: The deadline, in scaled seconds.
+
+        Returns:
+            The nodes that were compared. Paused and dead nodes are left out.
+
+        Raises:
+            ConditionNotMet: The message lists each difference with its age, and the nodes that were left out.
+            NodeDied: A node exited unexpectedly.
+        """
+        return self._waits.wait_converged(within_s=within_s)
+
+    def wait_ready(self, *, within_s: float, converged: bool = True) -> dict[str, View]:
+        """Wait until every node is ready and considers the others healthy, and then until all agree.
+
+        The fixtures do this for a new cluster. The result is each node's view when it became ready.
+
+        Example:
+            for node in cluster.nodes:
+                node.restart()
+            cluster.wait_ready(within_s=60)
+
+        Args:
+            within_s: The deadline for each step, in scaled seconds.
+            converged: If False, each node only has to be ready itself, whatever members and data it reports.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has the state of every node.
+            NodeDied: A node exited while starting. The message has its exit status and last log lines.
+        """
+        return self._waits.wait_ready(within_s=within_s, converged=converged)
+
+    def wait_members(
+        self,
+        expected: Mapping[Node, Collection[Node]] | Mapping[str, Collection[str]] | None = None,
+        *,
+        within_s: float,
+    ) -> None:
+        """Wait until each node considers exactly the expected nodes healthy, including itself.
+
+        Example:
+            with cluster.isolate(s3):
+                cluster.wait_members({s1: [s1, s2], s3: [s3]}, within_s=60)
+
+        Args:
+            expected: For each observer, the nodes that it should consider healthy. By default, every running
+                node should see all running nodes.
+            within_s: The deadline, in scaled seconds.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has what each observer last reported.
+            NodeDied: A node exited unexpectedly.
+        """
+        self._waits.wait_members(expected, within_s=within_s)
+
+    def leader(self, *, among: Collection[Node | str] | None = None) -> Node | None:
+        """Return the current leader, or None if there is none or it is unclear which of several leads.
+
+        cutheal calls the program's `leader=` on each running node, or else reads the nodes' logs. If several
+        nodes claim to lead, the one with the highest term wins, and then the one that can reach a majority.
+        With `cp=True`, a majority must follow the leader.
+
+        Example:
+            assert cluster.leader() is not s1
+
+        Args:
+            among: The nodes to query, such as one side of a partition, or one of several groups that each
+                elect a leader. The default is all nodes.
+
+        Raises:
+            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
+                has logged a role so far. For nodecore, the cluster was not created with `cp=True`.
+        """
+        return self._waits.leader(among=among)
+
+    def wait_leader(self, *, within_s: float, among: Collection[Node | str] | None = None) -> Node:
+        """Wait until there is a leader, and return it. See `leader` for how it is found.
+
+        Example:
+            with cluster.isolate(s1):
+                leader = cluster.wait_leader(within_s=60, among=[s2, s3])
+
+        Args:
+            within_s: The deadline, in scaled seconds. An election takes a few.
+            among: The nodes to query, such as one side of a partition, or one of several groups that each
+                elect a leader. The default is all nodes.
+
+        Raises:
+            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
+                has logged a role by the deadline. For nodecore, the cluster was not created with `cp=True`.
+            ConditionNotMet: The deadline passed. The message has what each node last reported.
+            NodeDied: A node exited unexpectedly.
+        """
+        return self._waits.wait_leader(within_s=within_s, among=among)
+
+    def views(self) -> NodeViews:
+        """Return each running node's view, or the reason why it has none. The queries bypass all cuts.
+
+        Example:
+            print(cluster.views()["s1"])
+        """
+        return self._waits.views()
+
+    def check_alive(self) -> None:
+        """Raise `NodeDied` if a node has exited unexpectedly. Each exit is reported only once.
+
+        Example:
+            for key in keys:
+                client.set(key, 1)
+                cluster.check_alive()
+        """
+        self._waits.check_alive()
+
+    def check_alive_now(self) -> None:
+        """Like `check_alive`, but first wait for the exit status of any node that is exiting right now.
+
+        Example:
+            with suppress(ConnectionError):
+                client.execute_command("DEBUG", "RELOAD")
+            cluster.check_alive_now()
+        """
+        self._waits.check_alive_now()
+
+    def wait(
+        self,
+        name: str,
+        observe: Callable[[], T],
+        accept: Callable[[T], bool],
+        within_s: float,
+        describe: Callable[[T], str] = repr,
+        poll_real_s: float = POLL_MIN_REAL_S,
+    ) -> T:
+        """Poll until a result is accepted, and return it. Unlike `wait_until`, this tolerates no exceptions.
+
+        Example:
+            cluster.wait("two replicas", count_replicas, lambda count: count >= 2, within_s=60)
+
+        Args:
+            name: What is being waited for, for the error message.
+            observe: The function that is called at each poll.
+            accept: A predicate on its result.
+            within_s: The deadline, in scaled seconds.
+            describe: Formats the last result for the error message.
+            poll_real_s: The shortest interval between polls, in wall-clock seconds.
+
+        Raises:
+            ConditionNotMet: The deadline passed. The message has the last result and each node's state.
+            NodeDied: A node exited unexpectedly.
+        """
+        return self._waits.wait(name, observe, accept, within_s, describe, poll_real_s)
+
+    # ---- endpoints ----
+
+    def add_node(self) -> Node:
+        """Add a node to the running cluster. Return it when it responds and its links are verified.
+
+        The node is named with the next unused number, and every running node knows it before it starts.
+        Active cuts stay as they are, and do not apply to it. Agents that are already running do not learn of
+        it, because a client's list of servers is fixed. With `cp=True`, it votes once the leader adds it.
+
+        Example:
+            s4 = cluster.add_node()
+            cluster.wait_converged(within_s=60)
+
+        Raises:
+            Unsupported: The program reads its members only at startup.
+            BadSpec: This machine cannot run that many nodes at this time scale.
+            NoFreeSlots: Other clusters hold the slots. Use `grow_to=` to reserve them at the start.
+            ConditionNotMet: A running node did not read the new member list. The cluster is left unchanged.
+        """
+        node = self._deployment.add_node()
+        for recording in self.recordings:
+            recording.follow(node)
+        return node
+
+    def remove_node(self, node: Node | str) -> None:
+        """Remove a running, paused or dead node from the cluster, along with its links.
+
+        The node is first removed from the member lists of the others, and gets SIGTERM once all running nodes
+        have read theirs. As in production, whatever it has not sent by then is lost.
+
+        Example:
+            cluster.remove_node("s3")
+
+        Raises:
+            Unsupported: The program reads its members only at startup.
+            ValueError: The node is not in this cluster, or is its last one.
+            ConditionNotMet: A running node did not read the new member list.
+        """
+        self._deployment.remove_node(self._deployment.node(node))
+
+    def host(self, name: str) -> Host:
+        """Return the network namespace of a node, or create one for a client that faults should apply to.
+
+        Example:
+            client = cluster.host("client")
+            with cluster.cut(client, "s1"):
+                client.run(["redis-cli", "-h", "s2", "ping"])
+
+        Raises:
+            Unsupported: The cluster is not in namespace mode.
+        """
+        return self._deployment.host(name)
+
+    # ---- workloads and diagnostics ----
 
     def check(
         self,
@@ -106,13 +647,13 @@ class Cluster(ClusterControls, ClusterAliases):
         targets = [self._deployment.node(node) for node in nodes] or self.nodes
         from_store = store.get(model) if store else None
         operations = {**(from_store or {}), **functions}
-        workload = check_plan.plan_for(model, operations, plan, len(targets), self._keys.used)
-        workload = check_plan.scale_plan(workload, self._mode.speedup)
+        workload = check_plan.plan_for(model, operations, plan, len(targets), self.parts.keys.used)
+        workload = check_plan.scale_plan(workload, self.parts.mode.speedup)
         if "setup" in functions or check_plan.has_own_keys(plan):
-            self._keys.fixed_by_test = True
+            self.parts.keys.fixed_by_test = True
         connect = connect or self.program.connect
         return checked_workload.CheckedWorkload(
-            self, self._deployment, model, operations, workload, targets, connect, within_s
+            self.parts, model, operations, workload, targets, connect, within_s
         )
 
     def record(self) -> Recording:
@@ -125,28 +666,15 @@ class Cluster(ClusterControls, ClusterAliases):
                 cluster.run_for(10)
             require(check_acknowledged(recording.history().operations))
         """
-        return Recording(self, self._deployment.directory)
+        return Recording(self.parts)
 
-    def service_owned_by(
-        self, node: Node | str, alive: Collection[Node | str] | None = None, prefix: str = "Service"
-    ) -> str:
-        """Return the name of a service for which a nodecore node is responsible.
-
-        cutheal computes this itself, so the result is independent of the nodes' own hashing (R9).
+    def describe(self) -> ClusterReport:
+        """Return a snapshot of the nodes and cuts, as a failure report shows them.
 
         Example:
-            service = cluster.service_owned_by(s3)
-            with cluster.isolate(s3):
-                s3.api.register(service, Instance("10.0.0.1", 80))
-
-        Args:
-            node: The owner.
-            alive: The nodes that are considered healthy. The default is all of them.
-            prefix: The start of the name, which is followed by a number.
+            print(cluster.describe().text())
         """
-        self._deployment.require("cluster.service_owned_by", Capability.SERVICES)
-        ring = [self._deployment.node(member).address for member in (self.nodes if alive is None else alive)]
-        return name_owned_by(self._deployment.node(node).address, ring, prefix)
+        return take_snapshot(self._deployment, in_full=True)
 
     def capture(self, path: "str | Path") -> int:
         """Write the most recent packets between hosts to a pcapng file, and return their number.
@@ -215,6 +743,73 @@ class Cluster(ClusterControls, ClusterAliases):
             cluster.close()  # frees its slots for the next cluster
         """
         try:
-            self._end_triggers(requires_events=False)
+            self.triggers.end_all(requires_events=False)
         finally:
             self._release()
+
+    # ---- service registries, such as nodecore ----
+
+    def agent(
+        self, name: str, services: Sequence[str] = (), subscribes: Sequence[str] = (), instances: int = 1
+    ) -> Agent:
+        """Start a nodecore client, which registers an instance in each service and sends heartbeats for it.
+
+        Example:
+            agent = cluster.agent("C1", services=["payments"])
+            cluster.wait_until(lambda: s1.api.instances("payments"), [agent.instance], within_s=60)
+
+        Args:
+            name: A name that is unique in the cluster.
+            services: The services to register in, as plain or grouped names.
+            subscribes: The services to poll and receive pushes for. `Agent.sees` returns the results.
+            instances: The number of clients that share the agent's process. Faults hit all of them together.
+        """
+        self._deployment.require(f"cluster.agent({name!r})", Capability.SERVICES)
+        registered = grouped_names("services", services)
+        subscribed = grouped_names("subscribes", subscribes)
+        return start_agent(self._deployment, name, registered, subscribed, instances)
+
+    def service_owned_by(
+        self, node: Node | str, alive: Collection[Node | str] | None = None, prefix: str = "Service"
+    ) -> str:
+        """Return the name of a service for which a nodecore node is responsible.
+
+        cutheal computes this itself, so the result is independent of the nodes' own hashing (R9).
+
+        Example:
+            service = cluster.service_owned_by(s3)
+            with cluster.isolate(s3):
+                s3.api.register(service, Instance("10.0.0.1", 80))
+
+        Args:
+            node: The owner.
+            alive: The nodes that are considered healthy. The default is all of them.
+            prefix: The start of the name, which is followed by a number.
+        """
+        self._deployment.require("cluster.service_owned_by", Capability.SERVICES)
+        ring = [self._deployment.node(member).address for member in (self.nodes if alive is None else alive)]
+        return name_owned_by(self._deployment.node(node).address, ring, prefix)
+
+    def probe_links(self, address: str, name: str = "") -> CheckedInstance:
+        """Route each nodecore node's health checks of a persistent instance through a link (R19).
+
+        The result is an endpoint that you can cut off. A blackhole or hold on these links refuses
+        connections, because connecting to a proxy would succeed whatever is behind it.
+
+        Example:
+            database = cluster.probe_links("127.0.0.1:5432")
+            with cluster.cut(s1, database):
+                cluster.run_for(30)
+
+        Args:
+            address: The address under which the instance is, or will be, registered.
+            name: The endpoint's name. The default is i1, i2, and so on.
+
+        Raises:
+            Unsupported: The cluster was not created with `cp=True`, so it has no persistent instances.
+            ValueError: The address is invalid or already linked, the name is taken, or a node is paused.
+        """
+        self._deployment.require_raft("cluster.probe_links()")
+        instance = CheckedInstance(name=name or f"i{len(self._deployment.instances) + 1}", address=address)
+        self._deployment.link_checked_server(instance)
+        return instance

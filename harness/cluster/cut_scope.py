@@ -2,9 +2,9 @@
 
 from typing import NamedTuple, cast
 
-from cutheal.harness.cluster.network import Network
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import Matching, Selector, Times, check_selective_kind, make_selector
+from cutheal.harness.network.interface import Network
 from cutheal.harness.network.namespaces.switch_faults import SwitchFaults
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

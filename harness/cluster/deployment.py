@@ -9,17 +9,18 @@ from dataclasses import replace
 from pathlib import Path
 
 from cutheal.harness.cluster.leaders.leader import cluster_secret
-from cutheal.harness.cluster.network import Network
+from cutheal.harness.cluster.nodes.addresses import check_cut
 from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.cluster.nodes.state import NodeState
+from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.fault import ActiveFault, FaultCallback
 from cutheal.harness.machine.disks.mount import can_attach_for
 from cutheal.harness.machine.disks.sync_interception import sync_warning
-from cutheal.harness.machine.processes import Launcher, LauncherDied, Mark
+from cutheal.harness.machine.processes import Launcher, LauncherDied, Mark, Process
 from cutheal.harness.machine.processes.cpu_quota import usable_cores
 from cutheal.harness.machine.processes.engine import find_engine
 from cutheal.harness.machine.processes.node_log import Arrivals, NodeLog
@@ -27,27 +28,18 @@ from cutheal.harness.machine.processes.ports import Reservations
 from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, ProcessState, stop_processes
 from cutheal.harness.machine.processes.slots import ExtraSlots
 from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
-from cutheal.harness.network.proxies.link_network import CheckedInstance
-from cutheal.harness.nodecore_program.agent import Agent, check_agent
-from cutheal.harness.nodecore_program.agent_plan import AgentPlan
-from cutheal.harness.nodecore_program.program import Nodecore
+from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.plan import NodePlan, Ports
-from cutheal.harness.programs.protocol import Capability, View, names_of_container, require
+from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container, require
 from cutheal.harness.programs.system import program_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-AGENT_PORT = 8080
-AGENT_ENTRY = "cutheal.harness.nodecore_program.agent_process:main"
-AGENT_HEARTBEAT_S = 5.0
-AGENT_TIMEOUT_S = 1.0
-AGENT_TIMEOUT_MIN_REAL_S = 0.3
-
 START_WITHIN_S = 200.0
-"""The scaled seconds that a new node has to respond, and a new agent to listen. A cluster gets as long."""
+"""The scaled seconds that a new node has to respond. A cluster gets as long."""
 
 MEMBERS_READ_WITHIN_S = 60.0
-"""The scaled seconds that running nodes have to reread their members file. nodecore reads it every second."""
+"""The scaled seconds that running nodes have to reread their members file."""
 
 
 class Deployment(Roster):
@@ -97,11 +89,11 @@ class Deployment(Roster):
         self.links.follow(self._root_pids, self._check_cut)
         nodes = self._create_nodes(self.spec.names)
         self._write_members_files(nodes)
-        processes = self._launcher.spawn_all([node._launch() for node in nodes])
+        processes = self._launcher.spawn_all([node.lifecycle.launch() for node in nodes])
         for node, process in zip(nodes, processes, strict=True):
-            node._adopt_process(process)
+            node.lifecycle.adopt_process(process)
         self.nodes = nodes
-        if not isinstance(self.spec.program, Nodecore):  # Every line that nodecore logs has a timestamp.
+        if not logs_timestamps(self.spec.program):
             self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
         self.links.refresh_processes()
 
@@ -117,7 +109,7 @@ class Deployment(Roster):
         try:
             self._write_members_files([*existing, node])
             self._wait_members_read(existing, node, is_member=True)
-            node._adopt_process(self._launcher.spawn(node._launch()))
+            node.lifecycle.adopt_process(self._launcher.spawn(node.lifecycle.launch()))
             self.nodes = sorted([*self.nodes, node], key=lambda node: node.address)
             self.links.refresh_processes()
             Waits(self).wait(f"{node.name} to respond", node.view_or_reason, _is_view, START_WITHIN_S)
@@ -144,38 +136,18 @@ class Deployment(Roster):
         self._retire(node)
         self._slots.fit(len(remaining))
 
-    def start_agent(
-        self, name: str, services: tuple[str, ...], subscribes: tuple[str, ...], instances: int
-    ) -> Agent:
-        """Link a new agent to every node and start it. A subscriber also gets links for the nodes' pushes."""
-        self._check_name_is_free(name)
-        check_agent(name, (*services, *subscribes), instances)
-        node_addresses = {node.name: node.address for node in self.nodes}
-        servers = self.links.link_agent(name, node_addresses)
-        push_addresses: dict[str, str] = {}
-        if subscribes:
-            self.mark_unreusable("an agent subscribed to pushes")
-            push_addresses = self.links.open_pushes(name, list(node_addresses))
-        plan = AgentPlan(
-            name=name,
-            ip=f"10.0.0.{len(self.agents) + 1}",
-            port=AGENT_PORT,
-            services=services,
-            servers=servers,
-            beat_real_s=AGENT_HEARTBEAT_S * self.timeouts.time_scale,
-            timeout_real_s=max(AGENT_TIMEOUT_S * self.timeouts.time_scale, AGENT_TIMEOUT_MIN_REAL_S),
-            seed=self.seed,
-            instances=instances,
-            subscribes=subscribes,
-            push=tuple(push_addresses.items()),
-        )
-        process = self._launcher.fork(name, self.directory, AGENT_ENTRY, plan.to_json())
-        agent = Agent(plan, self._log(name), process)
-        self.agents.append(agent)
-        if subscribes:
-            listening = agent.wait_listening(within_s=START_WITHIN_S)
-            self.links.forward_pushes(name, listening, lambda: agent.is_running)
-        return agent
+    def check_name_is_free(self, name: str) -> None:
+        """Raise ValueError if an endpoint has this name."""
+        if any(endpoint.name == name for endpoint in self.endpoints):
+            raise ValueError(f"{name!r} is taken: every endpoint of a cluster needs a unique name")
+
+    def fork_client(self, name: str, entry: str, argument: str) -> tuple[Process, NodeLog]:
+        """Start the process of a client that calls `entry`, a function as "module:function"."""
+        return self._launcher.fork(name, self.directory, entry, argument), self._log(name)
+
+    def add_client(self, client: ClientProcess) -> None:
+        """Make a client an endpoint, which is stopped along with the cluster."""
+        self.agents.append(client)
 
     def host(self, name: str) -> Host:
         """Return the network namespace of this name, and create it if there is none."""
@@ -189,19 +161,16 @@ class Deployment(Roster):
         node = next((node for node in self.nodes if node.name == name), None)
         return Host(name, hosts, self._launcher, self.directory, node)
 
-    def probe_links(self, address: str, name: str) -> CheckedInstance:
-        """Link every node to a service instance, and route the node's health checks through that link."""
-        name = name or f"i{len(self.instances) + 1}"
-        self._check_name_is_free(name)
+    def link_checked_server(self, server: CheckedServer) -> None:
+        """Link every node to a server, and route the node's health checks through that link."""
+        self.check_name_is_free(server.name)
         paused = [node.name for node in self.nodes if node.condition is ProcessState.PAUSED]
         if paused:
             raise ValueError(f"{', '.join(paused)} cannot be reconfigured while paused; resume it first")
-        instance = self.links.check(address, name)
-        self.instances.append(instance)
-        members = {node.name: node.address for node in self.nodes}
+        self.links.check(server.address, server.name)
+        self.instances.append(server)
         for node in self.nodes:
-            node._dial_instances(self.links.plan_with(node.plan, members).probe_dial)
-        return instance
+            node.lifecycle.dial_instances(self.links.plan_with(node.plan, self.node_addresses).probe_dial)
 
     def mark_unreusable(self, reason: str) -> None:
         """Record something that a reset cannot undo, so that no other test gets this cluster."""
@@ -233,7 +202,7 @@ class Deployment(Roster):
             agent.log.path.unlink(missing_ok=True)
         self.agents.clear()
         for node in self.nodes:
-            node._reset_for_reuse(log_marks[node.name])
+            node.lifecycle.reset_for_reuse(log_marks[node.name])
 
     def close(self) -> None:
         """Kill every process, remove every link, and release every port.
@@ -250,7 +219,7 @@ class Deployment(Roster):
     @staticmethod
     def _is_upgraded(node: Node) -> bool:
         """Return whether a node has ever run another program, which may have converted its data."""
-        return bool(node._upgrade_times)
+        return bool(node.state.upgrade_times)
 
     def _kill_processes(self) -> None:
         self.links.remove_containers()
@@ -295,9 +264,8 @@ class Deployment(Roster):
             members_file=str(self.directory / f"{name}.members"),
         )
         log = self._log(name)
-        node = Node(
-            plan, self.spec.program, self._launcher, self.links, log, self._record_fault, self._on_progress
-        )
+        state = NodeState(plan, self.spec.program, self.links, log, self._record_fault, self._on_progress)
+        node = Node(state, self._launcher)
         node.data_dir.mkdir(parents=True)
         if has_disk:
             (address,) = self._ports.reserve(1)
@@ -311,7 +279,7 @@ class Deployment(Roster):
     def _retire(self, node: Node) -> None:
         """Stop the node's process, if it has one, and remove its links. Its ports stay reserved."""
         if node in self.nodes:
-            node._retire()
+            node.lifecycle.retire()
             self.nodes.remove(node)
             self.removed.append(node)
         self.links.remove(node.name)
@@ -344,13 +312,9 @@ class Deployment(Roster):
     def _record_fault(self, fault: ActiveFault) -> None:
         self.on_fault(fault)  # This is looked up on each call, because it changes when the cluster is reused.
 
-    def _check_name_is_free(self, name: str) -> None:
-        if any(endpoint.name == name for endpoint in self.endpoints):
-            raise ValueError(f"{name!r} is taken: every endpoint of a cluster needs a unique name")
-
     def _check_cut(self, cut: str, affected: Collection[str]) -> None:
         for node in self.nodes:
-            node._check_cut(cut, concerns=node.name in affected)
+            check_cut(node.state, cut, concerns=node.name in affected)
 
     def _root_pids(self) -> dict[str, list[int]]:
         """Return the root of the process tree of each live node and agent."""

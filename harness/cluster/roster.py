@@ -3,20 +3,54 @@
 Waits and snapshots need only this much. `Deployment` extends it with starting and stopping.
 """
 
+from typing import Protocol
+
+from cutheal.clock import Pace
 from cutheal.harness.cluster.leaders.role_logs import RoleLogs
-from cutheal.harness.cluster.network import Network
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.faults.topology import EndpointOrName, HasName
+from cutheal.harness.machine.processes import Process
+from cutheal.harness.machine.processes.node_log import NodeLog
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
-from cutheal.harness.network.proxies.link_network import CheckedInstance
-from cutheal.harness.nodecore_program.agent import Agent
+from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-Endpoint = Node | Agent | CheckedInstance | Host | str
-"""Anything that a cut can target: a node, an agent, a health-checked instance, a host, or its name."""
+Endpoint = EndpointOrName
+"""Anything that a cut can target: a node, an agent, a health-checked server, a host, or its name."""
+
+
+class CheckedServer(Protocol):
+    """A server outside of the cluster, whose health the nodes check."""
+
+    @property
+    def name(self) -> str:
+        """Its name as an endpoint of cuts."""
+
+    @property
+    def address(self) -> str:
+        """The address on which it listens."""
+
+
+class ClientProcess(Protocol):
+    """A client that runs in a process of its own, and has its own links to the nodes."""
+
+    name: str
+    log: NodeLog
+    process: Process
+    condition: ProcessState
+
+    @property
+    def pid(self) -> int:
+        """The ID of its process."""
+
+    @property
+    def instance(self) -> object:
+        """What reports show in place of a node's address."""
 
 
 class Roster:
@@ -29,10 +63,10 @@ class Roster:
         self.is_closed = False
         self.nodes: list[Node] = []
         self.removed: list[Node] = []
-        self.agents: list[Agent] = []
+        self.agents: list[ClientProcess] = []
         self.hosts: list[Host] = []
         """The namespaces of clients. Those of nodes are not listed."""
-        self.instances: list[CheckedInstance] = []
+        self.instances: list[CheckedServer] = []
         self.role_logs = RoleLogs()
 
     @property
@@ -41,16 +75,26 @@ class Roster:
         return self.links.time.speed if self.links.time else 1.0
 
     @property
-    def nodes_and_agents(self) -> list[Node | Agent]:
+    def pace(self) -> Pace:
+        """The conversion between this machine's monotonic clock and the nodes'."""
+        return self.links.time.pace if self.links.time else Pace()
+
+    @property
+    def node_addresses(self) -> dict[str, str]:
+        """The address of each node, by its name."""
+        return {node.name: node.address for node in self.nodes}
+
+    @property
+    def nodes_and_agents(self) -> list[Node | ClientProcess]:
         """The endpoints that have a process."""
         return [*self.nodes, *self.agents]
 
     @property
-    def endpoints(self) -> list[Node | Agent | CheckedInstance | Host]:
+    def endpoints(self) -> list[HasName]:
         """Everything that a cut can target."""
         return [*self.nodes, *self.agents, *self.instances, *self.hosts]
 
-    def __getitem__(self, name: str) -> Node | Agent:
+    def __getitem__(self, name: str) -> Node | ClientProcess:
         for endpoint in self.nodes_and_agents:
             if endpoint.name == name:
                 return endpoint

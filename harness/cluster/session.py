@@ -31,7 +31,6 @@ from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.failed_services import raise_if_services_failed
 from cutheal.harness.cluster.leaders.leader import cluster_secret
-from cutheal.harness.cluster.network import Network
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
 from cutheal.harness.cluster.reuse.reset import self_verified_links
@@ -52,6 +51,7 @@ from cutheal.harness.machine.processes.ports import Reservations
 from cutheal.harness.machine.processes.slots import ExtraSlots, Slots, capacity_for
 from cutheal.harness.machine.processes.stall_canary import Canary
 from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.network.interface import Network
 from cutheal.harness.network.namespaces.hosts import Hosts
 from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork, host_names
 from cutheal.harness.network.proxies.backend_process import BackendProcess

@@ -6,16 +6,14 @@ from pathlib import Path
 
 from cutheal._compat.members import with_released_members
 from cutheal.excerpt import excerpt, excerpt_of_lines
+from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.nodes.node_base import UP
-from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.cluster.nodes.state import UP
+from cutheal.harness.cluster.roster import ClientProcess, Roster
 from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements
-from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
-from cutheal.harness.nodecore_program.agent import Agent
-from cutheal.harness.nodecore_program.client import NodeApi
-from cutheal.harness.programs.protocol import Capability, View
+from cutheal.harness.programs.protocol import Capability, View, metrics_of
 
 LAST_LINES = 12
 MAX_DIFFERENCES = 3
@@ -138,9 +136,9 @@ def _node_report(node: Node, views: NodeViews, roster: Roster, *, with_metrics: 
         lines = (str(node.raft_or_reason()), *lines)
     shown = tuple(_with_node_names(line, roster) for line in excerpt_of_lines(lines))
     report = _endpoint_report(node, node.address, shown)
-    has_metrics = with_metrics and isinstance(view, View) and isinstance(node.api, NodeApi)
+    has_metrics = with_metrics and isinstance(view, View)
     return replace(
-        report, misplaced=node._wrong_address_hint(), metrics=_metrics(node.api) if has_metrics else ""
+        report, misplaced=wrong_address_hint(node.state), metrics=_metrics(node) if has_metrics else ""
     )
 
 
@@ -152,10 +150,10 @@ def _view_or_problem(node: Node) -> View | str:
         return f"no view: {type(error).__name__}: {error}"
 
 
-def _metrics(api: NodeApi) -> str:
+def _metrics(node: Node) -> str:
     try:
-        return api.metrics()
-    except (ApiError, Unreachable) as error:
+        return metrics_of(node.program, node)
+    except node.program.no_answer as error:
         return f"# {error}\n"
 
 
@@ -166,7 +164,9 @@ def _with_node_names(line: str, roster: Roster) -> str:
     return line
 
 
-def _endpoint_report(endpoint: Node | Agent, address: object, view: tuple[str, ...]) -> EndpointReport:
+def _endpoint_report(
+    endpoint: Node | ClientProcess, address: object, view: tuple[str, ...]
+) -> EndpointReport:
     is_gone = endpoint.condition in UP and not endpoint.process.is_alive
     return EndpointReport(
         name=endpoint.name,

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Collection
 from random import Random
 
-from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults import topology
 from cutheal.harness.faults.topology import Grudge
 
@@ -17,7 +17,7 @@ LEADER_WITHIN_S = 200.0
 class Topologies:
     """The object behind `cluster.topology`. Its random choices follow from the cluster's seed."""
 
-    def __init__(self, cluster: ClusterControls, seed: int) -> None:
+    def __init__(self, cluster: ClusterParts, seed: int) -> None:
         self._cluster = cluster
         self._random = Random(seed)
 
@@ -52,8 +52,8 @@ class Topologies:
     def _divide(
         self, shape: Callable[..., Grudge], includes_leader: bool | None, among: Collection[Node | str] | None
     ) -> Grudge:
-        nodes = self._cluster._names_of(among)  # noqa: SLF001 - not for users
+        nodes = self._cluster.waits.names_of(among)
         if includes_leader is None:
             return shape(nodes, self._random)
-        leader = self._cluster.wait_leader(within_s=LEADER_WITHIN_S, among=nodes)
+        leader = self._cluster.waits.wait_leader(within_s=LEADER_WITHIN_S, among=nodes)
         return shape(nodes, self._random, **{"including" if includes_leader else "excluding": leader.name})

@@ -17,6 +17,11 @@ class RunMode:
     speedup: float = 1.0
     reused: bool = False
 
+    @property
+    def takes_shortcuts(self) -> bool:
+        """Whether a search has reused the cluster, or accelerates its time."""
+        return self.reused or self.speedup > 1
+
 
 @dataclass(slots=True)
 class CheckedKeys:

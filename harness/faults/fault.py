@@ -88,7 +88,7 @@ class ActiveFault:
         """Called once, by the heal, if `had_no_effect`. It raises under `--cutheal-strict`."""
         self.is_scheduled = False
         """Whether a nemesis injected it. Such a fault may well find nothing to affect."""
-        self._on_hidden_error: Callable[[Exception], object] = lambda _: None
+        self.on_hidden_error: Callable[[Exception], object] = lambda _: None
         """Called with the error of a heal that the block's own exception has reduced to a note."""
         self.watchers: list[Callable[[float], None]] = []
         """Callbacks that are called once, with `ended`, when healing begins."""
@@ -155,7 +155,7 @@ class ActiveFault:
         except Exception as error:
             if raised is None:
                 raise
-            self._on_hidden_error(error)
+            self.on_hidden_error(error)
             raised.add_note(f"and while healing {self.description}: {error}")
         except BaseException:
             if self.ended is None:  # Ctrl-C or the test's timeout struck before healing began.

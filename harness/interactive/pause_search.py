@@ -13,7 +13,7 @@ from itertools import count, pairwise
 from pathlib import Path
 
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.cluster_commands import ClusterCommand, Heal, Restart, Resume
 from cutheal.harness.interactive.expected_responses import ANY, generalize_responses
 from cutheal.harness.interactive.generated_test import GeneratedTest
@@ -22,6 +22,7 @@ from cutheal.harness.interactive.recorded_session import ExecutedCommand
 from cutheal.harness.interactive.response_recorder import recorded_responses
 from cutheal.harness.search.fault_script import round_duration
 from cutheal.harness.search.pytest_runner import PytestRunner
+from cutheal.harness.search.run_protocol import RunOutcome
 
 RUNS_PER_TRIAL = 2
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cutheal.errors import CuthealError
-from cutheal.harness.cluster.nemesis.run_protocol import UNMODIFIED, RunOutcome
+from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED
 from cutheal.harness.faults.cluster_commands import ClusterCommand
 from cutheal.harness.interactive.expected_responses import (
     ASSERTION_PREFIXES,
@@ -29,6 +29,7 @@ from cutheal.harness.interactive.node_requests import NodeResponse
 from cutheal.harness.interactive.pause_search import PauseSearch
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
 from cutheal.harness.search.pytest_runner import PytestRunner
+from cutheal.harness.search.run_protocol import RunOutcome
 
 VERIFICATION_RUNS = 2
 

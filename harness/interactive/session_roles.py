@@ -15,8 +15,8 @@ class SessionRoles:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
-        self._command_roles = CommandRoles(cluster)
+        self._finder = cluster.parts.leaders
+        self._command_roles = CommandRoles(cluster.parts)
 
     @property
     def is_declared(self) -> bool:

@@ -4,14 +4,23 @@ import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
-from cutheal.harness.cluster.nodes.node_base import EXIT_REAL_S
 from cutheal.harness.machine.processes import Mark, Process
 from cutheal.harness.machine.processes.node_log import NodeLog
-from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
+from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.network.interface import Network
 from cutheal.harness.nodecore_program.agent_plan import AgentPlan
 from cutheal.harness.nodecore_program.client import Instance, grouped_name, instance_from_json
+
+AGENT_PORT = 8080
+AGENT_ENTRY = "cutheal.harness.nodecore_program.agent_process:main"
+AGENT_HEARTBEAT_S = 5.0
+AGENT_TIMEOUT_S = 1.0
+AGENT_TIMEOUT_MIN_REAL_S = 0.3
+
+LISTEN_WITHIN_S = 200.0
 
 INSTANCES_MAX = 1_000
 """The limit for one agent, which has a heartbeat thread for each instance."""
@@ -163,7 +172,69 @@ class Agent:
         )
 
 
-def check_agent(name: str, services: Sequence[str], instances: int) -> None:
+class AgentCluster(Protocol):
+    """What an agent needs of the cluster that it joins."""
+
+    seed: int
+    links: Network
+    timeouts: TimeoutPolicy
+
+    @property
+    def agents(self) -> Sequence[object]:
+        """The agents that have been started."""
+
+    @property
+    def node_addresses(self) -> dict[str, str]:
+        """The address of each node, by its name."""
+
+    def check_name_is_free(self, name: str) -> None:
+        """Raise ValueError if an endpoint has this name."""
+
+    def mark_unreusable(self, reason: str) -> None:
+        """Keep other tests from getting this cluster."""
+
+    def fork_client(self, name: str, entry: str, argument: str) -> tuple[Process, NodeLog]:
+        """Start the process of a client."""
+
+    def add_client(self, client: Agent) -> None:
+        """Make a client an endpoint."""
+
+
+def start_agent(
+    cluster: AgentCluster, name: str, services: tuple[str, ...], subscribes: tuple[str, ...], instances: int
+) -> Agent:
+    """Link a new agent to every node and start it. A subscriber also gets links for the nodes' pushes."""
+    cluster.check_name_is_free(name)
+    _check_agent(name, (*services, *subscribes), instances)
+    node_addresses = cluster.node_addresses
+    servers = cluster.links.link_agent(name, node_addresses)
+    push_addresses: dict[str, str] = {}
+    if subscribes:
+        cluster.mark_unreusable("an agent subscribed to pushes")
+        push_addresses = cluster.links.open_pushes(name, list(node_addresses))
+    plan = AgentPlan(
+        name=name,
+        ip=f"10.0.0.{len(cluster.agents) + 1}",
+        port=AGENT_PORT,
+        services=services,
+        servers=servers,
+        beat_real_s=AGENT_HEARTBEAT_S * cluster.timeouts.time_scale,
+        timeout_real_s=max(AGENT_TIMEOUT_S * cluster.timeouts.time_scale, AGENT_TIMEOUT_MIN_REAL_S),
+        seed=cluster.seed,
+        instances=instances,
+        subscribes=subscribes,
+        push=tuple(push_addresses.items()),
+    )
+    process, log = cluster.fork_client(name, AGENT_ENTRY, plan.to_json())
+    agent = Agent(plan, log, process)
+    cluster.add_client(agent)
+    if subscribes:
+        listening = agent.wait_listening(within_s=LISTEN_WITHIN_S)
+        cluster.links.forward_pushes(name, listening, lambda: agent.is_running)
+    return agent
+
+
+def _check_agent(name: str, services: Sequence[str], instances: int) -> None:
     """Raise ValueError if an agent would have no services, or an invalid number of instances."""
     __tracebackhide__ = True
     if not services:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from typing import Any
+from typing import Any, ClassVar
 
 from cutheal.dependencies import require
 from cutheal.harness.http.client import ApiError, Unreachable
@@ -36,6 +36,10 @@ class Nodecore:
     calls_per_pair_s: float = CALLS_PER_PAIR_S
     no_answer: tuple[type[Exception], ...] = (ApiError, Unreachable)
     calls_all_it_sees: bool = True
+    uses_only_links: ClassVar[bool] = True
+    logs_timestamps: ClassVar[bool] = True
+    follows_time_scale: ClassVar[bool] = True
+    resets_quickly: ClassVar[bool] = True
 
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
@@ -77,6 +81,10 @@ class Nodecore:
     def outline(self, node: Observed) -> View:
         """Read a node's state without its data, which can be too large to send within the timeout."""
         return _view(node.api.state(data=False), {})
+
+    def metrics(self, node: Observed) -> str:
+        """Read a node's `/metrics` page."""
+        return str(node.api.metrics())
 
     def begin_again(self, node: Observed) -> str:
         """Reset a node with `POST /cutheal/reset`. Return "" when it is done, or the reason to retry."""

@@ -2,12 +2,10 @@
 
 An `ExternalProgram` describes a system under test: how a node is started (`Wsgi`, `Function`, `Command`,
 `Container`), when it is ready (`TcpOpen`, `HttpOk`, `LogLine` or a predicate), and how its state is read.
-`Nodecore` is the built-in program.
 """
 
-from cutheal._compat import programs as _released
+from cutheal._compat.fallback import attributes_of_former_module
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
-from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.compose import Compose
 from cutheal.harness.programs.containers import Container
 from cutheal.harness.programs.external import ExternalProgram
@@ -24,13 +22,11 @@ __all__ = [
     "Compose",
     "Container",
     "ExternalProgram",
-    "ForeignProgram",
     "Function",
     "HttpClient",
     "HttpOk",
     "LogLine",
     "NodePlan",
-    "Nodecore",
     "Program",
     "ProgramError",
     "TcpOpen",
@@ -40,13 +36,4 @@ __all__ = [
     "program_named",
 ]
 
-
-def __getattr__(name: str) -> "type[_released.ForeignProgram]":
-    """Look up the old class late, because its module imports this package."""
-    if name == "ForeignProgram":
-        return _released.ForeignProgram
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+__getattr__ = attributes_of_former_module(__name__)

@@ -18,11 +18,11 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any
 
-from cutheal._compat import programs as released
 from cutheal.excerpt import excerpt
 from cutheal.harness.machine.processes.engine import NoContainers, run_captured
 from cutheal.harness.programs.compose_project import Project
 from cutheal.harness.programs.compose_service import containers_of
+from cutheal.harness.programs.external import ScaledTimeProgram
 from cutheal.harness.programs.protocol import Program, ProgramError
 from cutheal.text_files import MAX_SIZE_MIB, MIB, UnreadableFile, check_json_limits
 
@@ -103,8 +103,7 @@ class Compose(Mapping[str, Program]):
         programs: dict[str, Program] = {}
         for service in project.services:
             for node, container in containers_of(project, service).items():
-                # The old subclass keeps the default time scale of `program=Compose(...)["db"]` as released.
-                programs[node] = released.ForeignProgram(
+                programs[node] = ScaledTimeProgram(
                     replace(container, outside=self.outside), name=service, boot_real_s=BOOT_REAL_S
                 )
         return programs

@@ -272,6 +272,20 @@ class ExternalProgram:
         return tuple(sorted(str(address) for address in members))
 
 
+@dataclass(frozen=True)
+class ScaledTimeProgram(ExternalProgram):
+    """An `ExternalProgram` whose tests count in scaled seconds unless they set `time_scale=1`.
+
+    Example:
+        @pytest.mark.cluster(program=Compose("compose.yaml")["db"])
+        def test_scaled_durations(cluster):
+            cluster.run_for(4)  # lasts 0.2 s at the default of --cutheal-time-scale
+
+    """
+
+    default_time_scale: ClassVar[float | None] = None
+
+
 def _get_json(api: Any, path: str) -> Any:
     return api.document(path) if isinstance(api, HttpClient) else resolve_awaitable(api.get(path)).json()
 

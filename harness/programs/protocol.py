@@ -201,7 +201,7 @@ class Program(Protocol):
 
     @property
     def boot_real_s(self) -> float | None:
-        """The wall-clock seconds that a node may take to become ready. None means nodecore's limit."""
+        """The wall-clock seconds that a node may take to become ready. None means 200 scaled seconds."""
 
     @property
     def calls_per_pair_s(self) -> float:
@@ -318,6 +318,32 @@ def ways_out(program: object) -> Mapping[str, str]:
 def calls_all_it_sees(program: object) -> bool:
     """Return whether its nodes consider a peer healthy only after a successful call over the link to it."""
     return _optional(program, "calls_all_it_sees", default=False)
+
+
+def uses_only_links(program: object) -> bool:
+    """Return whether its nodes never connect around their links, so that nothing has to watch for that."""
+    return _optional(program, "uses_only_links", default=False)
+
+
+def logs_timestamps(program: object) -> bool:
+    """Return whether each line of its logs begins with `monotonic=`, the time at which it was written."""
+    return _optional(program, "logs_timestamps", default=False)
+
+
+def follows_time_scale(program: object) -> bool:
+    """Return whether its nodes scale their own timers by `NodePlan.time_scale`."""
+    return _optional(program, "follows_time_scale", default=False)
+
+
+def resets_quickly(program: object) -> bool:
+    """Return whether a reset is so quick that even a search should get a cluster that is like new."""
+    return _optional(program, "resets_quickly", default=False)
+
+
+def metrics_of(program: Program, node: Observed) -> str:
+    """Return a node's metrics as text for a failure's bundle, or "" if its program has none."""
+    read: Callable[[Observed], str] = _optional(program, "metrics", lambda _node: "")
+    return read(node)
 
 
 def ports_of(program: object) -> Mapping[str, int]:

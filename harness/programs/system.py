@@ -99,7 +99,7 @@ class System:
 
     @property
     def boot_real_s(self) -> float | None:
-        """The longest startup time among the programs, or None if any of them uses nodecore's."""
+        """The longest startup time among the programs, or None if any of them has the default."""
         limits = [program.boot_real_s for program in self.programs.values()]
         return None if None in limits else max(limit for limit in limits if limit is not None)
 

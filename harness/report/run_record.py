@@ -311,7 +311,7 @@ def _cluster_faults(prefix: str, cluster: Cluster, began_s: float) -> list[Span]
 
 def _cluster_requests(prefix: str, cluster: Cluster, began_s: float) -> Iterator[RequestRecord]:
     for node in cluster.nodes:
-        for entry in node._client.own_requests.since(_to_ns(began_s)):  # noqa: SLF001 - it is not meant for tests
+        for entry in node.state.client.own_requests.since(_to_ns(began_s)):
             yield RequestRecord(
                 node=prefix + node.name,
                 since_ns=entry.since_ns,
@@ -341,7 +341,7 @@ def _fault_span(fault: ActiveFault, rename: Callable[[str], str], began_s: float
 
 
 def _node_records(prefix: str, cluster: Cluster) -> Iterator[NodeRecord]:
-    labels = cluster._leader_finder.group_labels()  # noqa: SLF001 - not for users
+    labels = cluster.parts.leaders.group_labels()
     for node in cluster.nodes:
         # The clusters of one test hold separate elections too.
         group = (prefix + labels.get(node.name, "")).removesuffix("-")
@@ -351,7 +351,7 @@ def _node_records(prefix: str, cluster: Cluster) -> Iterator[NodeRecord]:
 def _node_record(prefix: str, node: Node, group: str) -> NodeRecord:
     starts = [_to_ns(since) for since, _ in node.conditions]
     ends = [*starts[1:], None]
-    causes = node._causes  # noqa: SLF001 - not for users
+    causes = node.state.causes
     states = tuple(
         Span(str(condition), start, end, name=f"{condition} {causes[since]}" if since in causes else None)
         for (since, condition), start, end in zip(node.conditions, starts, ends, strict=False)

@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import EarlierRun, age_or_none
 from cutheal.harness.search.delta_debugging import candidate_subsets
 from cutheal.harness.search.schedule_shrinker import Schedules

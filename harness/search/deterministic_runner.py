@@ -19,7 +19,7 @@ from msgspec import UNSET, DecodeError, Struct, field, json
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.nemesis.run_protocol import DEFAULT_BUNDLES_DIR, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.machine.deterministic.kernel import (
     INSIDE,
     Job,
@@ -31,6 +31,7 @@ from cutheal.harness.machine.deterministic.kernel import (
 from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.search.pytest_runner import CannotRun, PytestRunner
 from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport
 from cutheal.text_files import UnreadableFile, read_json_text
 
 TASK_FILE = "task.json"

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import Fault, Kill, Partition, Schedule, SchedulePlan
 
 MAX_NODES = 5

@@ -17,18 +17,19 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.nemesis.run_protocol import ALL_KINDS, RunOutcome, RunReport, RunRequest
-from cutheal.harness.cluster.reuse.rare_lines import (
+from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS, RunRequest
+from cutheal.harness.faults.scheduled import OnLog
+from cutheal.harness.search.exhaustive import exhaustive_requests
+from cutheal.harness.search.failure_rate import FailureRate
+from cutheal.harness.search.novelty import NoveltySearch
+from cutheal.harness.search.rare_lines import (
     DEFAULT_DELAY_SCHEDULES,
     DEFAULT_SHARE,
     ON_LOG,
     SELECTED_SHARE,
     RareLineSearch,
 )
-from cutheal.harness.faults.scheduled import OnLog
-from cutheal.harness.search.exhaustive import exhaustive_requests
-from cutheal.harness.search.failure_rate import FailureRate
-from cutheal.harness.search.novelty import NoveltySearch
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.tally import Tally
 from cutheal.harness.search.time_limits import DEFAULT_BUDGET_REAL_S, TimeLimits
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cutheal.errors import CuthealError
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.aged_failures import smaller_aged_runs
@@ -24,6 +24,7 @@ from cutheal.harness.search.generated_file import render_docstring, render_impor
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter
 from cutheal.harness.search.replay_case import ReplayCase
 from cutheal.harness.search.role_form import role_form, with_actual_times
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.schedule_shrinker import (
     Schedules,
     count_faults,

@@ -12,11 +12,11 @@ from itertools import product
 from typing import NamedTuple, TypeVar, cast
 
 from cutheal._compat.signatures import CHECK_METHODS
-from cutheal.harness.cluster.nemesis.failure_signature import CRASH_ERRORS, FailureSignature
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.fault_calls import source_for
 from cutheal.harness.faults.restarts import Outage
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
+from cutheal.harness.search.failure_signature import CRASH_ERRORS, FailureSignature
 from cutheal.harness.search.fault_script import FaultScript, WorkloadSize
 from cutheal.harness.search.role_steps import RoleSteps
 from cutheal.harness.search.syntax_trees import (

@@ -17,8 +17,9 @@ from zlib import crc32
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from cutheal.harness.cluster.nemesis.run_protocol import UNMODIFIED, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, RunRequest
 from cutheal.harness.faults.schedule import Schedule, SchedulePlan
+from cutheal.harness.search.run_protocol import RunReport
 
 MUTATION_PROBABILITY = 0.5
 """The probability that a schedule is a mutation of one in the corpus, rather than a new one."""

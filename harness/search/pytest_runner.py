@@ -19,11 +19,12 @@ from typing import IO, Self
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
-from cutheal.harness.cluster.nemesis import run_protocol
-from cutheal.harness.cluster.nemesis.run_protocol import RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.machine.processes.cpu_quota import usable_cores
 from cutheal.harness.machine.processes.socket_paths import short_socket_path
 from cutheal.harness.machine.processes.stall_canary import Canary
+from cutheal.harness.search import run_protocol
+from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.run_throttle import RunThrottle
 
 SHUTDOWN_GRACE_REAL_S = 3.0

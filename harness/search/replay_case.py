@@ -13,11 +13,11 @@ from typing import Self
 import msgspec
 
 from cutheal.errors import CuthealError
-from cutheal.harness.cluster.nemesis.failure_signature import FailureSignature
 from cutheal.harness.cluster.reuse.age import ClusterAge, EarlierRun, age_or_none
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.text_files import UnreadableFile, read_json_text
 
 SCHEDULE_FILE = "schedule.json"

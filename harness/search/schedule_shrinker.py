@@ -6,7 +6,7 @@ from itertools import combinations, islice
 
 from msgspec.structs import replace
 
-from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.roles import ROLES
 from cutheal.harness.faults.schedule import AllPower, Fault, Join, OneWay, OnLog, Partition, Schedule
 from cutheal.harness.search.delta_debugging import candidate_subsets

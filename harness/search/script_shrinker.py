@@ -8,7 +8,7 @@ import dataclasses
 import math
 from collections.abc import Callable, Iterator, Sequence
 
-from cutheal.harness.cluster.nemesis.run_protocol import RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.fault_script import FaultScript, script_from_schedule
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter

@@ -12,10 +12,11 @@ from math import ceil, inf
 from typing import Generic, TypeVar
 
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.nemesis.failure_signature import FailureSignature
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.search.failure_rate import FailureRate
+from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.harness.search.pytest_runner import PytestRunner
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 
 Variant = TypeVar("Variant")
 

@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
-from cutheal.harness.cluster.nemesis.run_protocol import RunReport
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import LEADER, roles_of
 from cutheal.harness.faults.schedule import Fault, Schedule
 from cutheal.harness.faults.scheduled import never_started
+from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import SetAside
 
 

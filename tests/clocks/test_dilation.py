@@ -167,7 +167,7 @@ def test_failure_during_a_machine_stall_is_inconclusive(cluster_factory, monkeyp
     """At speed 10, a stall of half a second lasts five for the nodes, which may mark each other as down."""
     program = ForeignProgram(FORMS["command"], ready=LogLine("it is"), timeout_s=10)
     cluster = cluster_factory(program=program, nodes=1, speed=10)
-    patience = cluster._deployment.timeouts
+    patience = cluster.parts.deployment.timeouts
     monkeypatch.setattr(patience, "worst_since", lambda _since: 0.49)
     assert cluster.stall_warning(0) == ""
     monkeypatch.setattr(patience, "worst_since", lambda _since: 0.6)

@@ -19,7 +19,7 @@ from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.cluster.leaders.election_groups import Voter, election_groups
 from cutheal.harness.cluster.leaders.roles import CommandRoles
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
-from cutheal.harness.cluster.nemesis.run_protocol import ALL_KINDS, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS, RunRequest
 from cutheal.harness.faults.cluster_commands import KillNode
 from cutheal.harness.faults.schedule import Fault, Kill, Pause
 from cutheal.harness.interactive.queries import describe_leader
@@ -71,7 +71,7 @@ def test_a_call_that_could_mean_two_groups_names_them_and_the_argument(cluster: 
     with pytest.raises(FaultNotApplied, match=r"etcd2.*a2.*nodes="):
         play(cluster, Kill(node="leader", **BRIEFLY))
     with pytest.raises(FaultNotApplied, match=r"etcd2.*a2"):
-        CommandRoles(cluster).resolve(KillNode(node="leader"))
+        CommandRoles(cluster.parts).resolve(KillNode(node="leader"))
     assert cluster.nemesis.done().faults == ()
     assert [group["node"] for group in describe_leader(SessionRoles(cluster))["groups"]] == ["etcd2", "a1"]
     play(cluster, Pause(node="web", **BRIEFLY))  # A fault that names no role is not ambiguous.

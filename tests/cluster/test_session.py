@@ -7,9 +7,10 @@ from pathlib import Path
 
 import psutil
 import pytest
-
-from cutheal.clock import monotonic
 from cutheal.harness.cluster.controls import PROXY_BACKEND_REPLACED
+
+from cutheal._compat.programs import ForeignProgram
+from cutheal.clock import monotonic
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
@@ -17,7 +18,7 @@ from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.processes import LauncherDied
 from cutheal.harness.network.proxies.verification.matrix import Evidence, RoundTrip, StepOutcome
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
-from cutheal.harness.programs import ForeignProgram, Function
+from cutheal.harness.programs import Function
 from cutheal.harness.programs.plan import NodePlan
 from tests.integration.registrations import lasting
 

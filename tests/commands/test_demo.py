@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.nodecore_program import demo_scenario
+from cutheal.harness.cli.commands import demo_scenario
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
 

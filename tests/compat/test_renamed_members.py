@@ -24,7 +24,14 @@ def test_old_methods_are_the_new_ones() -> None:
     arguments = {"seed": 7, "nodes": ["s1", "s2"], "for_s": 60}
     assert Schedule.drawn(**arguments) == Schedule.generate(**arguments)
     assert Cluster.doubt is Cluster.stall_warning
-    assert Node.crashed is Node._detect_crash
+
+
+def test_old_members_of_a_node_act_on_it(cluster: Cluster) -> None:
+    node: Node = cluster.nodes[0]
+    node.process.kill()
+    node.process.wait(10)
+    assert node.crashed() is not None
+    assert (node.condition, node.power_seeds) == ("crashed", [])
 
 
 def test_reading_of_a_link_keeps_the_old_name_of_its_evidence() -> None:

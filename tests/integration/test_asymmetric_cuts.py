@@ -5,9 +5,9 @@ import time
 import pytest
 
 from cutheal.harness import Cut
+from cutheal.harness.cli.commands.demo_scenario import AGENTS, SERVICES
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.nodecore_program.agent import Agent
-from cutheal.harness.nodecore_program.demo_scenario import AGENTS, SERVICES
 from tests.integration.profiles import CORRECTED, both_profiles
 from tests.integration.registrations import key
 

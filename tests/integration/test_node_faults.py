@@ -2,9 +2,9 @@
 
 import pytest
 
+from cutheal.harness.cli.commands.demo_scenario import AGENTS, SERVICES
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.nodecore_program.client import Instance
-from cutheal.harness.nodecore_program.demo_scenario import AGENTS, SERVICES
 from tests.integration.registrations import CONTROL, lasting, register, register_lasting, wait_listed
 
 

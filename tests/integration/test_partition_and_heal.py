@@ -2,8 +2,7 @@
 
 import pytest
 
-from cutheal.harness.cluster import Cluster
-from cutheal.harness.nodecore_program.demo_scenario import (
+from cutheal.harness.cli.commands.demo_scenario import (
     AGENTS,
     CUT,
     CUT_WITHIN_S,
@@ -15,6 +14,7 @@ from cutheal.harness.nodecore_program.demo_scenario import (
     Tables,
     await_phase,
 )
+from cutheal.harness.cluster import Cluster
 from cutheal.harness.nodecore_program.ownership import owner_of
 from tests.integration.profiles import CORRECTED
 from tests.messages import in_order

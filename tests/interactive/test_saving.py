@@ -10,7 +10,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome
 from cutheal.harness.faults.cluster_commands import (
     ClusterCommand,
     Heal,
@@ -25,6 +24,7 @@ from cutheal.harness.interactive.node_requests import AskNode, NodeResponse
 from cutheal.harness.interactive.pause_search import PauseSearch, recovery_pauses
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
 from cutheal.harness.interactive.response_recorder import RESPONSES_FILE
+from cutheal.harness.search.run_protocol import RunOutcome
 from tests.interactive.conftest import ControlClient, running_cluster
 from tests.plugin.warm_pytest import DISABLED_PLUGINS, WarmPytest
 

@@ -18,11 +18,8 @@ from typing import get_args
 import pytest
 
 from cutheal import Cluster, ConditionNotMet, Node, NodeDied, Schedule, Unsupported
-from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
-from cutheal.harness.cluster.nodes.node_base import NodeBase
 from cutheal.harness.cluster.triggers.triggers import Trigger
-from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults import scheduled
 from cutheal.harness.faults.cut import CutKind, kinds_between_nodes
 from cutheal.harness.faults.fault import DiskFaultKind
@@ -130,7 +127,7 @@ def test_a_skew_moves_only_the_clock_of_its_node(mixed: Cluster, name: str) -> N
     assert hours_ahead() == 0
 
 
-@covers("join", "ClusterControls.add_node", "ClusterControls.remove_node")
+@covers("join", "Cluster.add_node", "Cluster.remove_node")
 def test_the_members_cannot_change(mixed: Cluster) -> None:
     for change in (
         mixed.add_node,
@@ -152,7 +149,7 @@ def test_a_power_loss_ends_the_server(mixed: Cluster, name: str) -> None:
         assert down(mixed) == {name}
 
 
-@covers("all-power", "ClusterControls.lose_power", "DiskControl.sync")
+@covers("all-power", "Cluster.lose_power", "DiskControl.sync")
 @pytest.mark.usefixtures("disks")
 def test_a_power_loss_of_all_nodes_keeps_only_what_was_synced(mixed: Cluster) -> None:
     store = mixed["store3"]
@@ -208,7 +205,7 @@ def test_a_slow_disk_delays_syncs(mixed: Cluster, name: str) -> None:
 # ---- the network ----
 
 
-@covers("partition", "ClusterControls.partition")
+@covers("partition", "Cluster.partition")
 @pytest.mark.parametrize("name", ONE_OF_EACH)
 def test_a_partition_applies_to_the_nodes_but_not_to_the_test(mixed: Cluster, name: str) -> None:
     with playing(mixed, scheduled.Partition(sides=((name,), ("others",)), **UNTIL_HEALED)):
@@ -216,7 +213,7 @@ def test_a_partition_applies_to_the_nodes_but_not_to_the_test(mixed: Cluster, na
         assert down(mixed) == set()
 
 
-@covers("ClusterControls.isolate", "ClusterControls.grudge", "ClusterControls.heal")
+@covers("Cluster.isolate", "Cluster.grudge", "Cluster.heal")
 def test_direct_cuts_last_until_they_are_healed(mixed: Cluster) -> None:
     mixed.isolate("cache")
     mixed.grudge(groups(["etcd"], ["store2"]))
@@ -253,7 +250,7 @@ CUTS: dict[str, Callable[[Cluster], bool]] = {
 """For each kind of cut from store2 to the cache, a check of its effect."""
 
 
-@covers("one-way", "ClusterControls.cut", *(f"cut {cut.partition('(')[0]}" for cut in CUTS))
+@covers("one-way", "Cluster.cut", *(f"cut {cut.partition('(')[0]}" for cut in CUTS))
 @pytest.mark.parametrize("cut", CUTS)
 def test_each_kind_of_cut_works_or_is_refused(mixed: Cluster, mode: Mode, cut: str) -> None:
     if cut.partition("(")[0] not in kinds_between_nodes(netns=mode.has_namespaces):
@@ -322,7 +319,7 @@ ACTIONS: dict[str, tuple[tuple, Callable[[Cluster], bool]]] = {
 """For each action, its arguments, and a check that it has hit the cache."""
 
 
-@covers("ClusterControls.on_log", *(f"Trigger.{action}" for action in ACTIONS))
+@covers("Cluster.on_log", *(f"Trigger.{action}" for action in ACTIONS))
 @pytest.mark.parametrize("action", ACTIONS)
 def test_a_log_line_triggers_each_action(mixed: Cluster, action: str) -> None:
     arguments, has_hit = ACTIONS[action]
@@ -341,7 +338,7 @@ def test_a_scheduled_log_line_triggers_each_action(mixed: Cluster, action: sched
         assert ACTIONS[action][1](mixed)
 
 
-@covers("ClusterControls.on_message")
+@covers("Cluster.on_message")
 @pytest.mark.parametrize("action", ACTIONS)
 def test_a_message_triggers_each_action(mixed: Cluster, mode: Mode, action: str) -> None:
     if not mode.has_namespaces:
@@ -367,8 +364,8 @@ def make_the_cache_log(cluster: Cluster) -> None:
 # ---- waits ----
 
 
-@covers(*(f"Waits.{name}" for name in ("wait", "wait_until", "until", "run_for", "wait_ready", "views")))
-@covers("Waits.leader", "Waits.wait_leader")
+@covers(*(f"Cluster.{name}" for name in ("wait", "wait_until", "until", "run_for", "wait_ready", "views")))
+@covers("Cluster.leader", "Cluster.wait_leader")
 def test_the_general_waits_see_every_program(mixed: Cluster) -> None:
     assert set(mixed.wait_ready(within_s=WITHIN_S)) == set(mixed.views()) == set(NAMES)
     assert asyncio.run(mixed.until(lambda: down(mixed), set(), within_s=WITHIN_S)) == set()
@@ -384,7 +381,7 @@ def test_the_general_waits_see_every_program(mixed: Cluster) -> None:
                 wait(within_s=0.1)
 
 
-@covers("Waits.wait_converged", "Waits.wait_members")
+@covers("Cluster.wait_converged", "Cluster.wait_members")
 def test_only_nodes_of_one_program_are_compared(mixed: Cluster, mode: Mode) -> None:
     if mode.has_containers:  # A compose file cannot say where a node reports its data.
         for wait in (mixed.wait_converged, mixed.wait_members):
@@ -404,7 +401,7 @@ def test_only_nodes_of_one_program_are_compared(mixed: Cluster, mode: Mode) -> N
     mixed.wait_members(within_s=WITHIN_S)
 
 
-@covers("Waits.check_alive", "Waits.check_alive_now")
+@covers("Cluster.check_alive", "Cluster.check_alive_now")
 def test_the_exit_of_a_server_behind_a_script_ends_a_wait(mixed: Cluster) -> None:
     cache = mixed["cache"]
     with socket.create_connection((cache.host, cache.port)) as connection:
@@ -418,10 +415,9 @@ def test_the_exit_of_a_server_behind_a_script_ends_a_wait(mixed: Cluster) -> Non
 # ---- completeness ----
 
 NOT_FAULTS = {
-    "Cluster": "check record service_owned_by capture messages stall_warning close",
-    "NodeBase": "close",
-    "Node": "port_of view view_or_reason raft_or_reason has_logged",
-    "ClusterControls": "host describe agent probe_links",  # The last two are nodecore's.
+    "Cluster": "check record service_owned_by capture messages stall_warning close "
+    "host describe agent probe_links",
+    "Node": "port_of view view_or_reason raft_or_reason has_logged close",
     "DiskControl": "counts forget begin_to_lose_power delays_suspended",
 }
 """The public methods that neither inject a fault nor wait."""
@@ -431,7 +427,7 @@ def test_the_contract_is_complete() -> None:
     required = {fault.__struct_config__.tag for fault in get_args(scheduled.Fault)}
     required |= {f"cut {kind}" for kind in CutKind} | {f"role {role}" for role in ROLES}
     required |= {f"disk {kind}" for kind in get_args(DiskFaultKind)}
-    for owner in (Cluster, ClusterControls, Waits, Node, NodeBase, DiskControl, Trigger):
+    for owner in (Cluster, Node, DiskControl, Trigger):
         exempt = NOT_FAULTS.get(owner.__name__, "").split()
         functions = {name: value for name, value in vars(owner).items() if inspect.isfunction(value)}
         # Released names are aliases, which are defined elsewhere.

@@ -91,7 +91,7 @@ def test_half_open_outlasts_its_block_and_ends_with_the_cluster(cluster_factory)
 
 def test_half_open_connections_are_reset_before_a_search_reuses_the_cluster(cluster_factory):
     cluster = cluster_factory(program=ECHO, nodes=2)
-    reuse = SearchReuse(cluster._deployment, boot_real_s=1, keys=cluster._keys)
+    reuse = SearchReuse(cluster.parts.deployment, boot_real_s=1, keys=cluster.parts.keys)
     with cluster.host("s2").enter(), socket.create_connection(("s1", PORT), TIMEOUT_S) as client:
         cluster.cut("s2", "s1", "half_open").heal()
         assert reuse.prepare_for_reuse(ReuseMode.KEEP_DATA) is None

@@ -71,11 +71,9 @@ class Node(str):  # noqa: SLOT000 - there are only a few instances
     conditions = ((2.0, "running"),)
     log = SimpleNamespace(arrivals=())
     plan = SimpleNamespace(stage_path="/nonexistent")
-    _client = SimpleNamespace(own_requests=SimpleNamespace(since=lambda _since_ns: ()))
-
-    @property
-    def _causes(self):
-        return {}
+    state = SimpleNamespace(
+        client=SimpleNamespace(own_requests=SimpleNamespace(since=lambda _ns: ())), causes={}
+    )
 
     @property
     def name(self):
@@ -96,7 +94,10 @@ class Cluster:
     )
     nemesis = SimpleNamespace(done=lambda: Schedule(nodes=(), faults=(), for_s=0))
     links = SimpleNamespace()
-    _leader_finder = SimpleNamespace(group_labels=dict)
+    parts = SimpleNamespace(
+        leaders=SimpleNamespace(group_labels=dict), faults=SimpleNamespace(take_untested=list)
+    )
+    triggers = SimpleNamespace(end_all=lambda **_: None)
     pace = REAL_PACE
     own_time = None
 
@@ -113,9 +114,6 @@ class Cluster:
             )
 
     def check_alive(self):
-        pass
-
-    def _end_triggers(self, *, requires_events):
         pass
 
     def stall_warning(self, _since):

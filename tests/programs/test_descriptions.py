@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.cluster.spec import BadSpec, ClusterSpec
+from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs import (
     Capability,
     Command,
@@ -15,7 +16,6 @@ from cutheal.harness.programs import (
     Function,
     HttpOk,
     LogLine,
-    Nodecore,
     ProgramError,
     Wsgi,
     program_named,

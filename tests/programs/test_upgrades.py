@@ -103,10 +103,10 @@ def test_nodes_are_compared_within_the_group_in_which_they_started(cluster):
 
 @pytest.mark.cluster(program=OLD, nodes=1)
 def test_a_cluster_is_not_reused_even_after_a_rollback(cluster):
-    assert not cluster._deployment.reuse_obstacles()
+    assert not cluster.parts.deployment.reuse_obstacles()
     cluster["s1"].restart(program=NEW)
     cluster["s1"].restart(program=OLD)
-    assert cluster._deployment.reuse_obstacles()
+    assert cluster.parts.deployment.reuse_obstacles()
 
 
 @pytest.mark.cluster(program=OLD)

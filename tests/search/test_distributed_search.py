@@ -43,7 +43,7 @@ SHARES_AND_RECEIVES = """
 import json
 from cutheal.harness.cli.commands import machines
 from cutheal.harness.machine.processes.waiting import wait_for
-from cutheal.harness.cluster.nemesis.run_protocol import RunRequest, RunOutcome, RunReport
+from cutheal.harness.search.run_protocol import RunRequest, RunOutcome, RunReport
 
 def search(argv, peers):
     peers.share(RunReport(request=RunRequest(), outcome=RunOutcome.PASSED, features=(int(argv[0]),)))

@@ -10,13 +10,14 @@ from cutheal.clock import monotonic
 from cutheal.harness import cli
 from cutheal.harness.cli.commands import explore_result
 from cutheal.harness.cli.commands.output import ExitCode
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import SchedulePlan
 from cutheal.harness.machine.processes import linux
 from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search import failure_search, tally, time_limits
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.pytest_runner import PytestRunner
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from tests.plugin.conftest import InnerRun
 from tests.search.test_distributed_search import run_python
 

@@ -12,12 +12,13 @@ from cutheal import Cluster
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Schedule, uses_roles
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.tally import Tally
 from tests.released.test_schedules import EXPLORED
 from tests.search.examples.elected import LOGS_ITS_ROLE, REPORTS_ITS_ROLE

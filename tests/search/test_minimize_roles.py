@@ -13,15 +13,16 @@ import pytest
 from cutheal.clock import monotonic
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
-from cutheal.harness.cluster.nemesis.failure_signature import FailureSignature
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Fault, Kill, OneWay, Partition, Pause, Schedule
+from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.harness.search.fault_script import MAX_REPETITIONS, WorkloadSize, script_from_schedule
 from cutheal.harness.search.minimizer import Minimizer, NotReproduced
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter
 from cutheal.harness.search.replay_case import ReplayCase
 from cutheal.harness.search.role_form import role_form, with_actual_times
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.shrink_oracle import ShrinkOracle
 from cutheal.harness.search.syntax_trees import to_source
 

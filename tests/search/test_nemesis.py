@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 
 from cutheal import Cluster, FaultNotApplied, Schedule, Wsgi
+from cutheal._compat.programs import ForeignProgram
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.faults.schedule import (
     AllPower,
@@ -18,7 +19,7 @@ from cutheal.harness.faults.schedule import (
     Power,
     Rot,
 )
-from cutheal.harness.programs import Capability, ForeignProgram, Unsupported
+from cutheal.harness.programs import Capability, Unsupported
 from tests.plugin.conftest import InnerRun
 from tests.search.corruption_app import make_verifying_app
 

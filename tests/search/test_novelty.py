@@ -5,10 +5,11 @@ from pathlib import Path
 from unittest.mock import Mock
 
 from cutheal.harness.cli.commands.machines import PeerChannel
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import SchedulePlan
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.novelty import NoveltySearch, extract_features
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 
 PLAN = SchedulePlan(nodes=("s1", "s2", "s3"), for_s=60, dwell_s=2)
 

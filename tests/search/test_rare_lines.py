@@ -9,11 +9,12 @@ from msgspec.structs import replace
 
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
-from cutheal.harness.cluster.nemesis.run_protocol import UNMODIFIED, RunOutcome, RunReport
-from cutheal.harness.cluster.reuse.rare_lines import RareLineSearch, count_rare_phrases
+from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED
 from cutheal.harness.faults.schedule import Kill, OnLog, Schedule, SchedulePlan
 from cutheal.harness.search.failure_search import SearchOptions
+from cutheal.harness.search.rare_lines import RareLineSearch, count_rare_phrases
 from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 
 PLAN = SchedulePlan(nodes=("s1", "s2", "s3"), for_s=60)
 

@@ -11,11 +11,12 @@ from msgspec.structs import replace
 
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import Schedule, SchedulePlan
 from cutheal.harness.machine.deterministic.kernel import VARIABLE, platform_problem
 from cutheal.harness.search.deterministic_runner import RECORDED_TASK_FILE, DeterministicRunner, GuestTask
 from cutheal.harness.search.replay_case import InvalidBundle, ReplayCase, fingerprint
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from tests.plugin.conftest import InnerRun
 
 CUT_OFF = """

@@ -218,7 +218,7 @@ def test_a_node_with_the_name_of_a_role_is_that_node(cluster_factory: ClusterFac
 
 @pytest.mark.cluster(program=LOGS_ITS_ROLE)
 def test_restart_and_resume_of_a_role_undo_the_command_that_stopped_it(cluster: Cluster) -> None:
-    roles = CommandRoles(cluster)
+    roles = CommandRoles(cluster.parts)
 
     def execute(command: ClusterCommand) -> dict[str, tuple[str, ...]]:
         resolved, assignment = roles.resolve(command)
@@ -273,7 +273,7 @@ STATELESS_LEADER = ExternalProgram(
 
 @pytest.mark.cluster(program=STATELESS_LEADER, nodes=1)
 def test_the_leader_is_still_known_after_a_reset_has_truncated_the_logs(cluster: Cluster) -> None:
-    reset = ClusterReset(cluster._deployment, cluster.wait_ready(within_s=60), cluster._keys)
+    reset = ClusterReset(cluster.parts.deployment, cluster.wait_ready(within_s=60), cluster.parts.keys)
     reset._log_marks = {"s1": Mark(0)}  # As if the node had been ready before it was elected.
     [node] = cluster.nodes
     node.log.wait_for("leads term")

@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, ProgramError, Schedule, Unsupported
-from cutheal.harness.cluster.nodes import node_base
+from cutheal.harness.cluster.nodes import lifecycle
 from cutheal.harness.faults.schedule import Upgrade
 from cutheal.harness.search.fault_script import FaultScript, Phase, WorkloadSize
 from cutheal.harness.search.nemesis_rewriter import NemesisRewriter
@@ -78,7 +78,7 @@ def test_a_node_that_ignores_sigterm_is_killed(cluster_factory, monkeypatch):
         return ExternalProgram(Command([sys.executable, "-c", server]), ready=LogLine("up"), boot_real_s=60)
 
     cluster, new = cluster_factory(program=stubborn(), nodes=1), stubborn()
-    monkeypatch.setattr(node_base, "EXIT_REAL_S", 2.0)
+    monkeypatch.setattr(lifecycle, "EXIT_REAL_S", 2.0)
     with cluster.nemesis(faults=[], for_s=0, upgrade_to=new):
         pass
     assert cluster["s1"].program is new

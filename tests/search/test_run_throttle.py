@@ -7,9 +7,10 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.search import run_throttle
 from cutheal.harness.search.pytest_runner import PytestRunner
+from cutheal.harness.search.run_protocol import RunOutcome
 from cutheal.harness.search.run_throttle import RunThrottle
 from tests.plugin.conftest import InnerRun
 

@@ -10,11 +10,12 @@ import pytest
 from cutheal._compat.moved import RENAMED
 from cutheal.clock import monotonic
 from cutheal.harness.cli.commands.minimize import choose_test
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import Kill, Pause, Schedule
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.minimizer import Minimizer
 from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.shrink_oracle import Candidate, ShrinkOracle
 
 CULPRIT = Pause(at_s=1, for_s=2, node="s1")

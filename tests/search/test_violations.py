@@ -14,7 +14,7 @@ from cutheal.harness import cli
 from cutheal.harness.checkers.verdict import Conclusion
 from cutheal.harness.cli.commands.explore_result import result_document
 from cutheal.harness.cli.commands.output import ExitCode
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import EarlierRun
 from cutheal.harness.faults.schedule import SchedulePlan
 from cutheal.harness.machine.clocks.dilation import dilation_problem
@@ -23,6 +23,7 @@ from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search import deterministic_runner
 from cutheal.harness.search.failure_search import NOT_ON_NEW_CLUSTER, FailureSearch, SearchOptions
 from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.set_aside import BUNDLES_PER_CAUSE, SetAside
 from cutheal.harness.search.violations import is_violation
 from tests.plugin.conftest import InnerRun

@@ -79,7 +79,7 @@ def test_an_error_in_the_block_is_not_hidden_and_the_fault_ends(shared, line, un
     with pytest.raises(KeyError):
         fail_in_the_block()
     assert shared["s2"].condition == "running"
-    assert len(shared._take_untested()) == untested_count
+    assert len(shared.parts.faults.take_untested()) == untested_count
 
 
 def test_ctrl_c_while_the_block_waits_for_the_fault_to_start_still_ends_it(shared, mark):
@@ -88,7 +88,7 @@ def test_ctrl_c_while_the_block_waits_for_the_fault_to_start_still_ends_it(share
 
     def interrupt_the_heal(node):
         if node.condition == "paused":
-            is_asked_to_stop, _, _ = select.select([fault._stop_read_fd], [], [], TIMEOUT_S)
+            is_asked_to_stop, _, _ = select.select([fault._armed._stop_read_fd], [], [], TIMEOUT_S)
             assert is_asked_to_stop
             signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
 

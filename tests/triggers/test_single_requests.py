@@ -210,5 +210,5 @@ def test_a_tls_handshake_is_not_counted_as_a_request(shared, mark):
 def test_a_cut_without_a_hit_is_kept_for_the_end_of_the_test_if_its_block_raises(shared):
     with pytest.raises(KeyError), shared.cut("app", "s1", "reset", matching="never sent"):
         raise KeyError
-    [message] = shared._take_untested()
+    [message] = shared.parts.faults.take_untested()
     assert "never sent" in message

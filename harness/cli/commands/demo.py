@@ -7,14 +7,7 @@ from dataclasses import asdict
 from typing import Any
 
 from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
-from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
-from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.session import Session
-from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
-from cutheal.harness.machine.processes.waiting import wait_for
-from cutheal.harness.network.proxies.verification.matrix import LEGEND, FaultNotApplied
-from cutheal.harness.nodecore_program.demo_scenario import (
+from cutheal.harness.cli.commands.demo_scenario import (
     AGENTS,
     CUT_PHASE,
     HEALED_PHASE,
@@ -24,6 +17,13 @@ from cutheal.harness.nodecore_program.demo_scenario import (
     Phase,
     run_scenario,
 )
+from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
+from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.session import Session
+from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.network.proxies.verification.matrix import LEGEND, FaultNotApplied
 
 PHASE_TITLES = {
     STEADY_PHASE: "1. Before the partition",

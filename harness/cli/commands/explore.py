@@ -22,15 +22,16 @@ from cutheal.harness.cli.commands.output import (
     print_result,
 )
 from cutheal.harness.cli.commands.search_arguments import add_deterministic, add_workers, parse_duration
-from cutheal.harness.cluster.nemesis.run_protocol import ALL_KINDS, RunOutcome, RunReport
-from cutheal.harness.cluster.reuse.rare_lines import ON_LOG
+from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS
 from cutheal.harness.faults.schedule import kinds_of
 from cutheal.harness.machine.deterministic.kernel import NoKernel
 from cutheal.harness.machine.processes.cpu_quota import usable_cores
 from cutheal.harness.search.deterministic_runner import DeterministicRunner
 from cutheal.harness.search.failure_search import FailureSearch, Runner, SearchOptions
 from cutheal.harness.search.pytest_runner import CannotRun, throttled_runner
+from cutheal.harness.search.rare_lines import ON_LOG
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.run_throttle import MAX_WORKERS_PER_CORE
 from cutheal.harness.search.set_aside import set_aside_lines
 from cutheal.harness.search.time_limits import DEFAULT_BUDGET_REAL_S, TimeLimits

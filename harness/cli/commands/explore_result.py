@@ -8,13 +8,13 @@ from typing import Any
 import msgspec
 
 from cutheal.excerpt import pluralize
-from cutheal.harness.cluster.nemesis.run_protocol import RunReport
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import FaultStart, describe_assignment
 from cutheal.harness.faults.schedule import Kill, OnLog, Schedule
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_search import FailureSearch
+from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import Cause, set_aside_lines
 
 Document = dict[str, Any]

@@ -26,8 +26,8 @@ from msgspec.structs import replace
 
 from cutheal.clock import monotonic
 from cutheal.harness.cli.commands.output import ExitCode
-from cutheal.harness.cluster.nemesis.run_protocol import DEFAULT_BUNDLES_DIR, RunReport
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
+from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport
 
 REMOTE_SOURCE = """
 from cutheal.harness.cli.commands import explore, machines

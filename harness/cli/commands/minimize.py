@@ -20,13 +20,14 @@ from cutheal.harness.cli.commands.search_arguments import (
     bundle_directory,
     parse_duration,
 )
-from cutheal.harness.cluster.nemesis.failure_signature import FailureSignature
-from cutheal.harness.cluster.nemesis.run_protocol import UNMODIFIED, RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, RunRequest
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.search.failure_rate import FailureRate
+from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.harness.search.minimizer import Minimizer, NotReproduced, ShrinkResult
 from cutheal.harness.search.pytest_runner import CannotRun, throttled_runner
 from cutheal.harness.search.replay_case import InvalidBundle, ReplayCase
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.schedule_shrinker import count_faults
 from cutheal.harness.search.shrink_oracle import ACCEPTABLE_RATE, ShrinkOracle
 

@@ -14,14 +14,15 @@ from cutheal.harness.cli.commands.search_arguments import (
     add_workers,
     bundle_directory,
 )
-from cutheal.harness.cluster.nemesis.failure_signature import FailureSignature
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.machine.deterministic.kernel import NoKernel
 from cutheal.harness.machine.processes.cpu_quota import usable_cores
 from cutheal.harness.search.deterministic_runner import DeterministicRunner, recorded_task
 from cutheal.harness.search.failure_rate import FailureRate
+from cutheal.harness.search.failure_signature import FailureSignature
 from cutheal.harness.search.pytest_runner import CannotRun, PytestRunner
 from cutheal.harness.search.replay_case import InvalidBundle, ReplayCase
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.set_aside import SetAside, set_aside_lines
 
 DEFAULT_RUNS = 20

@@ -23,10 +23,11 @@ from cutheal.harness.cli.commands.output import (
     print_result,
 )
 from cutheal.harness.cli.commands.search_arguments import add_workers
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.pytest_runner import PytestRunner
+from cutheal.harness.search.run_protocol import RunOutcome
 
 TARGET_TEST = Path(cutheal.__file__).parent / "fixtures" / "search" / "sensitivity_target.py"
 """The test that every search runs. It does not know which bug is seeded."""

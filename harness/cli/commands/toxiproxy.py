@@ -10,11 +10,12 @@ from pathlib import Path
 from msgspec import structs
 
 from cutheal.harness.cli.commands import installing, output
+from cutheal.harness.machine.builds import BuildFailed, OnProgress
 from cutheal.harness.network.proxies import backends, toxiproxy_build
 from cutheal.harness.network.proxies.backends import INSTALL_COMMAND, SERVER_VARIABLE, VERSION
 
 
-def install(progress: toxiproxy_build.OnProgress) -> Path:
+def install(progress: OnProgress) -> Path:
     """Build the pinned Toxiproxy version into the user's cache, unless it is already there, and return its
     path.
 
@@ -34,7 +35,7 @@ def install(progress: toxiproxy_build.OnProgress) -> Path:
                     _check_version(staged, VERSION)
                 except toxiproxy_build.MayNotFetch as problem:
                     raise installing.InstallFailed(str(problem)) from problem
-                except (toxiproxy_build.BuildFailed, installing.InstallFailed) as problem:
+                except (BuildFailed, installing.InstallFailed) as problem:
                     progress(f"{problem}")
                     problems.append(str(problem))
                 else:

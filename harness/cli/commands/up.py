@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from cutheal import dependencies
 from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
+from cutheal.harness.cli.commands.demo_scenario import SERVICES
 from cutheal.harness.cli.commands.output import ExitCode, add_integer_option, print_diagnostic
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
@@ -24,8 +25,8 @@ from cutheal.harness.cluster.spec import (
 from cutheal.harness.interactive.control_api import serve_control_api
 from cutheal.harness.interactive.recorded_session import ClusterSetup
 from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
-from cutheal.harness.nodecore_program.demo_scenario import SERVICES
-from cutheal.harness.programs import Compose, Nodecore, program_named
+from cutheal.harness.nodecore_program.program import Nodecore
+from cutheal.harness.programs import Compose, program_named
 from cutheal.harness.programs.protocol import Capability, Program, ProgramError, require, uses_netns
 from cutheal.harness.programs.system import System
 

@@ -21,9 +21,8 @@ from cutheal.harness.checkers.history import Call, History, Kind
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.checkers.verdict import CheckerResult
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.controls import ClusterControls
-from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.workload.clients import FunctionClient, Functions
@@ -49,8 +48,7 @@ class CheckedWorkload(ThreadedAsyncContext):
 
     def __init__(
         self,
-        cluster: ClusterControls,
-        deployment: Deployment,
+        cluster: ClusterParts,
         model: str,
         functions: Functions,
         plan: WorkloadPlan,
@@ -58,11 +56,11 @@ class CheckedWorkload(ThreadedAsyncContext):
         connect: Callable[[NodePlan], Any],
         within_s: float,
     ) -> None:
-        self._recording = Recording(cluster, deployment.directory, model)
+        self._recording = Recording(cluster, model)
         self._model = model
         self._functions = functions
         self._plan = plan
-        self._within_real_s = deployment.timeouts.real_s(within_s)
+        self._within_real_s = cluster.deployment.timeouts.real_s(within_s)
 
         names_by_address = {
             address: node.name
@@ -72,13 +70,13 @@ class CheckedWorkload(ThreadedAsyncContext):
 
         def make_client(number: int) -> FunctionClient:
             node = nodes[number % len(nodes)]
-            errors = cluster.program.no_answer
+            errors = cluster.deployment.spec.program.no_answer
             return FunctionClient(
                 functions,
                 node.plan,
                 connect,
                 errors,
-                short_timeouts=cluster.is_quick,
+                short_timeouts=cluster.mode.takes_shortcuts,
                 names_by_address=names_by_address,
             )
 
@@ -87,10 +85,10 @@ class CheckedWorkload(ThreadedAsyncContext):
         self._failed_clients: set[FunctionClient] = set()
         self._cluster = cluster
         self._nodes = nodes
-        self._check_alive = cluster.check_alive_now
+        self._check_alive = cluster.waits.check_alive_now
         self._workload = Workload(plan, self._recording.writer, make_client)
         self._attempt_numbers = count(1)
-        used_keys = cluster._keys.used  # noqa: SLF001 - this class is the implementation of Cluster.check
+        used_keys = cluster.keys.used
         self._reused_keys = [key for key in plan.keys if key in used_keys]
         used_keys.update(plan.keys)
 
@@ -202,7 +200,7 @@ class CheckedWorkload(ThreadedAsyncContext):
 
     def _is_fault_free(self) -> bool:
         """Return whether every node can be expected to catch up."""
-        has_faults = any(fault.ended is None for fault in self._cluster.faults)
+        has_faults = any(fault.ended is None for fault in self._cluster.faults.injected)
         return not has_faults and all(node.is_running for node in self._nodes)
 
     def _confirm_on_other_nodes(self, result: CheckerResult) -> CheckerResult:

@@ -12,8 +12,8 @@ import msgspec
 
 from cutheal.harness.checkers.history import FAULT, NEMESIS, Call, History, HistoryWriter, Kind
 from cutheal.harness.checkers.history.reader import read_history
-from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.facts import FaultFacts, process_facts
 from cutheal.harness.faults.fault import ActiveFault
@@ -30,8 +30,8 @@ class Recording:
         require(check_acknowledged(recording.history().operations))
     """
 
-    def __init__(self, cluster: ClusterControls, directory: Path, model: str | None = None) -> None:
-        self.path = _unused_path(directory, f"history-{model}" if model else "history")
+    def __init__(self, cluster: ClusterParts, model: str | None = None) -> None:
+        self.path = _unused_path(cluster.deployment.directory, f"history-{model}" if model else "history")
         """The history file. Its name includes the model, so that the report can check it the same way."""
         cluster.histories.append(self.path)
         self._cluster = cluster
@@ -39,20 +39,20 @@ class Recording:
         self._downtimes: dict[str, tuple[int, str]] = {}
         """The fault number and description of each node that is not running."""
         self._followed: list[Node] = []
-        self.writer = HistoryWriter(self.path, cluster.pace)
+        self.writer = HistoryWriter(self.path, cluster.deployment.pace)
         """Pass this to a workload, or write the events of your own client to it."""
 
     def __enter__(self) -> Self:
-        for fault in self._cluster.faults:
+        for fault in self._cluster.faults.injected:
             if fault.ended is None:
                 self.begin(fault)
         for node in self._cluster.nodes:
             self.follow(node)
-        self._cluster.recordings.append(self)
+        self._cluster.faults.recordings.append(self)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._cluster.recordings.remove(self)
+        self._cluster.faults.recordings.remove(self)
         for node in self._followed:
             node.watchers.remove(self._on_state_change)
         self.writer.close()
@@ -94,7 +94,7 @@ class Recording:
         return number
 
     def _write_end(self, number: int, description: str, time_s: float) -> None:
-        if self in self._cluster.recordings:  # The fault may outlast the recording.
+        if self in self._cluster.faults.recordings:  # The fault may outlast the recording.
             call = Call(f=FAULT, key=number, value=description)
             self.writer.write(NEMESIS, Kind.OK, call, time_ns=round(time_s * _NS_PER_S))
 

@@ -1,6 +1,6 @@
 """The roles that the nodes of a cluster report, and the leader that follows from them.
 
-In a CP cluster of nodecore, a node's own claim is not enough. The leader is the claimant with the highest
+In a cluster with `cp=True`, a node's own claim is not enough. The leader is the claimant with the highest
 term, and only if a majority of its members follows it. The terms of candidates are ignored, because an
 isolated one may increment its term forever. Other programs report less, so their claims are only compared.
 """

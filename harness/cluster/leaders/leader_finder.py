@@ -1,4 +1,4 @@
-"""Finds the leaders of a running cluster: from nodecore's Raft state, a program's `leader=`, or the logs.
+"""Finds the leaders of a running cluster: from the nodes' Raft state, a program's `leader=`, or the logs.
 
 Each group of nodes that holds an election has its own leader. A call that asks for *the* leader means the
 only group among its nodes, and raises if there are several.
@@ -64,7 +64,7 @@ class LeaderFinder:
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
         self._program = roster.spec.program
-        self._is_nodecore = Capability.CP in self._program.capabilities
+        self._reports_raft = Capability.CP in self._program.capabilities
         self.faults: Sequence[ActiveFault] = ()
         """The cluster's faults, which show whether a node that claims to lead is cut off."""
 
@@ -76,7 +76,7 @@ class LeaderFinder:
     @property
     def is_supported(self) -> bool:
         """Whether the cluster may have a leader that cutheal can find."""
-        return self._roster.spec.cp or not self._is_nodecore
+        return self._roster.spec.cp or not self._reports_raft
 
     @property
     def is_reported(self) -> bool:
@@ -85,7 +85,7 @@ class LeaderFinder:
 
     def require(self, call: str) -> None:
         """Raise Unsupported if the cluster certainly has no leader."""
-        if self._is_nodecore:
+        if self._reports_raft:
             self._roster.require_raft(call)
 
     def require_known(self, call: str) -> None:
@@ -143,7 +143,7 @@ class LeaderFinder:
         if others:
             raise AmbiguousLeader(groups)
         nodes = [node for node in self._roster.nodes if node.name in group]
-        if self._is_nodecore:
+        if self._reports_raft:
             views = {node.name: node.raft_or_reason() for node in nodes if node.is_running}
             return _survey(agreed_leader(views), nodes, describe_views(views))
         is_declared = any(map(self._declaring_program, nodes))

@@ -39,7 +39,7 @@ class RoleLogs:
         with self._lock:
             log = self._logs.get(node.name)
             if log is None or log.process is not node.process:
-                start = node._log_start  # noqa: SLF001 - not meant for tests
+                start = node.state.log_start
                 if start.offset_bytes:  # The roles of earlier processes still show the node's group.
                     earlier = log.follower if log else LogFollower(node.log.path, None)
                     self._read(node.name, earlier, peers)

@@ -4,8 +4,8 @@ from collections.abc import Collection, Sequence
 
 from msgspec import Struct
 
-from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader, LeaderSurvey
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.cluster_commands import KillNode, LosePower, PauseNode, Restart, Resume, Terminate
 from cutheal.harness.faults.roles import (
     FOLLOWER,
@@ -70,11 +70,11 @@ class CommandRoles:
     killed, and after `pause leader`, `resume leader` means the node that was paused.
 
     Example:
-        command, assignment = CommandRoles(cluster).resolve(KillNode(node="leader"))
+        command, assignment = CommandRoles(cluster.parts).resolve(KillNode(node="leader"))
         command.call.on(cluster)
     """
 
-    def __init__(self, cluster: ClusterControls) -> None:
+    def __init__(self, cluster: ClusterParts) -> None:
         self._cluster = cluster
         self._stopped: list[tuple[str, str]] = []
         """The role and the name of each node that a command has stopped by its role, oldest first."""
@@ -104,7 +104,7 @@ class CommandRoles:
 
     def _wait_for_leader(self) -> LeaderSurvey:
         try:
-            return self._cluster._wait_for_leader(COMMAND_LEADER_WITHIN_S)  # noqa: SLF001 - not for users
+            return self._cluster.waits.wait_for_survey(COMMAND_LEADER_WITHIN_S)
         except AmbiguousLeader as error:
             raise RoleNotResolved.because(f"{error.problem}; name the node, which `leader` shows") from None
 

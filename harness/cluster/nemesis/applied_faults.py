@@ -12,7 +12,7 @@ from typing import TypedDict
 from msgspec import UNSET
 
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.controls import ClusterControls
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.fault import ActiveCut, ClockFault
 from cutheal.harness.faults.schedule import (
@@ -67,7 +67,7 @@ class _Timeline:
         return _Interval(at_s=at_s, for_s=round(max(0.0, until_s - at_s), 1))
 
 
-def applied_schedule(cluster: ClusterControls, since: float, seed: int | None = None) -> Schedule:
+def applied_schedule(cluster: ClusterParts, since: float, seed: int | None = None) -> Schedule:
     """Return all faults that were injected into a cluster, with times relative to `since`."""
     timeline = _Timeline(since, monotonic(), cluster.time_scale)
     faults = [*_healable_faults(cluster, timeline), *_process_faults(cluster, timeline)]
@@ -80,8 +80,8 @@ def applied_schedule(cluster: ClusterControls, since: float, seed: int | None = 
     )
 
 
-def _healable_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[Fault]:
-    for fault in cluster.faults:
+def _healable_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[Fault]:
+    for fault in cluster.faults.injected:
         interval = timeline.interval(fault.active_since, fault.ended)
         match fault:
             case DiskFault():
@@ -94,14 +94,14 @@ def _healable_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[
                 pass
 
 
-def _process_faults(cluster: ClusterControls, timeline: _Timeline) -> Iterator[Fault]:
+def _process_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[Fault]:
     for node in cluster.nodes:
-        power_seeds = iter(node._power_seeds)
+        power_seeds = iter(node.state.power_seeds)
         for (start, condition), (end, _) in pairwise([*node.conditions, (timeline.now, None)]):
             interval = timeline.interval(start, end)
             if condition is ProcessState.POWERED_OFF:
                 yield Power(node=node.name, seed=next(power_seeds), **interval)
-            elif any(start <= time <= end for time in node._upgrade_times):
+            elif any(start <= time <= end for time in node.state.upgrade_times):
                 yield Upgrade(node=node.name, **interval)
             elif condition in _FAULT_BY_CONDITION:
                 yield _FAULT_BY_CONDITION[condition](node=node.name, **interval)

@@ -6,11 +6,11 @@ from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nemesis.applied_faults import applied_schedule
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS, Nemesis
 from cutheal.harness.cluster.nemesis.rolling_upgrade import plan_upgrades
-from cutheal.harness.cluster.nemesis.run_protocol import ALL_KINDS
+from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults import schedule as schedules
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import OTHERS, roles_of
@@ -46,10 +46,10 @@ NODE_CAPABILITIES: dict[str, tuple[Capability, ...]] = {
 class NemesisFactory:
     """The object behind `cluster.nemesis`. Calling it creates a block in which random faults are injected."""
 
-    def __init__(self, cluster: ClusterControls, seed: int) -> None:
+    def __init__(self, cluster: ClusterParts, seed: int) -> None:
         self._cluster = cluster
         self._seed = seed
-        self._leader_finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
+        self._leader_finder = cluster.leaders
         self._cluster_started = monotonic()
 
     def __call__(
@@ -170,7 +170,7 @@ class NemesisFactory:
     def _default_kinds(self, targets: tuple[str, ...], *, quorum: bool | None) -> tuple[str, ...]:
         """Return the default kinds that the program supports, plus any that a search adds."""
         required = NODE_CAPABILITIES | {"partition": (Capability.DIAL_MAP,)}
-        program = self._cluster.program
+        program = self._cluster.deployment.spec.program
         capabilities = program.capabilities
         if targets:
             shared = frozenset.intersection(*(program_of(program, name).capabilities for name in targets))
@@ -225,7 +225,7 @@ class NemesisFactory:
 
     def _exempt_nodes(self, kind: str, targets: tuple[str, ...]) -> list[str]:
         """Return the nodes that do not support a fault kind. Raise `Unsupported` if that rules it out."""
-        program = self._cluster.program
+        program = self._cluster.deployment.spec.program
         call = f"cluster.nemesis(faults=[{kind!r}])"
         if kind in schedules.MIXES["leader"]:
             self._leader_finder.require(call)

@@ -9,9 +9,9 @@ Roles belong to the one group among the schedule's nodes that elects a leader. S
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
-from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader, LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import RoleNotResolved, assign_roles
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.roles import OTHERS, FaultStart, roles_of, with_targets
 from cutheal.harness.faults.schedule import Schedule, uses_roles
 from cutheal.harness.faults.scheduled import AllPower, Clock, Disk, ExclusiveFault, Fault
@@ -38,7 +38,7 @@ class FaultTargets:
 
     def __init__(
         self,
-        cluster: ClusterControls,
+        cluster: ClusterParts,
         schedule: Schedule,
         spared: Collection[str],
         targets: Collection[str] = (),
@@ -47,7 +47,7 @@ class FaultTargets:
         self._schedule = schedule
         self._spared = spared
         self._targets = targets
-        self._finder = cluster._leader_finder  # noqa: SLF001 - it is not meant for tests
+        self._finder = cluster.leaders
         self._aimed_at = [name for name in schedule.nodes if name not in spared]
         self._has_roles = uses_roles(schedule)
         self._vacant_since_s: dict[int, float] = {}

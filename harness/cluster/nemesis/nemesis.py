@@ -22,11 +22,11 @@ from msgspec.structs import replace
 
 from cutheal.clock import monotonic
 from cutheal.coroutines import ThreadedAsyncContext
-from cutheal.harness.cluster.controls import ClusterControls
 from cutheal.harness.cluster.nemesis.fault_targets import FaultTargets
 from cutheal.harness.cluster.nemesis.rolling_upgrade import begin_upgrade
-from cutheal.harness.cluster.nemesis.run_protocol import UNMODIFIED, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, RunRequest
 from cutheal.harness.cluster.nemesis.scheduled_triggers import ScheduledTriggers
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults import schedule as schedules
 from cutheal.harness.faults.fault import mark_block_exit
 from cutheal.harness.faults.fault_calls import call_for
@@ -131,7 +131,7 @@ class Nemesis(ThreadedAsyncContext):
 
     def __init__(
         self,
-        cluster: ClusterControls,
+        cluster: ClusterParts,
         schedule: Schedule,
         plan: SchedulePlan,
         new_programs: Mapping[str, Program] | None = None,
@@ -228,7 +228,7 @@ class Nemesis(ThreadedAsyncContext):
         retry_at_s = self._postponed_until(index)
         if retry_at_s is not None:
             return retry_at_s
-        self._cluster.check_alive()
+        self._cluster.waits.check_alive()
         start = targets.resolve(index, [active.fault for active in self._active.values()], self._now_s())
         if start is None:
             return self._next_poll_s()
@@ -265,7 +265,7 @@ class Nemesis(ThreadedAsyncContext):
             self._triggers.release(index)  # The node's very first line may be the one that is awaited.
         self._active.pop(index).end()
         self._triggers.release(index)
-        has_other_faults = self._triggers.has_any or not self._cluster.links.no_faults_active()
+        has_other_faults = self._triggers.has_any or not self._cluster.deployment.links.no_faults_active()
         if isinstance(active.fault, Outage) and has_other_faults:
             # Under other faults, `restart` returns without waiting for the node to be ready.
             self._mark_starting(active.fault.nodes or self.schedule.nodes)
@@ -329,12 +329,12 @@ class Nemesis(ThreadedAsyncContext):
             if fault.node not in self._new_programs:
                 raise ValueError(f"cluster.nemesis() has no new program for {fault.node}; pass upgrade_to=")
             return begin_upgrade(self._node(fault.node), self._new_programs[fault.node])
-        result = call_for(fault).on(self._cluster)
+        result = self._cluster.perform(call_for(fault))
         match fault:
             case schedules.AllPower():
                 return partial(self._restart, result)
             case schedules.Join():
-                return partial(self._cluster.remove_node, result)
+                return partial(self._cluster.deployment.remove_node, result)
             case schedules.Partition() | schedules.OneWay() | schedules.Disk() | schedules.Clock():
                 result.is_scheduled = True
                 return cast("Callable[[], None]", result.heal)
@@ -352,7 +352,7 @@ class Nemesis(ThreadedAsyncContext):
 
     def _node(self, name: str) -> "Node":
         """Return a node, or an agent, which can be killed and paused as well."""
-        return cast("Node", self._cluster[name])
+        return cast("Node", self._cluster.deployment[name])
 
     def _sleep_until(self, at_s: float) -> bool:
         """Wait until a time in the schedule. Return False if the block ends first."""
@@ -363,7 +363,10 @@ class Nemesis(ThreadedAsyncContext):
 
     @property
     def _ready_within_s(self) -> float:
-        return max(READY_WITHIN_S, (self._cluster.program.boot_real_s or 0.0) / self._cluster.time_scale)
+        return max(
+            READY_WITHIN_S,
+            (self._cluster.deployment.spec.program.boot_real_s or 0.0) / self._cluster.time_scale,
+        )
 
     def _await_restarted_nodes(self) -> None:
         """Wait until restarted nodes are ready, so that the test does not run into a booting node."""
@@ -374,10 +377,10 @@ class Nemesis(ThreadedAsyncContext):
             elif isinstance(fault, schedules.Kill | schedules.Power | schedules.Rot | schedules.Upgrade):
                 killed.add(fault.node)
         for name in sorted(killed):
-            self._cluster.wait_until(
+            self._cluster.waits.wait_until(
                 self._node(name).view, lambda view: bool(view.ready), within_s=self._ready_within_s
             )
-        self._cluster.check_alive()
+        self._cluster.waits.check_alive()
 
     def _note_active_faults(self, error: BaseException) -> None:
         """Add a note to an error from the block's body, before the faults that it names are healed."""

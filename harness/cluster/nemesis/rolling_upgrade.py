@@ -26,14 +26,14 @@ def plan_upgrades(nodes: Sequence[Node], upgrade_to: NewProgram | None) -> dict[
             known = ", ".join(node.name for node in nodes)
             raise ProgramError(f"upgrade_to: expected the nodes {known}, got {unknown[0]!r}")
         nodes = [node for node in nodes if node.name in upgrade_to]
-    elif len({node._group for node in nodes}) > 1:  # noqa: SLF001 - it is not meant for tests
+    elif len({node.state.group for node in nodes}) > 1:
         raise ProgramError("upgrade_to: the nodes run different programs, so pass a program for each name")
     programs = {}
     for node in nodes:
         program = new_program_of(upgrade_to, node.name)
         if program is not node.program and node.condition is not ProcessState.DONE:
             require(node.program, Capability.RESTART, "cluster.nemesis(upgrade_to=...)")
-            node._prepare_upgrade(program)  # noqa: SLF001
+            node.lifecycle.prepare_upgrade(program)
             programs[node.name] = program
     if not programs:
         raise ProgramError("upgrade_to: no node would be upgraded; pass a program that they do not run yet")

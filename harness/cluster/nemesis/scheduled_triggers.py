@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from cutheal.harness.cluster.controls import ClusterControls
-from cutheal.harness.cluster.triggers.actions import CutAction, KillAction, PauseAction, settled_condition
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.triggers.actions import CutAction, KillAction, PauseAction
+from cutheal.harness.cluster.triggers.armed_fault import Action, ArmedFault
 from cutheal.harness.cluster.triggers.log_watch import LogWatch
-from cutheal.harness.cluster.triggers.triggered_fault import Action, TriggeredFault
 from cutheal.harness.faults.events import Event, compile_log_pattern
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Schedule
@@ -42,7 +42,7 @@ class ScheduledTriggers:
     """
 
     def __init__(
-        self, cluster: ClusterControls, spared: Collection[str], on_restart: Callable[[str], object]
+        self, cluster: ClusterParts, spared: Collection[str], on_restart: Callable[[str], object]
     ) -> None:
         self.killed: set[str] = set()
         """The nodes that a trigger has killed so far."""
@@ -54,7 +54,7 @@ class ScheduledTriggers:
         """The nodes of each active timed fault."""
         self._claimed: set[str] = set()
         """The nodes that a trigger has killed or paused."""
-        self._faults: dict[int, TriggeredFault] = {}
+        self._faults: dict[int, ArmedFault] = {}
         self._log_marks: dict[Node, Mark] = {}
 
     @property
@@ -87,14 +87,14 @@ class ScheduledTriggers:
         cluster = self._cluster
         logs = {node.name: node.log for node in cluster.nodes if node.name in nodes}
         open_watch = partial(LogWatch, logs, compile_log_pattern(fault.pattern), fault.after)
-        triggered = TriggeredFault(cluster, str(fault), open_watch, self._action(fault), fault.lasts_s)
+        triggered = ArmedFault(cluster, str(fault), open_watch, self._action(fault), fault.lasts_s)
         self._faults[index] = triggered
-        return partial(triggered._finish, requires_event=not fault.optional)  # noqa: SLF001 - not for users
+        return partial(triggered.finish, requires_event=not fault.optional)
 
     def cancel(self) -> None:
         """Excuse the lines that have not come, because the block ends before its schedule does."""
         for triggered in self._faults.values():
-            triggered._is_cancelled = True  # noqa: SLF001 - not for users
+            triggered.is_cancelled = True
 
     def as_played(self, schedule: Schedule) -> Schedule:
         """Return the schedule with each optional fault that did start made mandatory, as a replay needs."""
@@ -109,7 +109,7 @@ class ScheduledTriggers:
         triggered = self._faults.get(start.index)
         if triggered is None or not triggered.has_started:
             return start
-        since_real_s = triggered._active_since - block_started  # noqa: SLF001 - not for users
+        since_real_s = triggered.active_since - block_started
         return replace(start, at_s=round(since_real_s / self._cluster.time_scale, 1), node=triggered.node)
 
     def new_log_texts(self) -> Iterator[str]:
@@ -121,7 +121,7 @@ class ScheduledTriggers:
 
     def _action(self, fault: OnLog) -> Action:
         if fault.action == "isolate":
-            return CutAction(self._cluster.isolate, is_scheduled=True)
+            return CutAction(self._cluster.faults.isolate, is_scheduled=True)
         if fault.action == "pause":
             return _ClaimingAction(PauseAction(self._cluster, None), self._claim, self._unclaim)
         return _ClaimingAction(KillAction(self._cluster, None), self._claim, self._unclaim_restarted)
@@ -130,7 +130,7 @@ class ScheduledTriggers:
         nodes = [node for node in self._cluster.nodes if node.name == name]
         with self._lock:
             is_reserved = any(name in names for names in self._reserved.values())
-            is_running = any(settled_condition(node) is ProcessState.RUNNING for node in nodes)
+            is_running = any(node.state.settled_condition() is ProcessState.RUNNING for node in nodes)
             if is_reserved or not is_running or name in self._claimed or name in self._spared:
                 return False
             self._claimed.add(name)

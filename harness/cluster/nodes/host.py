@@ -74,7 +74,7 @@ class Host:
         command, home = self._hosts.command_on(self.name, argv)
         first: tuple[str, ...] = ()
         if home and self._node:
-            home, first = self._node._share_disk(home)
+            home, first = self._node.lifecycle.share_disk(home)
         launch = Launch(
             name=Path(argv[0]).name,
             log_path=log,
@@ -169,7 +169,7 @@ def _from_current_host(method: Callable[..., Any]) -> Callable[..., Any]:
 
     def patched(sock: socket.socket, *arguments: Any) -> Any:
         if _THREAD.host is not None and sock not in _PLACED_SOCKETS:
-            _THREAD.host._move_socket(sock, arguments[-1])
+            _THREAD.host._move_socket(sock, arguments[-1])  # noqa: SLF001 - a part of Host
             _PLACED_SOCKETS.add(sock)
         try:
             return method(sock, *arguments)

@@ -1,41 +1,33 @@
-"""`Node`: one member of a running cluster, and the process, clock and disk faults that a test can give it."""
+"""`Node`: one member of a running cluster, as a test sees it."""
 
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from cutheal._compat.members import with_released_members
-from cutheal.clock import monotonic, monotonic_ns
+from cutheal._compat.node import NodeAliases
+from cutheal.clock import monotonic_ns
 from cutheal.harness.cluster.leaders.leader import RaftView, raft_view
-from cutheal.harness.cluster.nodes.data_directory import empty_directory
 from cutheal.harness.cluster.nodes.disk import NodeDisk
-from cutheal.harness.cluster.nodes.node_base import UP, NodeBase
-from cutheal.harness.cluster.nodes.startup import (
-    boot_timeout_hint,
-    boot_timeout_s,
-    last_log_line,
-    with_progress,
-)
-from cutheal.harness.faults.fault import ClockFault, require_integer
+from cutheal.harness.cluster.nodes.faults import NodeFaults
+from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
+from cutheal.harness.cluster.nodes.state import UP, NodeState
+from cutheal.harness.faults.fault import ClockFault
 from cutheal.harness.http.client import HttpClient
 from cutheal.harness.machine.disks.disk_control import LostPower
-from cutheal.harness.machine.disks.mount import can_attach_for
-from cutheal.harness.machine.processes import Exit, ProcessDied
-from cutheal.harness.machine.processes.engine import find_engine
-from cutheal.harness.machine.processes.logs import LogFollower
-from cutheal.harness.machine.processes.ports import check_refused
+from cutheal.harness.machine.processes import Exit, Launcher, Process
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.server_owner import Holder
-from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.programs import protocol
-from cutheal.harness.programs.protocol import Capability, Unsupported, View
-from cutheal.harness.programs.upgrade import NewProgram, new_program_of
+from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.protocol import Capability, Program, Unsupported, View
+from cutheal.harness.programs.upgrade import NewProgram
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
-@with_released_members
-class Node(NodeBase):
+class Node(NodeAliases):
     """One node of a cluster. It keeps its name, ports and links across any number of restarts.
 
     Example:
@@ -44,6 +36,98 @@ class Node(NodeBase):
         cluster.wait_members(within_s=60)
         s1.restart()
     """
+
+    def __init__(self, state: NodeState, launcher: Launcher) -> None:
+        # These three are for cutheal itself. The other members are the interface for tests.
+        self.state = state
+        self.lifecycle = NodeLifecycle(state, launcher, self)
+        self.injector = NodeFaults(state, self.lifecycle)
+        self.name = state.name
+        """The node's name, such as "s1"."""
+        self.data_dir = state.data_dir
+        """The directory for the node's data, which survives restarts."""
+        self.log = state.log
+        """The node's output, as in `node.log.wait_for("ready")`."""
+        self.conditions = state.conditions
+        """Every state that the node has been in, with the CLOCK_MONOTONIC time at which it began."""
+        self.watchers: list[Callable[[Node], None]] = []
+        """Callbacks that are called after each change of state."""
+        state.on_change = self._notify_watchers
+
+    def __repr__(self) -> str:
+        return f"<{self.name} {self.address} {self.condition}>"
+
+    @property
+    def address(self) -> str:
+        """The `ip:port` under which the other nodes know this one.
+
+        Example:
+            assert s2.address in s1.view().sees
+        """
+        return self.state.address
+
+    @property
+    def plan(self) -> NodePlan:
+        """The node's configuration, with addresses that the test process can connect to.
+
+        Example:
+            print(s1.plan.links["s2"])
+        """
+        return self.state.plan
+
+    @plan.setter
+    def plan(self, plan: NodePlan) -> None:
+        self.state.plan = plan
+
+    @property
+    def disturbed(self) -> bool:
+        """Whether anything has been done to the node since its first start.
+
+        Example:
+            assert not s1.disturbed
+        """
+        return self.state.disturbed
+
+    @disturbed.setter
+    def disturbed(self, disturbed: bool) -> None:
+        self.state.disturbed = disturbed
+
+    @property
+    def condition(self) -> ProcessState:
+        """The state of the node's process, such as "running", "paused", "killed" or "crashed".
+
+        Example:
+            s1.kill()
+            assert s1.condition == "killed"
+        """
+        return self.state.condition
+
+    @property
+    def program(self) -> Program:
+        """The program that the node runs: the cluster's, or the last one that was passed to `restart`.
+
+        Example:
+            not_upgraded = [node for node in cluster.nodes if node.program is not NEW]
+        """
+        return self.state.program
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the node has a process that is not paused.
+
+        Example:
+            survivors = [node for node in cluster.nodes if node.is_running]
+        """
+        return self.state.is_running
+
+    @property
+    def process(self) -> Process:
+        """The node's current process or, if it is down, its last one.
+
+        Example:
+            s1.process.signal(signal.SIGHUP)
+        """
+        return self.state.process
 
     @property
     def api(self) -> Any:
@@ -54,9 +138,9 @@ class Node(NodeBase):
         Example:
             s1.api.post("/messages", "hello")
         """
-        api = self._client.get(self._program, self.plan)
+        api = self.state.client.get(self.state.program, self.plan)
         if not isinstance(api, HttpClient):  # That client records each of its requests itself.
-            self._client.own_requests.record(monotonic_ns())
+            self.state.client.own_requests.record(monotonic_ns())
         return api
 
     @property
@@ -86,7 +170,7 @@ class Node(NodeBase):
         Raises:
             Unsupported: The cluster is not in namespace mode, so the node's ports are on localhost already.
         """
-        return self._links.port_of(self.name, port)
+        return self.state.links.port_of(self.name, port)
 
     @property
     def pid(self) -> int:
@@ -112,7 +196,7 @@ class Node(NodeBase):
         Example:
             assert s1.view().data == s2.view().data
         """
-        return self._in_group(self._program.view(self))
+        return self._in_group(self.state.program.view(self))
 
     def view_or_reason(self) -> View | str:
         """Like `view`, but return the reason as a string if the node does not respond.
@@ -120,7 +204,7 @@ class Node(NodeBase):
         Example:
             print(s1.view_or_reason())
         """
-        view = protocol.view_or_reason(self._program, self)
+        view = protocol.view_or_reason(self.state.program, self)
         return self._in_group(view) if isinstance(view, View) else view
 
     @property
@@ -136,7 +220,7 @@ class Node(NodeBase):
             Unreachable: The node did not respond.
         """
         call = f"{self.name}.raft"
-        protocol.require(self._program, Capability.CP, call)
+        protocol.require(self.state.program, Capability.CP, call)
         if not self.plan.raft_address:
             raise Unsupported(f"{call}: this cluster does not run the CP protocol; create it with cp=True")
         return raft_view(self.api.raft(), self._names_by_address())
@@ -149,7 +233,7 @@ class Node(NodeBase):
         """
         try:
             return self.raft
-        except self._program.no_answer as error:
+        except self.state.program.no_answer as error:
             return str(error) or type(error).__name__
 
     def has_logged(self, pattern: str) -> bool:
@@ -158,10 +242,7 @@ class Node(NodeBase):
         Example:
             cluster.wait_until(lambda: s1.has_logged("became leader"), True, within_s=60)
         """
-        search = self._log_searches.setdefault(pattern, LogFollower(self.log.path, self._log_start))
-        if search and search.find(pattern) is not None:
-            self._log_searches[pattern] = None
-        return self._log_searches[pattern] is None
+        return self.state.has_logged(pattern)
 
     def kill(self) -> None:
         """Send SIGKILL to all of the node's processes, and wait until they are gone.
@@ -176,11 +257,7 @@ class Node(NodeBase):
             ProcessesSurvived: Something is still listening on one of the node's ports.
             WaitTimeout: A process did not exit. The message names it.
         """
-        self._require(Capability.KILL, "kill")
-        # A slow sync may finish only after the signal, or the node could still acknowledge that write.
-        self._stop(self.process.kill, while_waiting=self._disk_at_full_speed)
-        self._on_exit(ProcessState.KILLED)
-        self._check_ports_closed()
+        self.injector.kill()
 
     def terminate(self) -> Exit:
         """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`.
@@ -188,10 +265,7 @@ class Node(NodeBase):
         Example:
             assert s1.terminate().status == 0
         """
-        end = self._stop(self.process.terminate)
-        self._on_exit(ProcessState.TERMINATED)
-        self._check_ports_closed()
-        return end
+        return self.injector.terminate()
 
     def pause(self) -> None:
         """Send SIGSTOP to all of the node's processes. Its connections stay open, but it does not respond.
@@ -204,12 +278,7 @@ class Node(NodeBase):
         Raises:
             Unsupported: The server is not among the node's processes, as when a command starts a container.
         """
-        self._require(Capability.PAUSE, "pause")
-        with self._expecting_silence(), self._clock.lock, self._disk_at_full_speed():
-            self.process.pause()
-            self._clock.is_paused = True
-        self.disturbed = True
-        self._set_condition(ProcessState.PAUSED)
+        self.injector.pause()
 
     def resume(self) -> None:
         """Send SIGCONT to all of the node's processes.
@@ -218,13 +287,7 @@ class Node(NodeBase):
             s1.pause()
             s1.resume()
         """
-        with self._waking:
-            with self._clock.lock:
-                resumed_at = monotonic()
-                self.process.resume()
-                self._clock.is_paused = False
-            self._set_condition(ProcessState.RUNNING, resumed_at)
-            self._links.set_condition(self.name, self.condition)
+        self.injector.resume()
 
     def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready.
@@ -254,35 +317,7 @@ class Node(NodeBase):
             ProcessDied: The node exited while starting.
             WaitTimeout: The node did not become ready in time.
         """
-        self._start_again(wipe=wipe, program=program)
-        self._await_restart()
-
-    def _start_again(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
-        """Like `restart`, but return as soon as the process is running."""
-        self._require(Capability.RESTART, "restart")
-        self._check_disk()
-        new_program = self._program if program is None else new_program_of(program, self.name)
-        is_upgrade = new_program is not self._program
-        if is_upgrade:
-            self._prepare_upgrade(new_program, keeps_data=not wipe)
-        if self.condition in UP:
-            self.kill()
-        else:
-            self._check_ports_closed()
-        if wipe:
-            self.process.wipe()
-            if self._disk:
-                self._disk.forget()
-            empty_directory(self.data_dir)
-        if is_upgrade:
-            self._replace_program(new_program)
-        self._log_start = self.log.mark()
-        self._log_searches.clear()
-        if self._links.uses_namespaces:
-            self._links.require_hosts("restart").power_on(self.name)
-        with self._waking:
-            self._adopt_process(self._launcher.spawn(self._launch()))
-            self._links.node_started(self.name)
+        self.injector.restart(wipe=wipe, program=program)
 
     def clock(self, wrong: str) -> ClockFault:
         """Skew the node's wall clock, until the returned fault is healed or the node exits.
@@ -299,11 +334,7 @@ class Node(NodeBase):
             Unsupported: The node's processes read the time in a way that cutheal cannot intercept.
             ValueError: The skew is malformed, or the node is not running.
         """
-        self._require(Capability.PAUSE, "clock")
-        if not self.is_running:
-            raise ValueError(f"{self.name} is {self.condition}: only a running node has a clock")
-        self.disturbed = True
-        return self._clock.add_skew(self.process, wrong)
+        return self.injector.skew_clock(wrong)
 
     @property
     def disk(self) -> NodeDisk:
@@ -316,22 +347,11 @@ class Node(NodeBase):
         Raises:
             Unsupported: The cluster was not created with `disk=True`.
         """
-        self._check_not_removed()
-        if self._disk is None:
-            if protocol.names_of_container(self._program) and not can_attach_for(find_engine()):
-                raise Unsupported(
-                    "mounting a disk for a container needs root or rootless Podman; "
-                    "run the test with one of those, or start the program with Command([...])",
-                    call=f"{self.name}.disk",
-                )
-            raise Unsupported("this cluster has no disks; create it with disk=True", call=f"{self.name}.disk")
-        self._check_disk()
-        self.disturbed = True  # We cannot see what the caller does with it.
-        return self._disk
+        return self.injector.disk()
 
     @disk.setter
     def disk(self, disk: NodeDisk) -> None:
-        self._disk = disk
+        self.state.disk = disk
         disk.is_down = lambda: self.condition not in UP
 
     def lose_power(self, seed: int | None = None) -> LostPower:
@@ -354,96 +374,24 @@ class Node(NodeBase):
             Unsupported: The cluster was not created with `disk=True`.
             ValueError: The seed is not an integer.
         """
-        self._check_power(seed)
-        self._block_io()
-        self._freeze()
-        with self._disk_at_full_speed():  # Pending disk calls fail now, when no thread can observe that.
-            self._stop(self.process.kill)
-        if self._links.uses_namespaces:
-            self._links.require_hosts("lose_power").drop_sockets(self.name)
-        self._power_seeds.append(seed)
-        self._on_exit(ProcessState.POWERED_OFF)
-        lost = self.disk.lose_power(seed)
-        self._check_ports_closed()
-        return lost
+        return self.injector.lose_power(seed)
 
-    def _check_power(self, seed: int | None) -> None:
-        """Raise the errors of `lose_power` without changing anything. cutheal calls this itself."""
-        self.disk  # noqa: B018 - this raises if there is none
-        if seed is not None:
-            require_integer("seed", seed)
-        self._require(Capability.KILL, "lose_power")
+    def close(self) -> None:
+        """Close the connections of the node's client.
 
-    def _block_io(self) -> None:
-        """Let nothing more reach the disk or the network, as the first step of a power loss.
-
-        To the node, its calls only seem to be slow. cutheal calls this itself.
+        Example:
+            s1.close()
         """
-        if self._links.uses_namespaces:
-            self._links.require_hosts("lose_power").power_off(self.name)
-        self.disk.begin_to_lose_power()
-
-    def _dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
-        """Route health checks through (instance address, link address) pairs. `probe_links` calls this."""
-        self.plan = replace(self.plan, probe_dial=links)
-        if self.is_running:
-            self.api.dial_instances(dict(links), self.plan.identity)
+        self.state.client.close()
 
     def _in_group(self, view: View) -> View:
-        return replace(view, cluster=self._group) if self._group else view
+        return replace(view, cluster=self.state.group) if self.state.group else view
 
     def _names_by_address(self) -> dict[str, str]:
         """Map the advertised address of each node, including this one, to its name."""
         names_by_link = {str(link): name for name, link in self.plan.links.items()}
         return {self.address: self.name} | {address: names_by_link[link] for address, link in self.plan.dial}
 
-    def _require(self, capability: Capability, method: str) -> None:
-        """Raise Unsupported unless a fault on the node's processes would reach its server."""
-        call = f"{self.name}.{method}()"
-        self._check_not_removed()
-        protocol.require(self._program, capability, call)
-        if self.condition in UP and self._stopping is not self.process:
-            server = self._server()
-            if server and server.held is Holder.BY_ANOTHER:
-                raise Unsupported(f"{call} would affect the command but not its server: {server}", capability)
-
-    def _check_not_removed(self) -> None:
-        if self.condition is ProcessState.REMOVED:
-            raise ValueError(f"{self.name} was removed from its cluster; cluster.add_node() makes a new node")
-
-    def _check_ports_closed(self) -> None:
-        # In a namespace, all processes end with the first. This call updates the forwarded ports to match.
-        self._links.listening(self.name)
-        plan = self.plan
-        addresses = {plan.address, plan.peer_address, plan.raft_address, *plan.ports.values()}
-        check_refused(sorted(addresses - {""}))
-
-    def _await_restart(self) -> None:
-        """Wait until the node is ready, unless an active or armed fault may keep it from that."""
-        if self._links.no_faults_active() and not self._triggers:
-            try:
-                self._wait_ready()
-            except ProcessDied:
-                self._detect_crash()  # It is reported here, and must not be again at the end of the test.
-                raise
-
-    def _wait_ready(self) -> None:
-        timeouts = self.log.timeouts
-        program = self._program
-
-        def is_ready(view: View | str) -> bool:
-            return isinstance(view, View) and view.ready
-
-        def describe(view: View | str) -> str:
-            return self._startup_status(view) + last_log_line(self.name, self.log)
-
-        wait_for(
-            f"{self.name} {program.ready_when}",
-            lambda: protocol.view_or_reason(self._program, self, with_data=False),
-            with_progress(is_ready, self.name, describe, self._on_progress),
-            timeouts.real_s(boot_timeout_s(self._program, timeouts.time_scale)),
-            describe=lambda view: describe(view) + boot_timeout_hint(program),
-            interrupt=self.process.raise_if_dead,
-            stalled_s_since=timeouts.stalled_s_since,
-        )
-        self._adopt_container_port()
+    def _notify_watchers(self) -> None:
+        for watcher in self.watchers:
+            watcher(self)

@@ -4,12 +4,15 @@ Some bugs only show in a cluster that has been running for a while, for example 
 compaction. A bundle records the age of its cluster, so that a replay can age a new cluster the same way.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from cutheal.excerpt import pluralize
 from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.faults.scheduled import OnLog
 
 
 class EarlierRun(Struct, frozen=True, kw_only=True):
@@ -55,3 +58,17 @@ class Aging:
 
 
 AGING = Aging()
+
+
+def with_optional_triggers(schedules: Iterable[Schedule]) -> tuple[Schedule, ...]:
+    """Return the schedules such that it is no error if the line of an `on-log` fault does not come."""
+    return tuple(
+        replace(
+            schedule,
+            faults=tuple(
+                replace(fault, optional=True) if isinstance(fault, OnLog) else fault
+                for fault in schedule.faults
+            ),
+        )
+        for schedule in schedules
+    )

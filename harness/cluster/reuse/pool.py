@@ -27,8 +27,7 @@ from cutheal.harness.cluster.reuse.search_reuse import (
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.machine.processes.slots import Slots
-from cutheal.harness.nodecore_program.program import Nodecore
-from cutheal.harness.programs.protocol import View
+from cutheal.harness.programs.protocol import View, resets_quickly
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -68,7 +67,7 @@ class ClusterPool:
         self, deployment: Deployment, views: Mapping[str, View], boot_real_s: float, keys: CheckedKeys
     ) -> ClusterReset | SearchReuse:
         """Return the strategy that will prepare a newly started cluster for the next test."""
-        if not self._accepts_unreset_cluster or isinstance(deployment.spec.program, Nodecore):
+        if not self._accepts_unreset_cluster or resets_quickly(deployment.spec.program):
             return ClusterReset(deployment, views, keys)
         if boot_real_s < SLOW_START_REAL_S:
             self._fast_start_marker.touch()

@@ -49,7 +49,7 @@ class ClusterReset:
             self._wait_until_none("all nodes to be empty", self._try_reset)
         except self._errors as error:
             return str(error) or type(error).__name__
-        if Capability.CP not in self._program.capabilities:  # nodecore's leader is not read from its logs.
+        if Capability.CP not in self._program.capabilities:  # Its leader is read from the logs.
             nodes = self._deployment.nodes
             for node in nodes:
                 self._deployment.role_logs.prepare_truncation(node, nodes, self._log_marks[node.name])

@@ -11,9 +11,14 @@ from weakref import WeakKeyDictionary
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.nodes.data_directory import copy_directory
-from cutheal.harness.cluster.nodes.node_base import UP
-from cutheal.harness.cluster.reuse.age import AGING, ClusterAge, EarlierRun, age_or_none
-from cutheal.harness.cluster.reuse.rare_lines import with_optional_triggers
+from cutheal.harness.cluster.nodes.state import UP
+from cutheal.harness.cluster.reuse.age import (
+    AGING,
+    ClusterAge,
+    EarlierRun,
+    age_or_none,
+    with_optional_triggers,
+)
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.usage import CheckedKeys
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied, Waits
@@ -76,8 +81,8 @@ _EARLIER_RUNS: WeakKeyDictionary[Deployment, list[EarlierRun]] = WeakKeyDictiona
 
 def age_of(cluster: "Cluster") -> ClusterAge | None:
     """Return how a cluster differs from a new one because of a search, or None if it does not."""
-    deployment = cluster._deployment
-    return age_or_none(tuple(_EARLIER_RUNS.get(deployment, ())), cluster._mode.speedup)
+    deployment = cluster.parts.deployment
+    return age_or_none(tuple(_EARLIER_RUNS.get(deployment, ())), cluster.parts.mode.speedup)
 
 
 class SearchReuse:
@@ -124,7 +129,7 @@ class SearchReuse:
                     return self._why_no_snapshot
                 self._restore_snapshot()
             for node in self._deployment.nodes:
-                node._clear_history()
+                node.state.clear_history()
         except _REUSE_ERRORS as error:
             return str(error) or type(error).__name__
         client_seed = BLOCKS.request.client_seed
@@ -167,7 +172,7 @@ class SearchReuse:
             for node in deployment.nodes:
                 if node.condition is ProcessState.PAUSED:
                     node.resume()
-                node._clear_history()
+                node.state.clear_history()
         return None
 
     def _node_snapshot_dir(self, name: str) -> Path:
@@ -182,7 +187,7 @@ class SearchReuse:
                 node.kill()
         for node in nodes:
             node.log.cut_back(Mark(0))
-            node._restore_data(self._node_snapshot_dir(node.name))
+            node.lifecycle.restore_data(self._node_snapshot_dir(node.name))
         for node in nodes:
             node.restart()
         self._keys.used.clear()

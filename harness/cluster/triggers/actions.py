@@ -2,23 +2,15 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.events import Event
 from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability
-
-if TYPE_CHECKING:
-    from cutheal.harness.cluster.controls import ClusterControls
-
-
-def settled_condition(node: Node) -> ProcessState:
-    """Return the state of a node, after waiting for another thread that is starting or resuming it."""
-    with node._waking:  # noqa: SLF001 - not for users
-        return node.condition
 
 
 class _BaseAction:
@@ -35,7 +27,7 @@ class _ProcessAction(_BaseAction):
 
     _needs: ClassVar[Capability]
 
-    def __init__(self, cluster: "ClusterControls", node: Node | None) -> None:
+    def __init__(self, cluster: ClusterParts, node: Node | None) -> None:
         self._cluster = cluster
         self._node = node
 
@@ -52,8 +44,8 @@ class _ProcessAction(_BaseAction):
         self._node = self._node or {node.name: node for node in self._cluster.nodes}.get(event.node)
         if self._node is None:
             raise FaultNotApplied.because(f"cannot {verb} {event.node} {event.cause}: it is not a node")
-        with self._node._triggering:  # noqa: SLF001 - not for users
-            if settled_condition(self._node) not in allowed:
+        with self._node.state.triggering:
+            if self._node.state.settled_condition() not in allowed:
                 raise FaultNotApplied.because(
                     f"cannot {verb} {self._node.name} {event.cause}: it was already {self._node.condition}"
                 )
@@ -74,16 +66,16 @@ class KillAction(_ProcessAction):
     def end(self) -> None:
         """Restart the node, without waiting for it."""
         if self._node is not None and self._node.condition is ProcessState.KILLED:
-            self._node._start_again()  # noqa: SLF001 - not for users
+            self._node.injector.start_again()
             self._was_restarted = True
 
     def await_recovery(self) -> None:
         """Wait for the node as `restart` does. Under another trigger, leave that to a later call."""
-        if self._node is None or not self._was_restarted or self._node._triggers:  # noqa: SLF001
+        if self._node is None or not self._was_restarted or self._node.state.armed_triggers:
             return
         self._was_restarted = False
         if self._node.is_running:
-            self._node._await_restart()  # noqa: SLF001 - not for users
+            self._node.lifecycle.await_restart()
 
 
 class PauseAction(_ProcessAction):

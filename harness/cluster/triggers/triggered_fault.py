@@ -1,45 +1,14 @@
-"""A fault that waits for an event, and the thread that injects it as soon as the event happens."""
+"""`TriggeredFault`: what a test holds of a fault that waits for an event."""
 
-import os
-import select
-import threading
-from collections.abc import Callable
-from contextlib import suppress
-from typing import TYPE_CHECKING, Protocol, Self
+from collections.abc import Sequence
+from typing import Self
 
-from cutheal.clock import monotonic
 from cutheal.coroutines import ThreadedAsyncContext
-from cutheal.harness.cluster.waiting.waits import ConditionNotMet
-from cutheal.harness.faults.cause import caused_by
-from cutheal.harness.faults.events import Event, EventWatch
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.triggers.armed_fault import ArmedFault
 from cutheal.harness.faults.fault import mark_block_exit
-from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
-
-if TYPE_CHECKING:
-    from cutheal.harness.cluster.controls import ClusterControls
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-POLL_MS = 2
-"""How often a watch without a descriptor is polled."""
-
-_POLL_TIMEOUT_MAX_MS = 2**31 - 1
-
-
-class Action(Protocol):
-    """What a trigger does when its event happens."""
-
-    def accepts(self, event: Event) -> bool:
-        """Return whether the fault can start at this event. If not, the trigger waits for the next one."""
-
-    def start(self, event: Event) -> None:
-        """Inject the fault, and verify it."""
-
-    def end(self) -> None:
-        """End the fault, without waiting for a node to become ready."""
-
-    def await_recovery(self) -> None:
-        """Wait until a node that `end` has restarted is ready, unless other faults may prevent that."""
 
 
 class TriggeredFault(ThreadedAsyncContext):
@@ -51,50 +20,21 @@ class TriggeredFault(ThreadedAsyncContext):
         with cluster.on_log("sending snapshot").kill() as fault:
             fault.wait(within_s=60)
             print(fault.node, "is down")
-
-    Attributes:
-        description: The fault and the event that it waits for.
-        node: The node that logged the line or was about to receive the message, once the fault has started.
     """
 
-    def __init__(
-        self,
-        cluster: "ClusterControls",
-        description: str,
-        open_watch: Callable[[], EventWatch],
-        action: Action,
-        for_s: float | None,
-    ) -> None:
-        self.description = description
-        self.node: str | None = None
+    def __init__(self, cluster: ClusterParts, armed: ArmedFault, all_armed: Sequence[ArmedFault]) -> None:
+        self.description = armed.description
+        """The fault and the event that it waits for."""
         self._cluster = cluster
-        self._action = action
-        self._for_real_s = None if for_s is None else for_s * cluster.time_scale
-        self._is_active = False
-        self._active_since = 0.0
-        self._is_healed = False
-        self._is_cancelled = False
-        """Whether it ends early through no fault of its own, so that a missing event is no error."""
-        self._is_reported = False
-        """Whether the test has had its chance to learn that the fault did not start."""
-        self._problem: Exception | None = None
-        self._watch = open_watch()
-        self._seen = ""
-        self._stop_read_fd, self._stop_write_fd = os.pipe()
-        self._nodes = cluster.nodes
-        for node in self._nodes:
-            node._triggers.add(self)  # noqa: SLF001 - not for users
-        self._has_finished = threading.Event()
-        """The thread sets it last. After an interrupted `join`, `Thread.is_alive` can be wrong."""
-        self._thread = threading.Thread(target=self._run, name="cutheal-trigger", daemon=True)
-        self._thread.start()
+        self._armed = armed
+        self._all_armed = all_armed
 
     def __repr__(self) -> str:
         state = "started" if self.has_started else "not started"
         return f"<{self.description}, {state}>"
 
     def __enter__(self) -> Self:
-        if self._is_healed:
+        if self._armed.is_healed:
             raise RuntimeError(f"{self.description} is healed and cannot be entered again; create a new one")
         return self
 
@@ -106,10 +46,19 @@ class TriggeredFault(ThreadedAsyncContext):
         state = "had started" if self.has_started else "had not started"
         raised.add_note(f"raised when the fault {self.description!r} {state}")
         try:
-            self._finish(requires_event=True)
+            self.heal()
         except Exception as error:  # noqa: BLE001 - must not hide the block's exception
-            self._cluster._untested[self] = str(error)  # noqa: SLF001 - not for users
+            self._cluster.faults.untested[self] = str(error)
             raised.add_note(f"and while healing {self.description}: {error}")
+
+    @property
+    def node(self) -> str | None:
+        """The node that logged the line or was about to receive the message, once the fault has started.
+
+        Example:
+            survivors = [node for node in cluster.nodes if node.name != fault.node]
+        """
+        return self._armed.node
 
     @property
     def has_started(self) -> bool:
@@ -119,7 +68,7 @@ class TriggeredFault(ThreadedAsyncContext):
             while not fault.has_started:
                 s1.api.post("/messages", "hello")
         """
-        return self.node is not None
+        return self._armed.has_started
 
     def wait(self, *, within_s: float = 60.0) -> None:
         """Wait until the event has happened and the fault is verified.
@@ -132,16 +81,7 @@ class TriggeredFault(ThreadedAsyncContext):
             FaultNotApplied: The event did not happen within `within_s` scaled seconds.
             NodeDied: A node exited unexpectedly.
         """
-
-        def is_settled() -> bool:
-            return self.has_started or self._has_finished.is_set()
-
-        with suppress(ConditionNotMet):
-            self._cluster.wait(self.description, is_settled, bool, within_s)
-        if not self.has_started:
-            self._finish(requires_event=True)
-            # The event came while the thread was being stopped, so the fault is over already.
-            raise FaultNotApplied.because(f"{self.description}: it did not start within {within_s:g} s")
+        self._armed.wait(within_s=within_s)
 
     def heal(self) -> None:
         """End the fault: heal the cut, resume the node, or restart it. Healing it again has no effect.
@@ -154,100 +94,9 @@ class TriggeredFault(ThreadedAsyncContext):
         Raises:
             FaultNotApplied: The event never happened, so the test has not tested the fault.
         """
-        self._finish(requires_event=True)
-
-    def _finish(self, *, requires_event: bool) -> None:
-        if self._is_healed:
+        if self._armed.is_healed:
             return
-        try:
-            self._disarm(ends_fault=True)
-        except BaseException:
-            self._disarm(ends_fault=True)  # Ctrl-C or the test's timeout may have struck before the end.
-            raise
-        finally:
-            self._is_healed = True
-        if (requires_event and not self._is_cancelled) or self._problem is not None:
-            self._require_started()
-        self._is_reported = True
-        user_faults = self._cluster._triggered_faults  # noqa: SLF001 - not for users
+        self._armed.finish(requires_event=True)
         # The fault of an inner block could not wait for its node while this one was still there.
-        for fault in user_faults if self in user_faults else [self]:
-            if fault._is_healed and fault.has_started:  # noqa: SLF001 - of the same class
-                fault._action.await_recovery()  # noqa: SLF001 - of the same class
-
-    def _disarm(self, *, ends_fault: bool = False) -> None:
-        """Stop the thread. An event that has already happened still starts the fault first."""
-        try:
-            if not self._has_finished.is_set():
-                os.write(self._stop_write_fd, b"x")
-                self._has_finished.wait()
-            self._thread.join()
-            if ends_fault:
-                self._end()
-        finally:
-            self._release_nodes()
-        if self._stop_read_fd >= 0:
-            os.close(self._stop_read_fd)
-            os.close(self._stop_write_fd)
-            self._stop_read_fd = self._stop_write_fd = -1
-
-    def _release_nodes(self) -> None:
-        """Let `restart` wait for its node again, because this fault is no longer in its way."""
-        for node in self._nodes:
-            node._triggers.discard(self)  # noqa: SLF001 - not for users
-
-    def _require_started(self) -> None:
-        """Raise what kept the fault from starting, but only once."""
-        if self._is_reported:
-            return
-        self._is_reported = True
-        if self._problem is not None:
-            raise self._problem
-        if not self.has_started:
-            raise FaultNotApplied.because(f"{self.description}: the event never happened; {self._seen}")
-
-    def _run(self) -> None:
-        try:
-            try:
-                self._start_at_event()
-            finally:
-                self._watch.close()  # Only now is a message delivered that has triggered the fault.
-            if self._is_active and self._for_real_s is not None:
-                self._sleep(min(self._for_real_s * 1000, _POLL_TIMEOUT_MAX_MS))
-                self._end()
-        except Exception as problem:  # noqa: BLE001 - `wait` or `heal` raises it in the test's thread
-            self._problem = problem
-        finally:
-            if not self._is_active:
-                self._release_nodes()
-            self._has_finished.set()
-
-    def _start_at_event(self) -> None:
-        is_stopped = False
-        while True:
-            while (event := self._watch.poll()) is not None:
-                if self._action.accepts(event):
-                    with caused_by(event.cause):
-                        self._action.start(event)
-                    self._is_active = True
-                    self._active_since = monotonic()
-                    self.node = event.node
-                    return
-            if is_stopped:
-                self._seen = self._watch.seen()
-                return
-            wake_fd = self._watch.wake_fd
-            is_stopped = self._sleep(POLL_MS if wake_fd is None else None, wake_fd)
-
-    def _sleep(self, timeout_ms: float | None, wake_fd: int | None = None) -> bool:
-        """Wait for a timeout or a descriptor. Return whether the thread was told to stop."""
-        poller = select.poll()
-        poller.register(self._stop_read_fd, select.POLLIN)
-        if wake_fd is not None:
-            poller.register(wake_fd, select.POLLIN)
-        return any(fd == self._stop_read_fd for fd, _ in poller.poll(timeout_ms))
-
-    def _end(self) -> None:
-        if self._is_active:
-            self._is_active = False
-            self._action.end()
+        for armed in self._all_armed:
+            armed.await_recovery()

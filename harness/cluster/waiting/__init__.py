@@ -1,1 +1,1 @@
-"""Waits for conditions of a cluster, each with a name and a deadline."""
+"""The waits of a cluster, and the comparisons that they make."""

@@ -1,4 +1,4 @@
-"""The part of `Cluster` that waits for conditions, each with a name and a deadline in scaled seconds.
+"""Waits for conditions of a cluster, each with a name and a deadline in scaled seconds.
 
 A wait ends as soon as a node exits unexpectedly. If its deadline passes, the error shows what was last
 observed, and the state of every node.
@@ -6,17 +6,16 @@ observed, and the state of every node.
 
 import re
 import signal
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
-from typing import TypeVar, overload
+from typing import TypeVar
 
-from cutheal.coroutines import wait_in_thread
 from cutheal.errors import CuthealError
 from cutheal.excerpt import excerpt
 from cutheal.failure_facts import NodeExit, with_facts
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder, LeaderSurvey
+from cutheal.harness.cluster.nodes.addresses import startup_status
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.nodes.node_base import EXIT_REAL_S
 from cutheal.harness.cluster.nodes.startup import boot_timeout_hint, last_log_line, log_tail, with_progress
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.snapshot import take_snapshot
@@ -25,11 +24,16 @@ from cutheal.harness.cluster.waiting.observation import Expected, Observation, O
 from cutheal.harness.machine.clocks.dilation import SHIM_NOT_PERMITTED
 from cutheal.harness.machine.processes import Exit, Process, ProcessDied
 from cutheal.harness.machine.processes.linux import is_ending
-from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S, WaitTimeout, wait_for
-from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.container_status import UP, ContainerReport
-from cutheal.harness.programs.protocol import Capability, Unsupported, View, view_or_reason
+from cutheal.harness.programs.protocol import (
+    Capability,
+    Unsupported,
+    View,
+    follows_time_scale,
+    view_or_reason,
+)
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -73,75 +77,28 @@ class NodeDied(CuthealError):
 
 
 class Waits:
-    """Waits on one cluster. Every wait raises `NodeDied` as soon as a node exits unexpectedly."""
+    """Waits on one cluster. Every wait raises `NodeDied` as soon as a node exits unexpectedly.
+
+    `Cluster` documents what each method promises and raises.
+    """
 
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
-        self.program = roster.spec.program
-        """The system under test."""
-        self._leader_finder = LeaderFinder(roster)
-
-    @overload
-    def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T: ...
-
-    @overload  # With a predicate, mypy cannot infer T from the union above.
-    def wait_until(  # type: ignore[overload-cannot-match]
-        self, observe: Callable[[], Awaitable[T]], expected: Callable[[T], object], *, within_s: float
-    ) -> T: ...
+        self._program = roster.spec.program
+        self.leaders = LeaderFinder(roster)
 
     def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
-        """Call a function repeatedly until its result is the expected one, and return that result.
-
-        If a node does not respond, or responds with an error, the wait continues.
-
-        Example:
-            cluster.wait_until(lambda: s3.api.get("/messages"), ["hello"], within_s=60)
-
-        Args:
-            observe: A function or coroutine function that queries the cluster.
-            expected: The value to wait for, or a predicate.
-            within_s: The deadline, in scaled seconds.
-
-        Raises:
-            ConditionNotMet: The deadline passed. The message has the last result and each node's state.
-            NodeDied: A node exited unexpectedly.
-            TypeError: An asynchronous test passed a coroutine function. Use `until` there.
-        """
+        """Call a function repeatedly until its result is the expected one, and return that result."""
         alternative = "await cluster.until(observe, expected, within_s=)"
         within_real_s = self._roster.timeouts.real_s(within_s)
         # An upgraded node may have another client, with its own exceptions.
-        programs = [self.program, *(node.program for node in self._roster.nodes)]
+        programs = [self._program, *(node.program for node in self._roster.nodes)]
         no_answer = tuple({error for program in programs for error in program.no_answer})
         observation = Observation(observe, expected, no_answer, within_real_s, alternative)
         return observation.awaited(self.wait, within_s)
 
-    @overload
-    async def until(
-        self, observe: Callable[[], Awaitable[T]], expected: Expected[T], *, within_s: float
-    ) -> T: ...
-
-    @overload
-    async def until(self, observe: Callable[[], T], expected: Expected[T], *, within_s: float) -> T: ...
-
-    async def until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
-        """Like `wait_until`, for asynchronous tests. The test's event loop keeps running the coroutines.
-
-        Example:
-            await cluster.until(lambda: client.get("greeting"), b"hello", within_s=60)
-        """
-        result: T = await wait_in_thread(partial(self.wait_until, observe, expected, within_s=within_s))
-        return result
-
     def run_for(self, for_s: float) -> None:
-        """Let the cluster run for some scaled seconds, for example so that its timers expire.
-
-        Example:
-            with cluster.isolate(s1):
-                cluster.run_for(20)
-
-        Raises:
-            NodeDied: A node exited unexpectedly.
-        """
+        """Let the cluster run for some scaled seconds, for example so that its timers expire."""
         timeouts = self._roster.timeouts
         timeouts.real_s(for_s, "for_s")  # This rejects an invalid duration under the right name.
         start_s = timeouts.now_s()
@@ -152,21 +109,7 @@ class Waits:
         self.wait(f"{for_s} s to pass", elapsed_s, lambda seconds: seconds >= for_s, for_s)
 
     def wait_converged(self, *, within_s: float) -> list[Node]:
-        """Wait until the running nodes are ready, see each other, have nothing to send, and have equal data.
-
-        Example:
-            assert cluster.wait_converged(within_s=60) == cluster.nodes
-
-        Args:
-            within_s: The deadline, in scaled seconds.
-
-        Returns:
-            The nodes that were compared. Paused and dead nodes are left out.
-
-        Raises:
-            ConditionNotMet: The message lists each difference with its age, and the nodes that were left out.
-            NodeDied: A node exited unexpectedly.
-        """
+        """Wait until the running nodes are ready, see each other, and have equal data."""
         self._roster.require("wait_converged", Capability.CONVERGENCE)
         ages = DisagreementAges()
         now_s = self._roster.timeouts.now_s
@@ -192,34 +135,18 @@ class Waits:
         return compared
 
     def wait_ready(self, *, within_s: float, converged: bool = True) -> dict[str, View]:
-        """Wait until every node is ready and considers the others healthy, and then until all agree.
-
-        The fixtures do this for a new cluster. The result is each node's view when it became ready.
-
-        Example:
-            for node in cluster.nodes:
-                node.restart()
-            cluster.wait_ready(within_s=60)
-
-        Args:
-            within_s: The deadline for each step, in scaled seconds.
-            converged: If False, each node only has to be ready itself, whatever members and data it reports.
-
-        Raises:
-            ConditionNotMet: The deadline passed. The message has the state of every node.
-            NodeDied: A node exited while starting. The message has its exit status and last log lines.
-        """
+        """Wait until every node is ready and considers the others healthy, and then until all agree."""
         nodes = self._roster.nodes
         members = {node.name: node.address for node in nodes}
         # The nodes are polled one at a time, because polling slows a node's start down.
         views = {node.name: self._wait_node_ready(node, within_s, converged=converged) for node in nodes}
         self.check_alive()
         for node in nodes:
-            if note := node._adopt_container_port():
-                node._on_progress(f"{node.name}: {note}{last_log_line(node.name, node.log)}")
+            if note := node.lifecycle.adopt_container_port():
+                node.state.on_progress(f"{node.name}: {note}{last_log_line(node.name, node.log)}")
         if (
             converged
-            and Capability.CONVERGENCE in self.program.capabilities
+            and Capability.CONVERGENCE in self._program.capabilities
             and disagreements(views, members)
         ):
             self.wait_converged(within_s=within_s)
@@ -233,21 +160,7 @@ class Waits:
         *,
         within_s: float,
     ) -> None:
-        """Wait until each node considers exactly the expected nodes healthy, including itself.
-
-        Example:
-            with cluster.isolate(s3):
-                cluster.wait_members({s1: [s1, s2], s3: [s3]}, within_s=60)
-
-        Args:
-            expected: For each observer, the nodes that it should consider healthy. By default, every running
-                node should see all running nodes.
-            within_s: The deadline, in scaled seconds.
-
-        Raises:
-            ConditionNotMet: The deadline passed. The message has what each observer last reported.
-            NodeDied: A node exited unexpectedly.
-        """
+        """Wait until each node considers exactly the expected nodes healthy, including itself."""
         self._roster.require("wait_members", Capability.MEMBERS)
         goal = {
             self._roster.node(observer).name: sorted(self._roster.node(member).name for member in members)
@@ -267,81 +180,33 @@ class Waits:
         self.wait("wait_members", poll, lambda members: bool(goal) and members == goal, within_s)
 
     def leader(self, *, among: Collection[Node | str] | None = None) -> Node | None:
-        """Return the current leader, or None if there is none or it is unclear which of several leads.
-
-        cutheal calls the program's `leader=` on each running node, or else reads the nodes' logs. If several
-        nodes claim to lead, the one with the highest term wins, and then the one that can reach a majority.
-        With `cp=True`, a majority must follow the leader.
-
-        Example:
-            assert cluster.leader() is not s1
-
-        Args:
-            among: The nodes to query, such as one side of a partition, or one of several groups that each
-                elect a leader. The default is all nodes.
-
-        Raises:
-            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
-                has logged a role so far. For nodecore, the cluster was not created with `cp=True`.
-        """
-        self._leader_finder.require_known("cluster.leader()")
-        name = self._leader_finder.survey(self._names_of(among)).leader
+        """Return the current leader, or None if there is none or it is unclear which of several leads."""
+        self.leaders.require_known("cluster.leader()")
+        name = self.leaders.survey(self.names_of(among)).leader
         return None if name is None else self._roster.node(name)
 
     def wait_leader(self, *, within_s: float, among: Collection[Node | str] | None = None) -> Node:
-        """Wait until there is a leader, and return it. See `leader` for how it is found.
-
-        Example:
-            with cluster.isolate(s1):
-                leader = cluster.wait_leader(within_s=60, among=[s2, s3])
-
-        Args:
-            within_s: The deadline, in scaled seconds. An election takes a few.
-            among: The nodes to query, such as one side of a partition, or one of several groups that each
-                elect a leader. The default is all nodes.
-
-        Raises:
-            Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
-                has logged a role by the deadline. For nodecore, the cluster was not created with `cp=True`.
-            ConditionNotMet: The deadline passed. The message has what each node last reported.
-            NodeDied: A node exited unexpectedly.
-        """
-        leader = self._wait_for_leader(within_s, among).leader
+        """Wait until there is a leader, and return it. See `leader` for how it is found."""
+        leader = self.wait_for_survey(within_s, among).leader
         assert leader is not None, "the wait accepts only a survey with a leader"
         return self._roster.node(leader)
 
     def views(self) -> NodeViews:
-        """Return each running node's view, or the reason why it has none. The queries bypass all cuts.
-
-        Example:
-            print(cluster.views()["s1"])
-        """
+        """Return each running node's view, or the reason why it has none. The queries bypass all cuts."""
         return {node.name: node.view_or_reason() for node in self._running()}
 
     def check_alive(self) -> None:
-        """Raise `NodeDied` if a node has exited unexpectedly. Each exit is reported only once.
-
-        Example:
-            for key in keys:
-                client.set(key, 1)
-                cluster.check_alive()
-        """
+        """Raise `NodeDied` if a node has exited unexpectedly. Each exit is reported only once."""
         for node in self._roster.nodes:
             if not self._roster.is_closed:
-                node._check_disk()
+                node.lifecycle.check_disk()
             elif node.process.exit is None or node.process.exit.signal not in _CRASH_SIGNALS:
                 continue  # Closing has stopped all nodes, so only a crash signal is certainly not our doing.
-            if (end := node._detect_crash()) is not None:
+            if (end := node.lifecycle.detect_crash()) is not None:
                 raise self._error_for_exit(node, end)
 
     def check_alive_now(self) -> None:
-        """Like `check_alive`, but first wait for the exit status of any node that is exiting right now.
-
-        Example:
-            with suppress(ConnectionError):
-                client.execute_command("DEBUG", "RELOAD")
-            cluster.check_alive_now()
-        """
+        """Like `check_alive`, but first wait for the exit status of any node that is exiting right now."""
         for node in self._roster.nodes:
             if node.is_running and all(map(is_ending, node.process.live_pids)):
                 _wait_for_exit_status(node.name, node.process)
@@ -356,23 +221,7 @@ class Waits:
         describe: Callable[[T], str] = repr,
         poll_real_s: float = POLL_MIN_REAL_S,
     ) -> T:
-        """Poll until a result is accepted, and return it. Unlike `wait_until`, this tolerates no exceptions.
-
-        Example:
-            cluster.wait("two replicas", count_replicas, lambda count: count >= 2, within_s=60)
-
-        Args:
-            name: What is being waited for, for the error message.
-            observe: The function that is called at each poll.
-            accept: A predicate on its result.
-            within_s: The deadline, in scaled seconds.
-            describe: Formats the last result for the error message.
-            poll_real_s: The shortest interval between polls, in wall-clock seconds.
-
-        Raises:
-            ConditionNotMet: The deadline passed. The message has the last result and each node's state.
-            NodeDied: A node exited unexpectedly.
-        """
+        """Poll until a result is accepted, and return it."""
         self._roster.require(name)
         timeouts = self._roster.timeouts
         try:
@@ -388,26 +237,27 @@ class Waits:
             )
         except WaitTimeout as timeout:
             for node in self._roster.nodes:
-                node._dump_stacks()
+                node.lifecycle.dump_stacks()
             lines = [excerpt(str(timeout)), take_snapshot(self._roster).text()]
             if hint := self._time_scale_hint(within_s):
                 lines.append(hint)
             raise ConditionNotMet("\n".join(lines)) from None
 
-    def _names_of(self, nodes: Collection[Node | str] | None) -> list[str]:
+    def names_of(self, nodes: Collection[Node | str] | None) -> list[str]:
         """Return the names of some nodes of this cluster, or of all for None."""
         if isinstance(nodes, str):
             raise TypeError(f"among: expected a list of nodes, such as [{nodes!r}], got a string")
         return [self._roster.node(node).name for node in (self._roster.nodes if nodes is None else nodes)]
 
-    def _wait_for_leader(self, within_s: float, among: Collection[Node | str] | None = None) -> LeaderSurvey:
+    def wait_for_survey(self, within_s: float, among: Collection[Node | str] | None = None) -> LeaderSurvey:
+        """Wait until there is a leader, and return the roles of its group."""
         call = "cluster.wait_leader()"
-        self._leader_finder.require(call)
-        candidates = self._names_of(among)
+        self.leaders.require(call)
+        candidates = self.names_of(among)
         try:
             return self.wait(
                 f"a leader among {', '.join(candidates)}",
-                lambda: self._leader_finder.survey(candidates),
+                lambda: self.leaders.survey(candidates),
                 lambda survey: survey.leader is not None,
                 within_s,
                 describe=lambda survey: survey.details,
@@ -415,7 +265,7 @@ class Waits:
             )
         except ConditionNotMet:
             # Logs that never mention a role do not show that there is no leader, which a test may expect.
-            self._leader_finder.require_known(call)
+            self.leaders.require_known(call)
             raise
 
     def _wait_node_ready(self, node: Node, within_s: float, *, converged: bool = True) -> View | str:
@@ -434,14 +284,14 @@ class Waits:
             return isinstance(view, View) and view.ready and (not converged or view.sees in (None, members))
 
         def describe_timeout(view: View | str) -> str:
-            status = node._startup_status(view)
+            status = startup_status(node.state, view)
             blocker = self._blocker_of(node)
             return f"{status}\n{log_tail(blocker.name, blocker.log)}{boot_timeout_hint(program)}"
 
         return self.wait(
             goal,
             observe,
-            with_progress(is_ready, node.name, partial(self._startup_progress, node), node._on_progress),
+            with_progress(is_ready, node.name, partial(self._startup_progress, node), node.state.on_progress),
             within_s,
             describe=describe_timeout,
             poll_real_s=BOOT_POLL_REAL_S,
@@ -449,7 +299,7 @@ class Waits:
 
     def _startup_progress(self, node: Node, view: View | str) -> str:
         """Describe a slow start: the node's status, its blocker's last log line, and the ready containers."""
-        status = node._startup_status(view)
+        status = startup_status(node.state, view)
         blocker = self._blocker_of(node)
         line = status + last_log_line(blocker.name, blocker.log)
         others = [other for other in self._roster.nodes if other is not node]
@@ -472,14 +322,14 @@ class Waits:
                 return Unsupported(f"speed={self._roster.speed:g}: {line}")
         died = ProcessDied(end)
         message = f"a node exited unexpectedly: {died}"
-        if node._working_directory and _MISSING_FILE.search("\n".join(end.last_lines)):
-            message += f"\n    it starts in {node._working_directory}: use absolute paths, or set cwd="
+        if node.state.working_directory and _MISSING_FILE.search("\n".join(end.last_lines)):
+            message += f"\n    it starts in {node.state.working_directory}: use absolute paths, or set cwd="
         return with_facts(NodeDied(message), node_exit=NodeExit(node.name, died.summary))
 
     def _time_scale_hint(self, within_s: float) -> str | None:
         """Point out how short a wait really was, for programs whose timers may run in wall-clock time."""
         real_s = within_s * self._roster.timeouts.time_scale
-        if real_s in (0, within_s) or real_s > SHORT_WAIT_REAL_S or isinstance(self.program, Nodecore):
+        if real_s in (0, within_s) or real_s > SHORT_WAIT_REAL_S or follows_time_scale(self._program):
             return None
         conversion = f"{within_s:g} scaled seconds are {real_s:g} wall-clock seconds"
         if self._roster.speed > 1:

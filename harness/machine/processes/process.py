@@ -21,6 +21,10 @@ T = TypeVar("T")
 STATE_CHANGE_TIMEOUT_REAL_S = 10.0
 """This is generous, because a thread inside a system call stops only when the call returns."""
 
+EXIT_REAL_S = 15.0
+"""The time that a node has to exit. It covers draining after SIGTERM, the release of its ports by the kernel,
+and the delay with which a busy container engine reports an exit."""
+
 KILL_TIMEOUT_REAL_S = 5.0
 """How long a process may take to exit after SIGKILL. The kernel normally needs milliseconds."""
 

@@ -5,7 +5,7 @@ Every node, including one that is added later, has a link to each health-checked
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import permutations, product
 from pathlib import Path
 from typing import NoReturn
@@ -26,35 +26,10 @@ from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.proxies import Proxies
 from cutheal.harness.network.proxies.udp_links import ManagedUdpLinks
 from cutheal.harness.network.proxies.verification.targets import Targets
-from cutheal.harness.nodecore_program.client import Instance
-from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.plan import Address, NodePlan, Ports
 from cutheal.harness.programs.protocol import Program, Unsupported
 from cutheal.harness.programs.system import program_of
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CheckedInstance:
-    """A server that nodes health-check through links, so that a test can cut them off from it.
-
-    Example:
-        checked = cluster.probe_links("127.0.0.1:8080")
-        node.api.register("web", checked.instance, ephemeral=False)
-        cluster.cut(node, checked)
-
-    Args:
-        name: its name as an endpoint of cuts.
-        address: the address on which it listens, "127.0.0.1:PORT".
-    """
-
-    name: str
-    address: str
-
-    @property
-    def instance(self) -> Instance:
-        """The `Instance` to register for this server."""
-        return Instance(*socket_address(self.address))
 
 
 class LinkNetwork(Links):
@@ -86,8 +61,7 @@ class LinkNetwork(Links):
         self._reservations = server.ports
         self._reserved_addresses: list[str] = []
         self._uses_raft = cp
-        self._monitors_bypasses = not isinstance(program, Nodecore) and can_identify_clients()
-        """nodecore always uses its links, so it needs no monitoring."""
+        self._monitors_bypasses = not protocol.uses_only_links(program) and can_identify_clients()
         self._has_advertised_addresses = self._monitors_bypasses and protocol.advertises_proxy(program)
         self._records_messages = self._monitors_bypasses and records_messages
         self._ports: dict[str, Ports] = {}
@@ -95,12 +69,13 @@ class LinkNetwork(Links):
         """If messages are recorded, the address of the recording proxy in front of each peer link."""
         self._agents: dict[str, list[str]] = {}
         """The listen addresses of each agent's links."""
-        self.instances: list[CheckedInstance] = []
+        self._checked: dict[str, str] = {}
+        """The address of each health-checked instance, by its name."""
 
     @property
     def names(self) -> list[str]:
         """The names of all endpoints that a fault can target."""
-        return [*self._ports, *self._agents, *(instance.name for instance in self.instances)]
+        return [*self._ports, *self._agents, *self._checked]
 
     @property
     def pids(self) -> list[int]:
@@ -131,7 +106,7 @@ class LinkNetwork(Links):
         self.add(self._node_links(pairs, new.values()))
         if self._records_messages:
             self._recording_addresses |= {pair: self._reserve_one() for pair in pairs}
-        self._link_instances(names, self.instances)
+        self._link_instances(names, self._checked)
         if self.bypass_monitor:
             self.bypass_monitor.open(
                 address for name in names for address in self._advertised_addresses(name)
@@ -154,8 +129,8 @@ class LinkNetwork(Links):
             if self._uses_raft:
                 raft_dial.append((address, self._link_address(Channel.RAFT, plan.name, name)))
         probe_dial = [
-            (instance.address, self._link_address(Channel.PROBE, plan.name, instance.name))
-            for instance in self.instances
+            (address, self._link_address(Channel.PROBE, plan.name, name))
+            for name, address in self._checked.items()
         ]
         return replace(
             plan,
@@ -214,15 +189,13 @@ class LinkNetwork(Links):
         for node, address in listening.items():
             self.datagrams.set_upstream(node, agent, address, can_answer)
 
-    def check(self, address: str, name: str) -> CheckedInstance:
+    def check(self, address: str, name: str) -> None:
         """Link every node to a health-checked instance at this address."""
-        instance = CheckedInstance(name=name, address=address)
         socket_address(address)  # validates the format
-        if any(other.address == address for other in self.instances):
+        if address in self._checked.values():
             raise ValueError(f"{address} already has links for health checks")
-        self._link_instances(list(self._ports), [instance])
-        self.instances.append(instance)
-        return instance
+        self._link_instances(list(self._ports), {name: address})
+        self._checked[name] = address
 
     def messages(self, since_ns: int = 0) -> tuple[CapturedMessage, ...]:
         """Return the messages that the proxies for advertised addresses have recorded."""
@@ -252,9 +225,9 @@ class LinkNetwork(Links):
     def _helper_processes(self) -> list[Process]:
         return [helper.process for helper in (self.datagrams, self.bypass_monitor) if helper]
 
-    def _link_instances(self, nodes: Sequence[str], instances: Sequence[CheckedInstance]) -> None:
+    def _link_instances(self, nodes: Sequence[str], instances: Mapping[str, str]) -> None:
         pairs = product(nodes, instances)
-        self.add([self._new_link(Channel.PROBE, node, target.name, target.address) for node, target in pairs])
+        self.add([self._new_link(Channel.PROBE, node, name, instances[name]) for node, name in pairs])
 
     def _link_address(self, channel: Channel, source: str, target: str) -> str:
         """Return the address to which the source of a link connects."""

@@ -27,9 +27,9 @@ from cutheal.harness.cli.commands.bench.command import BENCHES
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal
 from cutheal.harness.cli.commands.bench.ratio_charts import draw
 from cutheal.harness.cli.commands.bench.results import document
+from cutheal.harness.cli.commands.demo_scenario import DemoResult
 from cutheal.harness.cluster.session import SessionOptions
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
-from cutheal.harness.nodecore_program.demo_scenario import DemoResult
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
 

@@ -22,7 +22,7 @@ SUITE = '''"""The suite that `cutheal bench suite` runs."""
 
 import pytest
 
-from cutheal.harness.nodecore_program.demo_scenario import run_scenario
+from cutheal.harness.cli.commands.demo_scenario import run_scenario
 
 
 @pytest.mark.parametrize("number", range({tests}))

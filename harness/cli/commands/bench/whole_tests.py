@@ -11,9 +11,9 @@ from cutheal.harness.cli.commands.bench.registry_load import (
     long_lived_instance,
     register,
 )
+from cutheal.harness.cli.commands.demo_scenario import run_scenario
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
-from cutheal.harness.nodecore_program.demo_scenario import run_scenario
 
 SCENARIO_TIMERS_S = 53.4
 """The median scaled seconds that the timers of R11-R18 alone need in the demo scenario.

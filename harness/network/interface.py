@@ -1,4 +1,4 @@
-"""The interface between a cluster and its network. The code above it does not know which network it has.
+"""The interface between a cluster and its network.
 
 `LinkNetwork` connects nodes on localhost through proxies, and `NamespaceNetwork`
 connects nodes in network namespaces through a virtual switch.
@@ -17,7 +17,6 @@ from cutheal.harness.machine.processes import Launch
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.namespaces.hosts import Hosts
 from cutheal.harness.network.proxies.advertised.address_proxy_process import RootPids
-from cutheal.harness.network.proxies.link_network import CheckedInstance
 from cutheal.harness.network.proxies.toxiproxy_api import ToxiproxyApi
 from cutheal.harness.programs.plan import NodePlan, Ports
 
@@ -138,7 +137,7 @@ class Network(Protocol):
     ) -> None:
         """Forward each node's datagrams to the address on which the agent listens for that node."""
 
-    def check(self, address: str, name: str) -> CheckedInstance:
+    def check(self, address: str, name: str) -> None:
         """Connect every node to the service instance at this address, for health checks."""
 
     def proxy_name(self, link: Link) -> str:

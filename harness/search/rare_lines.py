@@ -13,9 +13,11 @@ from random import Random
 
 from msgspec.structs import replace
 
-from cutheal.harness.cluster.nemesis.run_protocol import RunOutcome, RunReport, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
+from cutheal.harness.cluster.reuse.age import with_optional_triggers
 from cutheal.harness.faults.schedule import MIXES, Schedule, SchedulePlan
 from cutheal.harness.faults.scheduled import LogAction, OnLog, Rot
+from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 
 ON_LOG = "on-log"
 """The name that selects this strategy in `--faults`."""
@@ -46,20 +48,6 @@ def count_rare_phrases(texts: Iterable[str]) -> dict[str, int]:
     counts = Counter(phrase for text in texts for phrase in _PHRASE.findall(text))
     rare = sorted((count, phrase) for phrase, count in counts.items() if count <= RARE_COUNT_MAX)
     return {phrase: count for count, phrase in rare[:PHRASES_PER_RUN_MAX]}
-
-
-def with_optional_triggers(schedules: Iterable[Schedule]) -> tuple[Schedule, ...]:
-    """Return the schedules such that it is no error if the line of an `on-log` fault does not come."""
-    return tuple(
-        replace(
-            schedule,
-            faults=tuple(
-                replace(fault, optional=True) if isinstance(fault, OnLog) else fault
-                for fault in schedule.faults
-            ),
-        )
-        for schedule in schedules
-    )
 
 
 @dataclass(slots=True)

@@ -7,14 +7,15 @@ stored in bundles and reports are exchanged with machines that may run another r
 
 from contextlib import suppress
 from enum import StrEnum
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-from msgspec import UNSET, Struct, UnsetType, field, json
+from msgspec import Struct, field, json
 
-from cutheal.harness.cluster.nemesis.failure_signature import FailureSignature
+from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import MIXES, Schedule, SchedulePlan, uses_roles
+from cutheal.harness.search.failure_signature import FailureSignature
 
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
@@ -33,9 +34,6 @@ WORKERS_VARIABLE = "CUTHEAL_LANES"
 DEFAULT_BUNDLES_DIR = ".pytest_cache/d/cutheal"
 """The directory of bundles in pytest's cache, relative to the project."""
 
-ALL_KINDS = ("all",)
-"""The value of `RunRequest.faults` that selects every fault kind that the cluster supports."""
-
 
 class RunOutcome(StrEnum):
     """The result of one run of a test."""
@@ -45,49 +43,6 @@ class RunOutcome(StrEnum):
     INCONCLUSIVE = "unproved"
     """The cluster did not start, a fault could not be verified, or the harness lost one of its processes."""
     SKIPPED = "skipped"
-
-
-class RunRequest(Struct, frozen=True, kw_only=True):
-    """Asks a worker to run the test once. With the defaults, the test runs as it is written.
-
-    Args:
-        schedules: The schedules that replace those of the `cluster.nemesis()` blocks, in order.
-        seed: The random seed for blocks that `schedules` does not cover.
-        client_seed: A seed for the clients' operations, which is combined with that of their plan unless
-            it is 0.
-        fault_free: Whether the blocks inject no faults. They still last as long as usual.
-        node_count: The size of the cluster, or 0 to keep the size that the test asks for.
-        seeded_bug: The name of a bug that `cutheal sensitivity` seeds in nodecore.
-        source: The source code of a function to run instead of the test function.
-        locate_only: Whether to report the test's file and name without running it.
-        add_restarts: Whether blocks that name no fault kinds also sample `all-kill` and `kill-often`.
-        allow_shortcuts: Whether the cluster may be reused from an earlier run, and may be accelerated.
-        age: The age to which a new cluster is brought before the run.
-        faults: The fault kinds that replace those of the blocks. See also `ALL_KINDS`.
-        aim_at_leader: Whether the blocks' partitions, kills and pauses target the leader: `always`, or
-            `if-declared`, which means only if the program has `leader=`.
-        targets: The nodes that replace the `nodes=` of the blocks.
-
-    """
-
-    schedules: tuple[Schedule, ...] | None = None
-    seed: int | None = None
-    client_seed: int = 0
-    fault_free: bool = field(default=False, name="is_calm")
-    node_count: int = field(default=0, name="nodes")
-    seeded_bug: str = field(default="", name="defect")
-    source: str = ""
-    locate_only: bool = field(default=False, name="is_look")
-    add_restarts: bool = field(default=False, name="has_restarts")
-    allow_shortcuts: bool = field(default=False, name="is_quick")
-    age: ClusterAge | None = None
-    faults: tuple[str, ...] = ()
-    aim_at_leader: Literal["always", "if-declared"] | UnsetType = UNSET
-    targets: tuple[str, ...] | UnsetType = UNSET
-
-
-UNMODIFIED = RunRequest()
-"""The request to run a test exactly as it is written."""
 
 
 class RunReport(Struct, frozen=True, kw_only=True):

@@ -1,0 +1,167 @@
+"""The faults of one node: those of its processes, its clock, its disk and its power."""
+
+from cutheal.clock import monotonic
+from cutheal.harness.cluster.nodes.addresses import check_ports_closed, server_of
+from cutheal.harness.cluster.nodes.disk import NodeDisk
+from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
+from cutheal.harness.cluster.nodes.state import UP, NodeState
+from cutheal.harness.faults.fault import ClockFault, require_integer
+from cutheal.harness.machine.disks.disk_control import LostPower
+from cutheal.harness.machine.disks.mount import can_attach_for
+from cutheal.harness.machine.processes import Exit
+from cutheal.harness.machine.processes.engine import find_engine
+from cutheal.harness.machine.processes.freeze import freeze
+from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.processes.server_owner import Holder
+from cutheal.harness.programs import protocol
+from cutheal.harness.programs.protocol import Capability, Unsupported
+from cutheal.harness.programs.upgrade import NewProgram, new_program_of
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+class NodeFaults:
+    """Injects faults into one node. `Node` documents what each method promises and raises."""
+
+    def __init__(self, node: NodeState, lifecycle: NodeLifecycle) -> None:
+        self._node = node
+        self._lifecycle = lifecycle
+
+    def kill(self) -> None:
+        """Send SIGKILL to all of the node's processes, and wait until they are gone."""
+        node = self._node
+        self._require(Capability.KILL, "kill")
+        # A slow sync may finish only after the signal, or the node could still acknowledge that write.
+        self._lifecycle.stop(node.process.kill, while_waiting=node.disk_at_full_speed)
+        self._lifecycle.on_exit(ProcessState.KILLED)
+        check_ports_closed(node)
+
+    def terminate(self) -> Exit:
+        """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`."""
+        end = self._lifecycle.stop(self._node.process.terminate)
+        self._lifecycle.on_exit(ProcessState.TERMINATED)
+        check_ports_closed(self._node)
+        return end
+
+    def pause(self) -> None:
+        """Send SIGSTOP to all of the node's processes. Its connections stay open, but it does not respond."""
+        node = self._node
+        self._require(Capability.PAUSE, "pause")
+        with self._lifecycle.expecting_silence(), node.clock.lock, node.disk_at_full_speed():
+            node.process.pause()
+            node.clock.is_paused = True
+        node.disturbed = True
+        node.set_condition(ProcessState.PAUSED)
+
+    def resume(self) -> None:
+        """Send SIGCONT to all of the node's processes."""
+        node = self._node
+        with node.waking:
+            with node.clock.lock:
+                resumed_at = monotonic()
+                node.process.resume()
+                node.clock.is_paused = False
+            node.set_condition(ProcessState.RUNNING, resumed_at)
+            node.links.set_condition(node.name, node.condition)
+
+    def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
+        """Kill the node if it is up, start it again on the same ports, and wait until it is ready."""
+        self.start_again(wipe=wipe, program=program)
+        self._lifecycle.await_restart()
+
+    def start_again(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
+        """Like `restart`, but return as soon as the process is running."""
+        node = self._node
+        self._require(Capability.RESTART, "restart")
+        self._lifecycle.check_disk()
+        new_program = node.program if program is None else new_program_of(program, node.name)
+        if new_program is not node.program:
+            self._lifecycle.prepare_upgrade(new_program, keeps_data=not wipe)
+        if node.condition in UP:
+            self.kill()
+        else:
+            check_ports_closed(node)
+        self._lifecycle.start(new_program, wipe=wipe)
+
+    def skew_clock(self, wrong: str) -> ClockFault:
+        """Skew the node's wall clock, until the returned fault is healed or the node exits."""
+        node = self._node
+        self._require(Capability.PAUSE, "clock")
+        if not node.is_running:
+            raise ValueError(f"{node.name} is {node.condition}: only a running node has a clock")
+        node.disturbed = True
+        return node.clock.add_skew(node.process, wrong)
+
+    def disk(self) -> NodeDisk:
+        """Return the node's disk, for the caller to inject faults."""
+        node = self._node
+        self._check_not_removed()
+        if node.disk is None:
+            if protocol.names_of_container(node.program) and not can_attach_for(find_engine()):
+                raise Unsupported(
+                    "mounting a disk for a container needs root or rootless Podman; "
+                    "run the test with one of those, or start the program with Command([...])",
+                    call=f"{node.name}.disk",
+                )
+            raise Unsupported("this cluster has no disks; create it with disk=True", call=f"{node.name}.disk")
+        self._lifecycle.check_disk()
+        node.disturbed = True  # We cannot see what the caller does with it.
+        return node.disk
+
+    def lose_power(self, seed: int | None = None) -> LostPower:
+        """Stop the node instantly, and discard every write that it made since the file's last sync."""
+        node = self._node
+        self.check_power(seed)
+        self.block_io()
+        self.freeze()
+        with node.disk_at_full_speed():  # Pending disk calls fail now, when no thread can observe that.
+            self._lifecycle.stop(node.process.kill)
+        if node.links.uses_namespaces:
+            node.links.require_hosts("lose_power").drop_sockets(node.name)
+        node.power_seeds.append(seed)
+        self._lifecycle.on_exit(ProcessState.POWERED_OFF)
+        lost = self.disk().lose_power(seed)
+        check_ports_closed(node)
+        return lost
+
+    def check_power(self, seed: int | None) -> None:
+        """Raise the errors of `lose_power` without changing anything."""
+        self.disk()  # This raises if there is none.
+        if seed is not None:
+            require_integer("seed", seed)
+        self._require(Capability.KILL, "lose_power")
+
+    def block_io(self) -> None:
+        """Let nothing more reach the disk or the network, as the first step of a power loss.
+
+        To the node, its calls only seem to be slow.
+        """
+        node = self._node
+        if node.links.uses_namespaces:
+            node.links.require_hosts("lose_power").power_off(node.name)
+        self.disk().begin_to_lose_power()
+
+    def freeze(self) -> None:
+        """Stop all processes for a power loss and return at once, so that several nodes can stop together."""
+        node = self._node
+        if node.process.is_alive and node.stopping is not node.process:
+            with self._lifecycle.expecting_silence():
+                node.stopping = node.process
+                freeze(lambda: node.process.live_pids)
+
+    def _require(self, capability: Capability, method: str) -> None:
+        """Raise Unsupported unless a fault on the node's processes would reach its server."""
+        node = self._node
+        call = f"{node.name}.{method}()"
+        self._check_not_removed()
+        protocol.require(node.program, capability, call)
+        if node.condition in UP and node.stopping is not node.process:
+            server = server_of(node)
+            if server and server.held is Holder.BY_ANOTHER:
+                raise Unsupported(f"{call} would affect the command but not its server: {server}", capability)
+
+    def _check_not_removed(self) -> None:
+        if self._node.condition is ProcessState.REMOVED:
+            raise ValueError(
+                f"{self._node.name} was removed from its cluster; cluster.add_node() makes a new node"
+            )

@@ -1,0 +1,278 @@
+"""Starts and stops the process of one node, notices its crashes, and prepares it for reuse.
+
+Every change of the process's state is also applied to the node's links. Otherwise a dead node would look like
+an open port, because its proxy would still accept connections.
+"""
+
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import replace
+from pathlib import Path
+
+from msgspec import structs
+
+from cutheal.clock import monotonic
+from cutheal.harness.cluster.nodes.addresses import startup_status
+from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
+from cutheal.harness.cluster.nodes.startup import (
+    boot_timeout_hint,
+    boot_timeout_s,
+    last_log_line,
+    with_progress,
+)
+from cutheal.harness.cluster.nodes.state import UP, NodeState
+from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.harness.faults.fault import record_instant_fault
+from cutheal.harness.machine.processes import Exit, Launch, Launcher, Mark, Process, ProcessDied
+from cutheal.harness.machine.processes.launch_spec import ContainerRef, NamespaceSpec
+from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
+from cutheal.harness.machine.processes.users import hand_over, login_variables
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.programs import protocol
+from cutheal.harness.programs.container_status import ContainerReport
+from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.protocol import Observed, Program, View
+from cutheal.harness.programs.upgrade import prepare_upgrade
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+class NodeLifecycle:
+    """The life of one node's process. `observed` is what the node's program sees of it."""
+
+    def __init__(self, node: NodeState, launcher: Launcher, observed: Observed) -> None:
+        self._node = node
+        self._launcher = launcher
+        self._observed = observed
+
+    def launch(self) -> Launch:
+        """Write the program's files, and return the description of the process for the launcher."""
+        node = self._node
+        start = node.program.start(self._launch_plan())
+        for name, text in start.files:
+            file = node.data_dir / name
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text, encoding="utf-8")
+        if start.user:
+            node.log.path.touch()  # A server may open it again, as /dev/stdout.
+            names = [Path(name) for name, _ in start.files]
+            created = [node.data_dir / path for name in names for path in (name, *name.parents)]
+            hand_over([node.data_dir, node.log.path, *created], start.user)
+        node.is_command = start.entry is None or bool(start.engine)
+        node.working_directory = start.cwd
+        launch = Launch(
+            name=node.name,
+            log_path=node.log.path,
+            argv=start.argv,
+            entry=start.entry,
+            env=(*login_variables(start.user), *start.env) if start.user else start.env,
+            user=start.user,
+            cwd=start.cwd,
+            preload=start.preload,
+            mount_setup=node.disk.mount_step if node.disk and not start.engine else (),
+            container=ContainerRef(start.engine, node.plan.container) if start.engine else None,
+        )
+        return node.links.place(launch)
+
+    def adopt_process(self, process: Process) -> None:
+        """Take over the process that was started from `launch`."""
+        node = self._node
+        node.disturbed = node.last_process is not None
+        node.last_process = process
+        node.set_condition(ProcessState.RUNNING)
+
+    def start(self, program: Program, *, wipe: bool) -> None:
+        """Start a node that is down, and return as soon as its process is running."""
+        node = self._node
+        if wipe:
+            node.process.wipe()
+            if node.disk:
+                node.disk.forget()
+            empty_directory(node.data_dir)
+        if program is not node.program:
+            self._replace_program(program)
+        node.log_start = node.log.mark()
+        node.log_searches.clear()
+        if node.links.uses_namespaces:
+            node.links.require_hosts("restart").power_on(node.name)
+        with node.waking:
+            self.adopt_process(self._launcher.spawn(self.launch()))
+            node.links.node_started(node.name)
+
+    def adopt_container_port(self) -> str:
+        """Switch to the port on which the ready container turned out to listen. Return any note about it."""
+        node = self._node
+        report = ContainerReport.read(node.plan.stage_path)
+        if report.port:
+            if report.port != node.local_plan.port:
+                node.address = f"{node.local_plan.host}:{report.port}"
+                node.local_plan = _with_address(node.local_plan, node.address)
+                node.plan = node.links.reached(_with_address(node.plan, node.address))
+                node.client.discard()
+            node.links.listening(node.name)  # This also starts forwarding the node's ports.
+        return report.note
+
+    def retire(self) -> None:
+        """Stop the node permanently, with SIGTERM if it is able to handle that."""
+        node = self._node
+        is_responsive = node.is_running and node.process.is_alive
+        self.stop(node.process.terminate if is_responsive else node.process.kill)
+        node.clock.on_exit()
+        node.set_condition(ProcessState.REMOVED)
+        node.client.close()
+
+    def detect_crash(self) -> Exit | None:
+        """If the process has exited unexpectedly, mark the node as crashed and return the exit, only once."""
+        node = self._node
+        process = node.process
+        end = process.exit
+        if end is None or process is node.stopping or node.condition not in UP:
+            return None
+        if end.status == 0 and protocol.names_of_container(node.program):  # such as a migration job
+            node.set_condition(ProcessState.DONE)
+            node.client.close()
+            return None
+        self.on_exit(ProcessState.CRASHED)
+        return end
+
+    def dump_stacks(self) -> None:
+        """Make the process write its stacks to its log. Only Python programs that we forked support this."""
+        node = self._node
+        if node.is_running and not node.is_command:
+            node.process.signal(signal.SIGUSR1)
+
+    def check_disk(self) -> None:
+        """Raise ProcessDied if the disk's server has exited, so that the node is not blamed for that."""
+        if self._node.disk:
+            self._node.disk.process.raise_if_dead()
+
+    def share_disk(self, home: NamespaceSpec) -> tuple[NamespaceSpec, tuple[str, ...]]:
+        """Return the namespaces and the first step with which another command sees the node's disk.
+
+        While the node is alive, the command shares its mount, because each mount has its own page cache.
+        """
+        node = self._node
+        if node.disk is None:
+            return home, ()
+        if node.process.is_alive:
+            return structs.replace(home, mounts_pid=node.process.pid), node.disk.join_step
+        return home, node.disk.mount_step
+
+    def reset_for_reuse(self, mark: Mark) -> None:
+        """Truncate the log to the mark and clear the node's history, so that the next test finds it new."""
+        node = self._node
+        node.log.cut_back(mark)
+        node.log_searches.clear()
+        node.clear_history()
+
+    def restore_data(self, copy: Path) -> None:
+        """Replace the node's data with a copy. The node must be down."""
+        empty_directory(self._node.data_dir)
+        copy_directory(copy, self._node.data_dir)
+
+    def prepare_upgrade(self, program: Program, *, keeps_data: bool = True) -> None:
+        """Raise ProgramError unless the node can be restarted with this program. The node is not affected."""
+        prepare_upgrade(
+            self._node.program, program, self._launch_plan(), self._node.on_progress, keeps_data=keeps_data
+        )
+
+    def stop(
+        self,
+        send_signal: Callable[[], None],
+        while_waiting: Callable[[], AbstractContextManager[None]] = nullcontext,
+    ) -> Exit:
+        """Signal the process and wait for its exit. Other threads do not take that exit for a crash."""
+        node = self._node
+        with self.expecting_silence():
+            node.stopping = node.process
+            send_signal()
+            with while_waiting():
+                return node.process.wait(EXIT_REAL_S)
+
+    @contextmanager
+    def expecting_silence(self) -> Iterator[None]:
+        """Stop expecting probe responses before a signal is sent. Another thread may be verifying a cut."""
+        node = self._node
+        node.links.set_condition(node.name, ProcessState.PAUSED)
+        try:
+            yield
+        except BaseException:  # The process is still running.
+            node.stopping = None
+            if node.is_running:
+                node.links.set_condition(node.name, ProcessState.RUNNING)
+            raise
+
+    def on_exit(self, condition: ProcessState) -> None:
+        """Record that the process has exited, and refuse connections to the node."""
+        node = self._node
+        node.disturbed = True
+        node.clock.on_exit()
+        node.set_condition(condition)
+        node.client.close()
+        node.links.node_died(node.name)
+
+    def await_restart(self) -> None:
+        """Wait until the node is ready, unless an active or armed fault may keep it from that."""
+        if self._node.links.no_faults_active() and not self._node.armed_triggers:
+            try:
+                self._wait_ready()
+            except ProcessDied:
+                self.detect_crash()  # It is reported here, and must not be again at the end of the test.
+                raise
+
+    def dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
+        """Route health checks through (instance address, link address) pairs."""
+        node = self._node
+        node.plan = replace(node.plan, probe_dial=links)
+        if node.is_running:
+            self._observed.api.dial_instances(dict(links), node.plan.identity)
+
+    def _launch_plan(self) -> NodePlan:
+        """Return the node's current configuration, with the addresses that its own process uses."""
+        local = self._node.local_plan
+        return replace(
+            self._node.plan,
+            listen_address=local.listen_address,
+            peer_address=local.peer_address,
+            ports=local.ports,
+        )
+
+    def _replace_program(self, program: Program) -> None:
+        """Make the next start use another program, and record that. The node must be down."""
+        node = self._node
+        node.process.discard()
+        # Two versions often have the same name, which is that of their executable.
+        is_same_name = program.name == node.program.name
+        version = f"another version of {program.name}" if is_same_name else program.name
+        node.program = program
+        node.client.discard()
+        node.upgrade_times.append(monotonic())
+        facts = FaultFacts(FaultKind.UPGRADE, nodes=(node.name,), detail=version)
+        record_instant_fault(f"upgrade {node.name} to {version}", node.on_fault, facts=facts)
+
+    def _wait_ready(self) -> None:
+        node = self._node
+        timeouts = node.log.timeouts
+        program = node.program
+
+        def is_ready(view: View | str) -> bool:
+            return isinstance(view, View) and view.ready
+
+        def describe(view: View | str) -> str:
+            return startup_status(node, view) + last_log_line(node.name, node.log)
+
+        wait_for(
+            f"{node.name} {program.ready_when}",
+            lambda: protocol.view_or_reason(node.program, self._observed, with_data=False),
+            with_progress(is_ready, node.name, describe, node.on_progress),
+            timeouts.real_s(boot_timeout_s(node.program, timeouts.time_scale)),
+            describe=lambda view: describe(view) + boot_timeout_hint(program),
+            interrupt=node.process.raise_if_dead,
+            stalled_s_since=timeouts.stalled_s_since,
+        )
+        self.adopt_container_port()
+
+
+def _with_address(plan: NodePlan, address: str) -> NodePlan:
+    return replace(plan, client_address=address, listen_address=address, peer_address=address)

@@ -1,0 +1,136 @@
+"""What is known about one node: its addresses, its program, its process, and what has been done to it."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
+from threading import Lock
+from typing import TYPE_CHECKING
+
+from cutheal.clock import monotonic
+from cutheal.harness.cluster.nodes.client import NodeClient
+from cutheal.harness.cluster.nodes.clock import NodeClock
+from cutheal.harness.faults.cause import current_cause
+from cutheal.harness.faults.fault import FaultCallback
+from cutheal.harness.machine.processes import Process
+from cutheal.harness.machine.processes.logs import LogFollower
+from cutheal.harness.machine.processes.node_log import NodeLog
+from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.network.interface import Network
+from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.protocol import Program
+from cutheal.harness.programs.system import group_of, program_of
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.nodes.disk import NodeDisk
+
+UP = (ProcessState.RUNNING, ProcessState.PAUSED)
+"""The states in which a node has a process."""
+
+
+class NodeState:
+    """The data that a node's lifecycle and its faults share. `Node` shows a part of it to tests."""
+
+    def __init__(
+        self,
+        plan: NodePlan,
+        cluster_program: Program,
+        links: Network,
+        log: NodeLog,
+        on_fault: FaultCallback,
+        on_progress: Callable[[str], None],
+    ) -> None:
+        self.name = plan.name
+        """The node's name, such as "s1"."""
+        self.address = plan.client_address
+        """The `ip:port` under which the other nodes know this one."""
+        self.plan = links.reached(plan)
+        """The node's configuration, with addresses that the test process can connect to."""
+        self.data_dir = Path(plan.data_dir)
+        """The directory for the node's data, which survives restarts."""
+        self.log = log
+        """The node's output, as in `node.log.wait_for("ready")`."""
+        self.conditions = [(monotonic(), ProcessState.RUNNING)]
+        """Every state that the node has been in, with the CLOCK_MONOTONIC time at which it began."""
+        self.on_change: Callable[[], None] = lambda: None
+        """Called after each change of `condition`."""
+        self.disturbed = False
+        """Whether anything has been done to the node since its first start."""
+        self.power_seeds: list[int | None] = []
+        """The seed of each power loss so far."""
+        self.working_directory: str | None = None
+        """The directory in which the process starts, or None for pytest's own."""
+        self.on_progress = on_progress
+        """Receives progress messages during a slow start."""
+        self.armed_triggers: set[object] = set()  # the armed faults that may hit any node at any moment
+        self.triggering = Lock()  # held while a trigger checks the state of the node and changes it
+        self.waking = Lock()  # held during a start or resume, when the process runs before its state says so
+        self.causes: dict[float, str] = {}
+        """For each change of state that an event has triggered, a clause that names it, by its time."""
+        self.local_plan = plan
+        """The configuration with the addresses that apply inside the node's own namespace."""
+        self.program = program_of(cluster_program, plan.name)
+        self.group = group_of(cluster_program, plan.name)
+        """The nodes whose data must agree with this one's have the same group, even after an upgrade."""
+        self.upgrade_times: list[float] = []
+        """The CLOCK_MONOTONIC times at which the node's program was replaced."""
+        self.on_fault = on_fault
+        self.links = links
+        self.clock = NodeClock(plan.name, on_fault, self.disk_at_full_speed, links.time)
+        self.disk: NodeDisk | None = None
+        self.last_process: Process | None = None
+        self.stopping: Process | None = None
+        """The process that we have begun to stop, whose exit is therefore not a crash."""
+        self.is_command = False
+        """Whether the node runs an external command, whose server may not be the process that we started."""
+        self.client = NodeClient()
+        self.log_start = log.mark()
+        self.log_searches: dict[str, LogFollower | None] = {}
+        """The ongoing search for each pattern of `has_logged`, or None once it has been found."""
+
+    @property
+    def condition(self) -> ProcessState:
+        """The state of the node's process, such as "running", "paused", "killed" or "crashed"."""
+        return self.conditions[-1][1]
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the node has a process that is not paused."""
+        return self.condition is ProcessState.RUNNING
+
+    @property
+    def process(self) -> Process:
+        """The node's current process or, if it is down, its last one."""
+        assert self.last_process is not None, f"{self.name} was never started"
+        return self.last_process
+
+    def settled_condition(self) -> ProcessState:
+        """Return `condition`, after waiting for another thread that is starting or resuming the node."""
+        with self.waking:
+            return self.condition
+
+    def set_condition(self, condition: ProcessState, since: float | None = None) -> None:
+        """Record a change of state, and the event that has triggered it if there is one."""
+        since = monotonic() if since is None else since
+        if cause := current_cause():
+            self.causes[since] = cause
+        self.conditions.append((since, condition))
+        self.on_change()
+
+    def disk_at_full_speed(self) -> AbstractContextManager[None]:
+        """Suspend a slow disk, because a process that waits for one cannot be stopped."""
+        return self.disk.delays_suspended() if self.disk else nullcontext()
+
+    def has_logged(self, pattern: str) -> bool:
+        """Return whether the current process has logged a line that matches a regular expression."""
+        search = self.log_searches.setdefault(pattern, LogFollower(self.log.path, self.log_start))
+        if search and search.find(pattern) is not None:
+            self.log_searches[pattern] = None
+        return self.log_searches[pattern] is None
+
+    def clear_history(self) -> None:
+        """Discard the record of what was done to the node, and the client that the last test used."""
+        self.conditions[:] = [(monotonic(), self.condition)]
+        self.causes.clear()
+        self.power_seeds.clear()
+        self.client.own_requests.clear()
+        self.client.discard()
