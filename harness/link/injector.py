@@ -12,7 +12,7 @@ from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.fault import ActiveCut, ActiveFault
 from cutheal.harness.link.address import connect
 from cutheal.harness.link.proxy import commands
-from cutheal.harness.link.proxy.commands import Outcome, Rule
+from cutheal.harness.link.proxy.commands import LinkRule, RuleCounts
 from cutheal.harness.link.shared_link import SharedLink
 from cutheal.harness.network.forwarding.preview import is_tls, preview
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
@@ -51,13 +51,13 @@ class FaultInjector:
         self.link = link
         self._server = f"{server} ({link.name})" if link.name else server
         self._on_inject = on_inject
-        self._active: dict[LinkFault, tuple[int, Rule]] = {}
-        self._undecided: dict[LinkFault, tuple[int, Rule]] = {}
+        self._active: dict[LinkFault, tuple[int, LinkRule]] = {}
+        self._undecided: dict[LinkFault, tuple[int, LinkRule]] = {}
         """The healed faults that have only broken idle connections, which a client may use later."""
         self._postponed_reports: dict[LinkFault, Callable[[ActiveFault], None]] = {}
         self._half_open_rules: set[int] = set()
 
-    def inject(self, rule: Rule, summary: str) -> LinkFault:
+    def inject(self, rule: LinkRule, summary: str) -> LinkFault:
         """Apply a rule, and return when it is active."""
         self._check_server()
         link = self.link
@@ -118,7 +118,7 @@ class FaultInjector:
         rule_id, rule = self._active[fault]
         self.link.rules.pop(rule_id, None)
         fault.record_end()
-        outcome: Outcome | None = self.link.execute(commands.RemoveRule(self.link.id, rule_id))
+        outcome: RuleCounts | None = self.link.execute(commands.RemoveRule(self.link.id, rule_id))
         self._active.pop(fault, None)
         if outcome is None:
             return  # another thread has healed it, or the proxy was replaced
@@ -132,7 +132,7 @@ class FaultInjector:
             raise FaultNotApplied.because(_explain_no_hit(fault, rule, outcome))
 
 
-def _record_outcome(fault: LinkFault, rule: Rule, outcome: Outcome) -> None:
+def _record_outcome(fault: LinkFault, rule: LinkRule, outcome: RuleCounts) -> None:
     fault.hits = outcome.hits
     fault.had_no_effect = None if outcome.affected_traffic is None else not outcome.affected_traffic
     if rule.selector is not None:
@@ -141,13 +141,13 @@ def _record_outcome(fault: LinkFault, rule: Rule, outcome: Outcome) -> None:
         fault.impact = "affected no traffic" if fault.had_no_effect else ""
 
 
-def _edges(rule: Rule, server: str) -> list[tuple[str, str]]:
+def _edges(rule: LinkRule, server: str) -> list[tuple[str, str]]:
     streams = {effect.stream for effect in rule.effects if effect.stream} or set(Stream)
     edges = {Stream.UPSTREAM: (CLIENT, server), Stream.DOWNSTREAM: (server, CLIENT)}
     return [edge for stream, edge in edges.items() if stream in streams]
 
 
-def _explain_no_hit(fault: LinkFault, rule: Rule, outcome: Outcome) -> str:
+def _explain_no_hit(fault: LinkFault, rule: LinkRule, outcome: RuleCounts) -> str:
     start = f"{fault.description} affected no request"
     if not outcome.requests_seen:
         return f"{start}, because none passed through the link; check that the client uses the link's address"

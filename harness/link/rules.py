@@ -9,7 +9,7 @@ from cutheal.harness.faults.cut import PACKET_KINDS, Cut, CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, Effect, EffectKind, Effects, Stream, effect_of
 from cutheal.harness.faults.selector import Selector
 from cutheal.harness.link.proxy.active_rule import DROPPING_KINDS
-from cutheal.harness.link.proxy.commands import Flapping, Rule
+from cutheal.harness.link.proxy.commands import Flapping, LinkRule
 from cutheal.harness.network.protocols.http1 import encode_response
 
 __tracebackhide__ = True  # a wrong argument is shown at the test's own line
@@ -40,7 +40,7 @@ _LOSING_KINDS = (CutKind.LOSE_REQUESTS, CutKind.LOSE_REPLIES)
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
-def cut_rule(cut: Cut, selector: Selector | None, direction: Direction | None, *, reset: bool) -> Rule:
+def cut_rule(cut: Cut, selector: Selector | None, direction: Direction | None, *, reset: bool) -> LinkRule:
     """Return the rule for `ServerLink.cut`."""
     if reset and cut.kind not in _LOSING_KINDS:
         raise ValueError(f"reset=True applies to lose_requests and lose_replies, not to {cut}")
@@ -54,12 +54,12 @@ def cut_rule(cut: Cut, selector: Selector | None, direction: Direction | None, *
         effects = frozenset(Effect(EffectKind.RESET, effect.stream) for effect in effects)
         # Wait for a request, so that the greeting of a server that speaks first is not taken for a reply.
         selector = selector or EVERY_REQUEST
-    return Rule(cut=cut, effects=effects, selector=selector)
+    return LinkRule(cut=cut, effects=effects, selector=selector)
 
 
 def response_rule(
     status: int, headers: Mapping[str, object], body: str | bytes, selector: Selector | None
-) -> Rule:
+) -> LinkRule:
     """Return the rule for `ServerLink.respond`."""
     if status not in range(200, 600):
         raise ValueError(f"status: expected an HTTP status code from 200 to 599, got {status!r}")
@@ -71,17 +71,19 @@ def response_rule(
         raise ValueError(
             f"body: the response may have {RESPONSE_BYTES_MAX:,} bytes, but has {len(response):,}"
         )
-    return Rule(
+    return LinkRule(
         cut=Cut.LOSE_REQUESTS, effects=NO_EFFECTS, selector=selector or EVERY_REQUEST, response=response
     )
 
 
-def flap_rule(cut: Cut, down_s: float, up_s: float) -> Rule:
+def flap_rule(cut: Cut, down_s: float, up_s: float) -> LinkRule:
     """Return the rule for `ServerLink.flap`."""
     for name, seconds in (("down_s", down_s), ("up_s", up_s)):
         if not FLAP_MIN_S <= seconds < math.inf:
             raise ValueError(f"{name}: expected at least {FLAP_MIN_S} seconds, got {seconds!r}")
-    return Rule(cut=cut, effects=_effects(cut, None, is_for_request=False), flapping=Flapping(down_s, up_s))
+    return LinkRule(
+        cut=cut, effects=_effects(cut, None, is_for_request=False), flapping=Flapping(down_s, up_s)
+    )
 
 
 def _effects(cut: Cut, direction: Direction | None, *, is_for_request: bool) -> Effects:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cutheal.harness.link.address import format_address
-from cutheal.harness.link.proxy.commands import AddRule, Command, Listen, Rule, SocketAddress
+from cutheal.harness.link.proxy.commands import AddRule, Command, LinkRule, Listen, SocketAddress
 
 Execute = Callable[[Command], Any]
 
@@ -28,7 +28,7 @@ class SharedLink:
     name: str | None
     execute: Execute
     addresses: list[SocketAddress] = field(default_factory=list)
-    rules: dict[int, Rule] = field(default_factory=dict)
+    rules: dict[int, LinkRule] = field(default_factory=dict)
 
     @property
     def label(self) -> str:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, Command, WireProtocol
 from cutheal.harness.sweep.interception.records import Stack
-from cutheal.harness.sweep.results import CallSite, Fault, FaultKind, Frame, Server
+from cutheal.harness.sweep.results import CallSite, Fault, Frame, Server, SweepFault
 
 SITE_DEPTH = 2
 """The number of project frames in a call site. With one, all callers of a shared helper would be one site."""
@@ -22,15 +22,15 @@ HTTP_SITE_DEPTH = 4
 SITE_KEY_LENGTH = 9
 
 _FAULT_CODES = {
-    FaultKind.LOSE_REQUEST: "1",
-    FaultKind.LOSE_REPLY: "2",
-    FaultKind.HALF_OPEN: "3",
-    FaultKind.LATE_REPLY: "4",
-    FaultKind.DEAD_CONNECTION: "5",
-    FaultKind.REFUSE: "6",
-    FaultKind.REFUSE_ONCE: "7",
-    FaultKind.RESPOND_503: "8",
-    FaultKind.RESPOND_429: "9",
+    SweepFault.LOSE_REQUEST: "1",
+    SweepFault.LOSE_REPLY: "2",
+    SweepFault.HALF_OPEN: "3",
+    SweepFault.LATE_REPLY: "4",
+    SweepFault.DEAD_CONNECTION: "5",
+    SweepFault.REFUSE: "6",
+    SweepFault.REFUSE_ONCE: "7",
+    SweepFault.RESPOND_503: "8",
+    SweepFault.RESPOND_429: "9",
 }
 """The last digit of a fault ID. Users store these IDs, so the digits never change."""
 
@@ -100,12 +100,12 @@ def server_of(protocol: WireProtocol, address: str) -> Server:
     return Server("a server" if protocol is WireProtocol.UNKNOWN else protocol.value, address)
 
 
-def fault_at(key: str, kind: FaultKind) -> Fault:
+def fault_at(key: str, kind: SweepFault) -> Fault:
     """Return the fault of this kind at a call site. Its ID is all that is needed to repeat it."""
     return Fault(key + _FAULT_CODES[kind], kind)
 
 
-def parse_fault_id(text: str) -> tuple[str, FaultKind]:
+def parse_fault_id(text: str) -> tuple[str, SweepFault]:
     """Return the site key and the kind of a fault.
 
     Raises:

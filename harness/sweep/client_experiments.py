@@ -3,7 +3,7 @@
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.experiments import CONFIRMATIONS, Evidence, SiteExperiments
 from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.results import AdviceKind, FaultKind
+from cutheal.harness.sweep.results import AdviceKind, SweepFault
 from cutheal.harness.sweep.runs import Run
 
 
@@ -12,7 +12,7 @@ class ClientExperiments(SiteExperiments):
 
     def try_timeout(self) -> bool:
         """Find out whether the client has a timeout."""
-        run = self._inject(FaultKind.HALF_OPEN, awaits_timeout=False)
+        run = self._inject(SweepFault.HALF_OPEN, awaits_timeout=False)
         if run.endless_wait:  # This is read from the kernel, and does not depend on the test's outcome.
             self.outcome.advice[AdviceKind.NO_TIMEOUT] = run
         return run.faulted is not None
@@ -24,7 +24,7 @@ class ClientExperiments(SiteExperiments):
         runs: list[Run] = []
         while len(runs) < CONFIRMATIONS:
             server = self._server_address(self._test.control())
-            run = self._inject(FaultKind.DEAD_CONNECTION, server=server)
+            run = self._inject(SweepFault.DEAD_CONNECTION, server=server)
             # A connection that is not replaced afterwards belongs to a fixture, and not to a pool.
             if not (run.faulted and run.outcome == "failed" and self._test.run_again().has_passed):
                 return run.closed_connections > 0
@@ -49,14 +49,14 @@ class ClientExperiments(SiteExperiments):
         """A client that never recovers has no pool. Earlier faults may have used up all but one slot."""
         if not (self._recovers_from_reset() or self._recovers_from_reset()):
             return Evidence()
-        return self._repeat(FaultSelector(kind=FaultKind.LOSE_REQUEST, site_key=self._candidate.fault_key))
+        return self._repeat(FaultSelector(kind=SweepFault.LOSE_REQUEST, site_key=self._candidate.fault_key))
 
     def _recovers_from_reset(self) -> bool:
-        return self._inject(FaultKind.LOSE_REQUEST).faulted is not None and self._test.run_again().has_passed
+        return self._inject(SweepFault.LOSE_REQUEST).faulted is not None and self._test.run_again().has_passed
 
     def _repeated_refusals(self, _control: Run) -> Evidence:
         """A reset comes first, so that the client has to connect."""
-        self._inject(FaultKind.LOSE_REQUEST)
+        self._inject(SweepFault.LOSE_REQUEST)
         reconnecting = self._test.run_again()
         request = reconnecting.first_with(self._candidate.fault_key)
         server = request.record.connection.server if request and reconnecting.has_passed else None
@@ -65,8 +65,8 @@ class ClientExperiments(SiteExperiments):
         )
         if (attempt := next(attempts, None)) is None:
             return Evidence()
-        self._inject(FaultKind.LOSE_REQUEST)
-        return self._repeat(FaultSelector(kind=FaultKind.REFUSE_ONCE, site_key=attempt.fault_key))
+        self._inject(SweepFault.LOSE_REQUEST)
+        return self._repeat(FaultSelector(kind=SweepFault.REFUSE_ONCE, site_key=attempt.fault_key))
 
     def _repeat(self, selector: FaultSelector) -> Evidence:
         runs, has_recovered = self._test.repeat_fault(selector)

@@ -5,7 +5,7 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Run
 
 PATIENCE_REAL_S = 10.0
@@ -32,7 +32,7 @@ class ConnectionFaults:
     def close_pooled_connections(self) -> None:
         """Close the idle connections that have outlived a test or a web request, as a server would."""
         run = self._run
-        if self._selector is None or run.fault is not FaultKind.DEAD_CONNECTION or run.faulted:
+        if self._selector is None or run.fault is not SweepFault.DEAD_CONNECTION or run.faulted:
             return
         used = {request.record.connection.id for request in run.requests if request.operation.number != BODY}
         for connection in self._interceptor.open_connections():

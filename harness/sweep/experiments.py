@@ -13,7 +13,7 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY, BODY_SCOPE
 from cutheal.harness.sweep.plan import Candidate
 from cutheal.harness.sweep.repetition import CONTROLS_KEPT, ForkedOperation, NotRepeatable, RepeatedTest
-from cutheal.harness.sweep.results import ERROR_STATUSES, AdviceKind, FaultKind, FindingKind
+from cutheal.harness.sweep.results import ERROR_STATUSES, AdviceKind, FindingKind, SweepFault
 from cutheal.harness.sweep.runs import Run, SentRequest
 from cutheal.harness.sweep.site_finder import NO_GUARDS
 
@@ -32,7 +32,7 @@ class SiteOutcome:
 
     """
 
-    faults: list[FaultKind] = field(default_factory=list)
+    faults: list[SweepFault] = field(default_factory=list)
     confirmed: list[Suspect] = field(default_factory=list)
     unconfirmed: list[Suspect] = field(default_factory=list)
     advice: dict[AdviceKind, Run] = field(default_factory=dict)
@@ -76,15 +76,17 @@ def _with_effect(suspect: Suspect, compared: Sequence[Suspect]) -> Suspect:
     return replace(suspect, explanation=explanation, control=duplicate.control)
 
 
-def inject_resets(inject: Callable[[FaultKind], Run], after_each: Callable[[Run], list[Suspect]]) -> Evidence:
+def inject_resets(
+    inject: Callable[[SweepFault], Run], after_each: Callable[[Run], list[Suspect]]
+) -> Evidence:
     """Lose a request, and then its reply if that can make a difference."""
-    lost_request = inject(FaultKind.LOSE_REQUEST)
+    lost_request = inject(SweepFault.LOSE_REQUEST)
     if lost_request.faulted is None:
         return Evidence()
     evidence = Evidence([lost_request], after_each(lost_request))
     # The client cannot tell the two faults apart. If it gave up, it would do the same again.
     if lost_request.faulted.may_be_unsafe_to_repeat and not _has_given_up(lost_request):
-        lost_reply = inject(FaultKind.LOSE_REPLY)
+        lost_reply = inject(SweepFault.LOSE_REPLY)
         evidence.runs.append(lost_reply)
         evidence.suspects += [
             *filter(None, [unsafe_retry(lost_request, lost_reply)]),
@@ -93,7 +95,7 @@ def inject_resets(inject: Callable[[FaultKind], Run], after_each: Callable[[Run]
     return evidence
 
 
-def inject_error_responses(inject: Callable[[FaultKind], Run]) -> Evidence:
+def inject_error_responses(inject: Callable[[SweepFault], Run]) -> Evidence:
     """Respond to an HTTP request with each error status."""
     return Evidence([run for run in map(inject, ERROR_STATUSES) if run.faulted])
 
@@ -232,17 +234,17 @@ class SiteExperiments:
         return evidence
 
     def _outage_evidence(self, fault_key: str) -> Evidence:
-        run = self._inject(FaultKind.REFUSE, fault_key)
+        run = self._inject(SweepFault.REFUSE, fault_key)
         return Evidence([run], self._check_recovery(run)) if run.faulted else Evidence()
 
     def _silence_evidence(self, _control: Run) -> Evidence:
-        silent = self._inject(FaultKind.HALF_OPEN)
+        silent = self._inject(SweepFault.HALF_OPEN)
         if silent.faulted is None or silent.endless_wait:
             self.outcome.waits_forever = silent.endless_wait is not None
             return Evidence()
         evidence = Evidence([silent], self._check_recovery(silent))
         if silent.kept_silent_connection:
-            late = self._inject(FaultKind.LATE_REPLY)
+            late = self._inject(SweepFault.LATE_REPLY)
             second_run = None if self._test.is_single_use else self._test.run_again()
             misdelivered = recovery.misdelivered_reply(late, second_run, [silent, *self._reset_runs])
             evidence.suspects += filter(None, [misdelivered])
@@ -260,7 +262,7 @@ class SiteExperiments:
 
     def _inject(
         self,
-        kind: FaultKind,
+        kind: SweepFault,
         fault_key: str | None = None,
         *,
         server: str | None = None,

@@ -22,10 +22,10 @@ from cutheal.harness.sweep.repetition import ForkedOperation, NotRepeatable, Rep
 from cutheal.harness.sweep.results import (
     Advice,
     BlindSpot,
-    FaultKind,
     OperationResult,
     SiteResult,
     SiteStatus,
+    SweepFault,
 )
 from cutheal.harness.sweep.runs import Run
 from cutheal.harness.sweep.screening import Screened, screen
@@ -244,7 +244,7 @@ class FaultPhase:
             experiments.try_silence()
 
     def _note_status(
-        self, planned: PlannedSite, candidate: Candidate, status: SiteStatus, faults: Sequence[FaultKind]
+        self, planned: PlannedSite, candidate: Candidate, status: SiteStatus, faults: Sequence[SweepFault]
     ) -> None:
         self._chosen[planned] = candidate
         self.sites[planned] = SiteResult(

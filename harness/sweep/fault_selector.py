@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from cutheal._compat.sweep_keys import released_site_keys
 from cutheal.harness.sweep.call_sites import project_callers, statement_of
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
-from cutheal.harness.sweep.results import FaultKind, Frame
+from cutheal.harness.sweep.results import Frame, SweepFault
 from cutheal.harness.sweep.runs import Run, SentRequest
 
 
@@ -27,7 +27,7 @@ class FaultSelector:
 
     """
 
-    kind: FaultKind
+    kind: SweepFault
     site_key: str | None = None
     is_stored_id: bool = False
     caller_location: str | None = None
@@ -51,9 +51,9 @@ class FaultSelector:
     def _can_hit(self, request: SentRequest) -> bool:
         """An outage begins with an attempt to connect only if the selector asks for one."""
         if request.record.label != CONNECT_LABEL:
-            return self.kind is not FaultKind.REFUSE_ONCE
+            return self.kind is not SweepFault.REFUSE_ONCE
         is_asked_for = self.site_key is not None or self.request_label == CONNECT_LABEL
-        return self.kind is FaultKind.REFUSE_ONCE or (self.kind is FaultKind.REFUSE and is_asked_for)
+        return self.kind is SweepFault.REFUSE_ONCE or (self.kind is SweepFault.REFUSE and is_asked_for)
 
     def _has_key(self, request: SentRequest) -> bool:
         return self.site_key == request.fault_key or (
@@ -87,7 +87,7 @@ def _labels(request: SentRequest) -> set[str]:
     return names | {name for command in record.commands for name in (command.label, command.verb)}
 
 
-def selector_for_mark(run: Run, kind: FaultKind) -> FaultSelector:
+def selector_for_mark(run: Run, kind: SweepFault) -> FaultSelector:
     """Return the selector that a report suggests as a `sweep_fault` mark for a run's faulted request.
 
     A site key changes when the calling line is edited, so the mark names the function and the label instead.
@@ -102,7 +102,7 @@ def selector_for_mark(run: Run, kind: FaultKind) -> FaultSelector:
         kind=kind,
         caller_location=f"{callers[0].frame.path}::{_outer_function(callers[0].frame)}" if callers else None,
         request_label=statement_of(faulted.record.protocol, faulted.record.label)
-        if kind is not FaultKind.REFUSE_ONCE
+        if kind is not SweepFault.REFUSE_ONCE
         else None,
         app_route=faulted.site.endpoint if is_route_known else None,
     )

@@ -18,13 +18,13 @@ from cutheal.harness.sweep.results import (
     Advice,
     AdviceKind,
     CallSite,
-    FaultKind,
-    Finding,
     FindingGroup,
     FindingKind,
     Frame,
     RequestOutcome,
     RequestRecord,
+    SweepFault,
+    SweepFinding,
 )
 from cutheal.harness.sweep.runs import Run, SentRequest
 
@@ -54,15 +54,15 @@ _NO_TRANSACTIONS = (
 _SHARED_ERROR_HANDLER = "no view catches the error, so one of the application's error handlers does"
 
 _OUTCOMES = {
-    FaultKind.LOSE_REQUEST: RequestOutcome.REQUEST_LOST,
-    FaultKind.LOSE_REPLY: RequestOutcome.REPLY_LOST,
-    FaultKind.HALF_OPEN: RequestOutcome.REPLY_WITHHELD,
-    FaultKind.LATE_REPLY: RequestOutcome.REPLY_LATE,
-    FaultKind.DEAD_CONNECTION: RequestOutcome.REQUEST_LOST,
-    FaultKind.REFUSE: RequestOutcome.REQUEST_LOST,
-    FaultKind.REFUSE_ONCE: RequestOutcome.REFUSED,
-    FaultKind.RESPOND_503: RequestOutcome.ERROR_RESPONSE,
-    FaultKind.RESPOND_429: RequestOutcome.ERROR_RESPONSE,
+    SweepFault.LOSE_REQUEST: RequestOutcome.REQUEST_LOST,
+    SweepFault.LOSE_REPLY: RequestOutcome.REPLY_LOST,
+    SweepFault.HALF_OPEN: RequestOutcome.REPLY_WITHHELD,
+    SweepFault.LATE_REPLY: RequestOutcome.REPLY_LATE,
+    SweepFault.DEAD_CONNECTION: RequestOutcome.REQUEST_LOST,
+    SweepFault.REFUSE: RequestOutcome.REQUEST_LOST,
+    SweepFault.REFUSE_ONCE: RequestOutcome.REFUSED,
+    SweepFault.RESPOND_503: RequestOutcome.ERROR_RESPONSE,
+    SweepFault.RESPOND_429: RequestOutcome.ERROR_RESPONSE,
 }
 
 ReproduceCommand = Callable[[str, Sequence[str]], str]
@@ -73,7 +73,7 @@ ReproduceCommand = Callable[[str, Sequence[str]], str]
 class CausedFinding:
     """A finding, with the key and the frame of its cause. `Suspect` describes `is_sql_only`."""
 
-    finding: Finding
+    finding: SweepFinding
     cause_key: str
     cause: Frame | None
     is_sql_only: bool = False
@@ -99,7 +99,7 @@ class FindingWriter:
         fault = fault_at(faulted.fault_key, run.fault)
         options = [f"--cutheal-fault={fault.id}", *["--cutheal-sweep-deep"] * suspect.needs_second_run]
         key = finding_key(suspect)
-        finding = Finding(
+        finding = SweepFinding(
             key=key,
             kind=suspect.kind,
             site=site,
@@ -149,7 +149,7 @@ class FindingList:
     def __init__(self, writer: FindingWriter) -> None:
         self._writer = writer
         self._confirmed: dict[str, CausedFinding] = {}
-        self._unconfirmed: dict[str, Finding] = {}
+        self._unconfirmed: dict[str, SweepFinding] = {}
 
     def is_known(self, suspect: Suspect) -> bool:
         """Return whether the same bug has been confirmed already."""
@@ -163,7 +163,7 @@ class FindingList:
         for suspect in sorted(unconfirmed, key=lambda suspect: _SERIOUSNESS[suspect.kind]):
             self._unconfirmed.setdefault(finding_key(suspect), self._writer.finding(suspect, site).finding)
 
-    def unconfirmed(self) -> tuple[Finding, ...]:
+    def unconfirmed(self) -> tuple[SweepFinding, ...]:
         """Return the suspected findings that no call site has confirmed."""
         return tuple(finding for key, finding in self._unconfirmed.items() if key not in self._confirmed)
 
@@ -359,6 +359,6 @@ def _group_by_cause(findings: Iterable[CausedFinding]) -> tuple[FindingGroup, ..
     return tuple(sorted(groups, key=lambda group: _SERIOUSNESS[group.kind]))
 
 
-def _order(finding: Finding) -> tuple[object, ...]:
+def _order(finding: SweepFinding) -> tuple[object, ...]:
     places = [(frame.path, frame.line) for frame in finding.site.frames]
     return _SERIOUSNESS[finding.kind], not places, places, finding.key

@@ -14,7 +14,7 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import ERROR_STATUSES, FaultKind
+from cutheal.harness.sweep.results import ERROR_STATUSES, SweepFault
 from cutheal.harness.sweep.runs import Run, SentRequest
 
 OUTAGE_REAL_S = 1.0
@@ -29,7 +29,7 @@ CLOCK_TOLERANCE = 0.9
 """A client that waits for `Retry-After` must get through, although it measures with another clock."""
 
 _DURATIONS_REAL_S = {
-    FaultKind.REFUSE: OUTAGE_REAL_S,
+    SweepFault.REFUSE: OUTAGE_REAL_S,
     **dict.fromkeys(ERROR_STATUSES, RETRY_AFTER_S * CLOCK_TOLERANCE),
 }
 _LOOPBACK_HOSTS = ("127.0.0.1:", "[::1]:")
@@ -46,30 +46,30 @@ class Injection:
         self._attempts: dict[str | None, list[SentRequest]] = defaultdict(list)
         self._ends_ns = -math.inf
 
-    def fault_for(self, request: SentRequest) -> FaultKind | None:
+    def fault_for(self, request: SentRequest) -> SweepFault | None:
         """Return what happens to a request. During an outage, it is lost."""
         kind, faulted = self._run.fault, self._run.faulted
-        if kind is FaultKind.REFUSE_ONCE or (
+        if kind is SweepFault.REFUSE_ONCE or (
             kind in ERROR_STATUSES and request.record.protocol is not WireProtocol.HTTP
         ):
             return None
         if faulted is None:
             is_hit = self._begins_with(request)
         else:
-            is_affected = kind is FaultKind.REFUSE or faulted.may_be_repeated_by(request)
+            is_affected = kind is SweepFault.REFUSE or faulted.may_be_repeated_by(request)
             is_hit = is_affected and self._lasts_for(request)
         if not is_hit:
             return None
-        if kind is FaultKind.REFUSE and faulted is None:
+        if kind is SweepFault.REFUSE and faulted is None:
             self._reset_connections(request)
-        return FaultKind.LOSE_REQUEST if kind is FaultKind.REFUSE else kind
+        return SweepFault.LOSE_REQUEST if kind is SweepFault.REFUSE else kind
 
     def refuses(self, attempt: SentRequest) -> bool:
         """Return whether an attempt to connect is refused."""
         run = self._run
-        if run.fault is FaultKind.REFUSE:
+        if run.fault is SweepFault.REFUSE:
             return self._refuses_in_outage(attempt)
-        if run.fault is not FaultKind.REFUSE_ONCE:
+        if run.fault is not SweepFault.REFUSE_ONCE:
             return False
         if run.faulted is None:
             return self._begins_with(attempt)

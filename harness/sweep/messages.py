@@ -13,7 +13,7 @@ import msgspec
 
 from cutheal.harness.network.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.effects.changes import Change
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 
 WORKER_VARIABLE = "CUTHEAL_SWEEP_WORKER"
 """The environment variable that makes pytest a worker. It holds a `WorkerSetup` as JSON."""
@@ -29,7 +29,7 @@ BODY_SCOPE, FIXTURE_SCOPE = "body", "fixtures"
 HIDDEN_SCOPE = "hidden"
 """Starts the scope of what the worker sends for itself. The names of the protocols that it uses follow."""
 
-Outcome = Literal["passed", "failed", "skipped", "not collected", "uses cutheal"]
+PytestOutcome = Literal["passed", "failed", "skipped", "not collected", "uses cutheal"]
 
 Incoming = TypeVar("Incoming")
 
@@ -252,7 +252,7 @@ class RunFinished(msgspec.Struct, frozen=True, tag=True):
 
     """
 
-    outcome: Outcome
+    outcome: PytestOutcome
     failures: tuple[Failure, ...] = ()
     reports: tuple[str, ...] = ()
     has_failed_reset: bool = False
@@ -319,7 +319,7 @@ class Proceed(msgspec.Struct, frozen=True, tag=True):
 
     """
 
-    fault: FaultKind | None = None
+    fault: SweepFault | None = None
     is_ignored: bool = False
 
 

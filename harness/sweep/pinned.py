@@ -11,7 +11,7 @@ from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY, Watch
 from cutheal.harness.sweep.repetition import keeps_failing, repeat_fault
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Run
 from cutheal.harness.sweep.worker_process import RunOptions, Worker
 
@@ -47,7 +47,7 @@ class PinnedOutcome:
 def run_pinned(worker: Worker, test: str, pinned: PinnedFault) -> PinnedOutcome:
     """Run a test with its fault, and check the run as a sweep would."""
     selector = pinned.selector
-    if selector.kind is FaultKind.DEAD_CONNECTION:  # A first run fills the pool.
+    if selector.kind is SweepFault.DEAD_CONNECTION:  # A first run fills the pool.
         matches = selector.matches_in(worker.run(test))
         selector = replace(selector, server=matches[0].record.connection.server if matches else None)
     run, options = _run_with_fault(worker, test, selector)
@@ -66,7 +66,7 @@ def run_pinned(worker: Worker, test: str, pinned: PinnedFault) -> PinnedOutcome:
 def _check_recovery(run: Run, with_fault: Callable[[], Run], run_again: Callable[[], Run]) -> Suspect | None:
     """One fault cannot drain a pool, so the quick ones are repeated."""
     faults = 1
-    if run.fault in (FaultKind.LOSE_REQUEST, FaultKind.REFUSE_ONCE):
+    if run.fault in (SweepFault.LOSE_REQUEST, SweepFault.REFUSE_ONCE):
         repeats, last_run = repeat_fault(with_fault, math.inf)
         faults += len(repeats)
         if last_run.outcome == "hung" and last_run.faulted is None:

@@ -18,7 +18,7 @@ from cutheal.harness.sweep.injection import Injection
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request, RequestFault
 from cutheal.harness.sweep.messages import BODY, Phase
-from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, FaultKind
+from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.sweep.runs import KeyState, Operation, Run, SentRequest
 from cutheal.harness.sweep.site_finder import SiteFinder
 
@@ -59,7 +59,7 @@ class Recorder:
         self._calls: dict[int, Request] = {}
         self._call_connections: dict[tuple[WireProtocol, str], ConnectionRecord] = {}
         self._call_connection_ids = count(-1, -1)
-        self._is_armed = (selector or watch) is not None and self.run.fault is not FaultKind.DEAD_CONNECTION
+        self._is_armed = (selector or watch) is not None and self.run.fault is not SweepFault.DEAD_CONNECTION
         recording.sites.start_run()
         self._interceptor.take_requests()  # Background threads may have sent some since the last run.
         if self._is_armed:
@@ -240,13 +240,13 @@ class Recorder:
                 self._append(attempt)
             return not record.is_delivered
 
-    def _add_call(self, call: messages.CallStarted, *, can_fault: bool) -> FaultKind | None:
+    def _add_call(self, call: messages.CallStarted, *, can_fault: bool) -> SweepFault | None:
         record = self._calls[call.call] = self._record_of(call)
         request = self._add(record, call)
         if request is None or not can_fault or self.run.fault not in IN_PROCESS_FAULTS:
             return None
         if fault := self._injection.fault_for(request):
-            record.fault, record.is_delivered = RequestFault(fault), fault is FaultKind.LOSE_REPLY
+            record.fault, record.is_delivered = RequestFault(fault), fault is SweepFault.LOSE_REPLY
         return fault
 
     def _record_of(self, call: messages.CallStarted) -> Request:

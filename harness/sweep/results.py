@@ -8,7 +8,7 @@ from enum import StrEnum
 import msgspec
 
 
-class FaultKind(StrEnum):
+class SweepFault(StrEnum):
     """What happens to the one request that a run targets. Fault IDs and marks contain these values."""
 
     LOSE_REQUEST = "lose_request"
@@ -31,8 +31,8 @@ class FaultKind(StrEnum):
     """Likewise, but they get Too Many Requests, with a `Retry-After` header."""
 
 
-ERROR_STATUSES = (FaultKind.RESPOND_503, FaultKind.RESPOND_429)
-IN_PROCESS_FAULTS = (FaultKind.LOSE_REQUEST, FaultKind.LOSE_REPLY, *ERROR_STATUSES)
+ERROR_STATUSES = (SweepFault.RESPOND_503, SweepFault.RESPOND_429)
+IN_PROCESS_FAULTS = (SweepFault.LOSE_REQUEST, SweepFault.LOSE_REPLY, *ERROR_STATUSES)
 """The faults that can also be injected inside the process."""
 
 
@@ -177,7 +177,7 @@ class SiteResult(msgspec.Struct, frozen=True):
     status: SiteStatus
     test: str
     requests: int
-    faults: tuple[FaultKind, ...] = ()
+    faults: tuple[SweepFault, ...] = ()
 
 
 class RequestRecord(msgspec.Struct, frozen=True):
@@ -209,10 +209,10 @@ class Fault(msgspec.Struct, frozen=True):
     """One fault at one call site. `id` is the value for `--cutheal-fault`."""
 
     id: str
-    kind: FaultKind
+    kind: SweepFault
 
 
-class Finding(msgspec.Struct, frozen=True):
+class SweepFinding(msgspec.Struct, frozen=True):
     """A bug in one endpoint or at one call site, which appeared again beside a fault-free control run.
 
     Attributes:
@@ -260,7 +260,7 @@ class FindingGroup(msgspec.Struct, frozen=True):
     key: str
     kind: FindingKind
     cause: Frame | None
-    findings: tuple[Finding, ...]
+    findings: tuple[SweepFinding, ...]
     summary: str | None = None
 
 
@@ -353,7 +353,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     operations: tuple[OperationResult, ...] = ()
     groups: tuple[FindingGroup, ...] = ()
     advice: tuple[Advice, ...] = ()
-    unconfirmed: tuple[Finding, ...] = ()
+    unconfirmed: tuple[SweepFinding, ...] = ()
     untried_clients: tuple[str, ...] = ()
     fault_runs: int = 0
     control_runs: int = 0
@@ -361,7 +361,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     duration_real_s: float = 0.0
 
     @property
-    def findings(self) -> list[Finding]:
+    def findings(self) -> list[SweepFinding]:
         """The findings of all groups."""
         return [finding for group in self.groups for finding in group.findings]
 

@@ -12,8 +12,16 @@ from cutheal.harness.network.protocols.commands import Command, CommandEffect, W
 from cutheal.harness.sweep.call_sites import Location, Owner, is_background_stack
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.interception.records import Request
-from cutheal.harness.sweep.messages import BODY, Background, CallResult, Failure, Outcome, Phase, Response
-from cutheal.harness.sweep.results import CallSite, FaultKind
+from cutheal.harness.sweep.messages import (
+    BODY,
+    Background,
+    CallResult,
+    Failure,
+    Phase,
+    PytestOutcome,
+    Response,
+)
+from cutheal.harness.sweep.results import CallSite, SweepFault
 
 SAFE_METHODS = ("GET ", "HEAD ", "OPTIONS ")
 _COMMIT_VERBS = ("COMMIT", "EXEC")
@@ -222,8 +230,8 @@ class Run:
     """
 
     test: str
-    fault: FaultKind | None = None
-    outcome: Outcome | Literal["hung", "crashed"] = "crashed"
+    fault: SweepFault | None = None
+    outcome: PytestOutcome | Literal["hung", "crashed"] = "crashed"
     failures: tuple[Failure, ...] = ()
     reports: tuple[str, ...] = ()
     operations: dict[int, Operation] = field(default_factory=lambda: {BODY: Operation()})

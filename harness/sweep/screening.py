@@ -21,7 +21,7 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY
 from cutheal.harness.sweep.plan import Occasion, PlannedSite
 from cutheal.harness.sweep.repetition import ForkedOperation
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Run
 
 
@@ -35,7 +35,7 @@ class Screened:
 
     """
 
-    faults: tuple[FaultKind, ...]
+    faults: tuple[SweepFault, ...]
     suspects: list[Suspect]
     needs_assertions: bool
 
@@ -68,7 +68,7 @@ def screen(
     return screened if _is_same(first_control, forks.controls[-1], occasion.number) else {}
 
 
-def _inject(forks: ForkedOperation, key: str, kind: FaultKind) -> Run:
+def _inject(forks: ForkedOperation, key: str, kind: SweepFault) -> Run:
     return forks.with_fault(FaultSelector(kind=kind, site_key=key))
 
 

@@ -33,7 +33,7 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.progress import Activity
 from cutheal.harness.sweep.recorder import Recorder, Recording
-from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, FaultKind
+from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.sweep.runs import Run
 
 FIXTURE_LIMIT_REAL_S = 600.0
@@ -332,7 +332,7 @@ class Worker:
         if usual is not None:
             body_limit = HANG_GRACE_REAL_S + HANG_FACTOR * usual.body_real_s
             fixture_limit = 3 * HANG_GRACE_REAL_S + HANG_FACTOR * usual.total_real_s
-        if recorder.run.fault in (FaultKind.HALF_OPEN, FaultKind.LATE_REPLY):
+        if recorder.run.fault in (SweepFault.HALF_OPEN, SweepFault.LATE_REPLY):
             body_limit += PATIENCE_REAL_S
         was_in_body = recorder.is_in_body
         first_limit = FIXTURE_LIMIT_REAL_S if self._is_new else fixture_limit

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.network.namespaces.packets import ICMP_ECHO_REQUEST
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 from cutheal.harness.network.namespaces.switch_control import SwitchControl, attach_device
 from tests.doubles.bound import controlled
 from tests.netns.lab_host import TIMEOUT_REAL_S, LabHost, start_host
@@ -43,11 +43,11 @@ class Lab:
             os.close(tun_fd)
         return host
 
-    def set_rules(self, *rules: Rule) -> None:
+    def set_rules(self, *rules: PacketRule) -> None:
         """Replace all rules."""
         self.control.set_rules(rules)
 
-    def affected(self, *rules: Rule) -> int:
+    def affected(self, *rules: PacketRule) -> int:
         """Return how many of the packets sent so far these rules have affected, or all rules by default."""
         affected = self.control.counts().affected
         return sum(affected[rule] for rule in rules or affected)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.machine.processes.waiting import wait_for
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 from tests.netns.lab import Lab, can_round_trip, ping, ping_socket, tcp_pair, udp_pair
 from tests.netns.lab_host import TIMEOUT_REAL_S, LabHost
 
@@ -57,7 +57,7 @@ def test_a_capture_has_each_packet_with_its_time_and_outcome(
     before = time.time_ns() / 1e9
     sender.send(b"arrives")
     receiver.recv(100)
-    switch.set_rules(Rule("s1", "s2", CutKind.BLACKHOLE))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.BLACKHOLE))
     sender.send(b"is lost" + bytes(1000))
     packets = switch.control.capture(tmp_path / "packets.pcapng")
     found = captured(tmp_path / "packets.pcapng")
@@ -87,7 +87,7 @@ def test_messages_list_both_directions_and_omit_retransmissions(
 ) -> None:
     client, server = tcp_pair(s1, s2)
     assert can_round_trip(client, server)
-    switch.set_rules(Rule("s1", "s2", CutKind.BLACKHOLE))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.BLACKHOLE))
     client.sendall(b"lost")
     wait_for("retransmissions", switch.affected, lambda packets: packets >= 3, TIMEOUT_REAL_S)
     messages = [
@@ -103,7 +103,7 @@ def test_messages_list_both_directions_and_omit_retransmissions(
 
 def test_packets_are_counted_by_pair_and_by_rule(switch: Lab, s1: LabHost, s2: LabHost, s3: LabHost) -> None:
     icmp = ping_socket(s1, s2)
-    busy, idle = Rule("s1", "s2", CutKind.BLACKHOLE), Rule("s1", "s3", CutKind.BLACKHOLE)
+    busy, idle = PacketRule("s1", "s2", CutKind.BLACKHOLE), PacketRule("s1", "s3", CutKind.BLACKHOLE)
     before = switch.control.counts().pairs
     for rules in ((busy, idle), (idle, busy)):
         switch.set_rules(*rules)

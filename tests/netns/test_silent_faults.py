@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 from tests.netns.lab import Lab, can_round_trip, is_silent, tcp_pair, udp_pair
 from tests.netns.lab_host import LabHost
 
@@ -28,7 +28,7 @@ def test_half_open_silences_old_connections_until_they_are_reset(
 ) -> None:
     client, server = tcp_pair(s1, s2)
     opened_by_target = tcp_pair(s2, s1)
-    switch.set_rules(Rule("s1", "s2", CutKind.HALF_OPEN))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.HALF_OPEN))
     new = tcp_pair(s1, s2)
     switch.set_rules()
     client.sendall(b"request")
@@ -75,7 +75,7 @@ def test_a_host_without_power_is_silent_and_resets_only_when_asked(
 def test_a_cut_of_one_port_spares_the_others(switch: Lab, s1: LabHost, s2: LabHost, kind: CutKind) -> None:
     client, server = tcp_pair(s1, s2)
     spared = on_other_port(s1, s2)
-    switch.set_rules(Rule("s1", "s2", kind, port=PORT))
+    switch.set_rules(PacketRule("s1", "s2", kind, port=PORT))
     if kind is CutKind.REFUSE:
         with pytest.raises(ConnectionResetError):
             client.recv(100)
@@ -90,7 +90,7 @@ def test_a_cut_of_one_port_spares_the_others(switch: Lab, s1: LabHost, s2: LabHo
 def test_a_cut_of_one_port_drops_the_replies_from_that_port(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     client, server = tcp_pair(s1, s2)
     spared = on_other_port(s1, s2)
-    switch.set_rules(Rule("s2", "s1", CutKind.BLACKHOLE, port=PORT))
+    switch.set_rules(PacketRule("s2", "s1", CutKind.BLACKHOLE, port=PORT))
     server.sendall(b"reply")
     assert can_round_trip(*spared)
     assert is_silent(client)
@@ -102,8 +102,8 @@ def test_a_cut_of_one_port_applies_to_datagrams_and_adds_to_other_cuts(
     to_cut, cut = udp_pair(s1, s2)
     to_spared, spared = udp_pair(s1, s2)
     switch.set_rules(
-        Rule("s1", "s2", CutKind.BLACKHOLE, port=cut.getsockname()[1]),
-        Rule("s1", "s2", CutKind.DUPLICATE, (100,)),
+        PacketRule("s1", "s2", CutKind.BLACKHOLE, port=cut.getsockname()[1]),
+        PacketRule("s1", "s2", CutKind.DUPLICATE, (100,)),
     )
     to_cut.send(b"lost")
     to_spared.send(b"twice")
@@ -116,7 +116,7 @@ def test_closing_an_idle_connection_is_not_traffic(switch: Lab, kind: CutKind) -
     s1, s2 = switch.add(6), switch.add(7)  # on which no earlier test's data is being retransmitted
     client, server = tcp_pair(s1, s2)
     sender, _ = udp_pair(s1, s2)
-    switch.set_rules(rule := Rule("s6", "s7", kind))
+    switch.set_rules(rule := PacketRule("s6", "s7", kind))
     client.close()
     server.close()
     assert switch.control.counts().traffic[rule] == 0
@@ -126,7 +126,7 @@ def test_closing_an_idle_connection_is_not_traffic(switch: Lab, kind: CutKind) -
 
 def test_a_packet_that_random_loss_spares_is_traffic(switch: Lab, s1: LabHost, s3: LabHost) -> None:
     sender, receiver = udp_pair(s1, s3)
-    switch.set_rules(rule := Rule("s1", "s3", CutKind.LOSS, (1,)))
+    switch.set_rules(rule := PacketRule("s1", "s3", CutKind.LOSS, (1,)))
     sender.send(b"spared")
     assert receiver.recv(100) == b"spared"
     counts = switch.control.counts()

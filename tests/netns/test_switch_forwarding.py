@@ -10,7 +10,7 @@ from threading import Thread
 import pytest
 
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 from cutheal.harness.network.namespaces.switch_control import attach_device
 from tests.netns.lab import (
     NOBODY,
@@ -53,7 +53,7 @@ def test_hosts_can_use_the_same_port_and_reach_each_other(uid: int) -> None:
 def test_bulk_data_arrives_intact_with_and_without_offload(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     """A `loss` rule turns segmentation offload off."""
     data = os.urandom(1 << 20)
-    for rules in ((), (Rule("s1", "s2", CutKind.LOSS, (1,)),)):
+    for rules in ((), (PacketRule("s1", "s2", CutKind.LOSS, (1,)),)):
         switch.set_rules(*rules)
         client, server = tcp_pair(s1, s2)
         thread = Thread(target=lambda client=client: (client.sendall(data * 4), client.close()))
@@ -86,7 +86,7 @@ def test_a_server_on_one_address_is_reached_through_every_address(
         with reader.makefile("rb") as received:
             assert received.read(len(data)) == data
         thread.join()
-    switch.set_rules(rule := Rule("s1", "s2", CutKind.BLACKHOLE))
+    switch.set_rules(rule := PacketRule("s1", "s2", CutKind.BLACKHOLE))
     client.sendall(b"late")
     assert switch.affected(rule) == 1
 
@@ -103,7 +103,7 @@ def test_a_server_on_one_address_is_reached_through_every_address(
         request, peer = receiver.recvfrom(10_000)
         receiver.sendto(request, peer)
         assert sender.recv(10_000) == datagram
-    switch.set_rules(Rule("s1", "s2", CutKind.REFUSE))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.REFUSE))
     for end in (client, server):
         with pytest.raises(ConnectionResetError):
             end.recv(100)
@@ -131,7 +131,7 @@ def test_a_fragmented_datagram_arrives_or_is_lost_as_a_whole(switch: Lab, s1: La
     datagram = os.urandom(8000)
     sender.send(datagram)
     assert receiver.recv(10_000) == datagram
-    switch.set_rules(Rule("s1", "s2", CutKind.LOSE_REQUESTS))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.LOSE_REQUESTS))
     sender.send(datagram)
     assert switch.affected() == 1
     switch.set_rules()
@@ -142,7 +142,7 @@ def test_a_fragmented_datagram_arrives_or_is_lost_as_a_whole(switch: Lab, s1: La
 def test_a_host_that_is_attached_again_keeps_its_rules(switch: Lab, s1: LabHost) -> None:
     before = switch.add(4)
     assert can_round_trip(*tcp_pair(s1, before))
-    switch.set_rules(Rule("s4", "s1", CutKind.BLACKHOLE))
+    switch.set_rules(PacketRule("s4", "s1", CutKind.BLACKHOLE))
     after = switch.add(4)
     sender, receiver = udp_pair(s1, after)
     reverse_sender, _ = udp_pair(after, s1)
@@ -194,7 +194,7 @@ def test_a_host_finds_its_address_by_the_default_route_and_its_peers_by_multicas
     sender = s1.new_socket(socket.SOCK_DGRAM)
     sender.sendto(b"who is there?", (group, 7003))
     assert [member.recv(100) for member in members] == [b"who is there?"] * 2
-    switch.set_rules(Rule("s1", "s2", CutKind.BLACKHOLE))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.BLACKHOLE))
     sender.sendto(b"and now?", (group, 7003))
     assert members[1].recv(100) == b"and now?"
     assert is_silent(members[0])

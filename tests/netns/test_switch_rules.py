@@ -6,7 +6,7 @@ from itertools import permutations
 import pytest
 
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 from tests.netns.lab import Lab, can_round_trip, is_silent, ping, ping_socket, start_lab, tcp_pair, udp_pair
 from tests.netns.lab_host import LabHost
 
@@ -16,7 +16,7 @@ def test_blackhole_drops_only_one_direction(switch: Lab, s1: LabHost, s2: LabHos
     sender, receiver = udp_pair(s1, s2)
     reverse_sender, reverse_receiver = udp_pair(s2, s1)
     icmp = ping_socket(s1, s2)
-    switch.set_rules(Rule("s1", "s2", CutKind.BLACKHOLE))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.BLACKHOLE))
     ping(icmp, 1)
     sender.send(b"datagram")
     client.sendall(b"late")
@@ -38,7 +38,7 @@ def test_under_time_dilation_the_switch_retransmits_right_after_a_heal() -> None
         client, server = tcp_pair(s1, s2)
         listener, opening = s2.listen_on(7001), s1.new_socket()
         opening.setblocking(False)
-        switch.set_rules(Rule("s1", "s2", CutKind.BLACKHOLE))
+        switch.set_rules(PacketRule("s1", "s2", CutKind.BLACKHOLE))
         client.sendall(b"late")
         opening.connect_ex((s2.address, 7001))
         lost = switch.control.counts().pairs["s1", "s2"].lost
@@ -50,11 +50,13 @@ def test_under_time_dilation_the_switch_retransmits_right_after_a_heal() -> None
 
 def test_held_packets_arrive_in_order_after_the_heal(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     sender, receiver = udp_pair(s1, s2)
-    hold = Rule("s1", "s2", CutKind.HOLD)
+    hold = PacketRule("s1", "s2", CutKind.HOLD)
     switch.set_rules(hold)
     for payload in (b"1", b"2", b"3"):
         sender.send(payload)
-    switch.set_rules(hold, Rule("s1", "s3", CutKind.SLOW, (1, 0)), Rule("s1", "s2", CutKind.SLOW, (1, 0)))
+    switch.set_rules(
+        hold, PacketRule("s1", "s3", CutKind.SLOW, (1, 0)), PacketRule("s1", "s2", CutKind.SLOW, (1, 0))
+    )
     assert is_silent(receiver)
     switch.set_rules()
     assert [receiver.recv(100) for _ in range(3)] == [b"1", b"2", b"3"]
@@ -62,7 +64,7 @@ def test_held_packets_arrive_in_order_after_the_heal(switch: Lab, s1: LabHost, s
 
 def test_slow_delays_packets_without_reordering_them(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     sender, receiver = udp_pair(s1, s2)
-    switch.set_rules(Rule("s1", "s2", CutKind.SLOW, (60, 30)))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.SLOW, (60, 30)))
     payloads = [bytes([number]) for number in range(20)]
     start = time.monotonic()
     for payload in payloads:
@@ -77,7 +79,7 @@ def test_refuse_rejects_tcp_udp_and_ping_in_one_direction(switch: Lab, s1: LabHo
     sender, _ = udp_pair(s1, s2)
     icmp = ping_socket(s1, s2)
     s2.listen_on(7002)
-    switch.set_rules(Rule("s1", "s2", CutKind.REFUSE))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.REFUSE))
     for end in (client, server):
         with pytest.raises(ConnectionResetError):
             end.recv(100)
@@ -97,7 +99,7 @@ def test_refuse_rejects_tcp_udp_and_ping_in_one_direction(switch: Lab, s1: LabHo
 
 
 def test_a_rule_counts_the_connections_that_it_resets(switch: Lab, s1: LabHost, s2: LabHost) -> None:
-    refuse, reset = Rule("s1", "s2", CutKind.REFUSE), Rule("s1", "s2", CutKind.RESET)
+    refuse, reset = PacketRule("s1", "s2", CutKind.REFUSE), PacketRule("s1", "s2", CutKind.RESET)
     for end in tcp_pair(s1, s2):
         end.close()
     idle = tcp_pair(s1, s2)
@@ -113,9 +115,9 @@ def test_a_rule_counts_the_connections_that_it_resets(switch: Lab, s1: LabHost, 
 
 def test_delayed_packets_are_released_when_their_rule_ends(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     sender, receiver = udp_pair(s1, s2)
-    switch.set_rules(Rule("s1", "s2", CutKind.SLOW, (3_600_000, 0)))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.SLOW, (3_600_000, 0)))
     sender.send(b"in an hour")
-    switch.set_rules(Rule("s1", "s2", CutKind.SLOW, (1, 0)))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.SLOW, (1, 0)))
     sender.send(b"at once")
     assert [receiver.recv(100), receiver.recv(100)] == [b"in an hour", b"at once"]
 
@@ -124,7 +126,7 @@ def test_reset_ends_old_connections_and_new_ones_at_their_first_request(
     switch: Lab, s1: LabHost, s2: LabHost
 ) -> None:
     old = tcp_pair(s1, s2)
-    switch.set_rules(Rule("s1", "s2", CutKind.RESET))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.RESET))
     new = tcp_pair(s1, s2)
     new[0].sendall(b"ask")
     for end in (*old, *new):
@@ -137,7 +139,7 @@ def test_reset_ends_old_connections_and_new_ones_at_their_first_request(
 def test_only_requests_or_only_replies_are_lost(switch: Lab, s1: LabHost, s2: LabHost, kind: CutKind) -> None:
     """Connections still open. One that has lost data is reset by the heal, or TCP would deliver it late."""
     opened_by_s2 = tcp_pair(s2, s1)
-    switch.set_rules(Rule("s1", "s2", kind))
+    switch.set_rules(PacketRule("s1", "s2", kind))
     client, server = tcp_pair(s1, s2)
     client.sendall(b"ask")
     if kind is CutKind.LOSE_REPLIES:
@@ -158,7 +160,7 @@ def test_only_requests_or_only_replies_are_lost(switch: Lab, s1: LabHost, s2: La
 def test_rate_limits_the_replies_of_a_connection(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     client, server = tcp_pair(s1, s2)
     reply = bytes(range(256)) * 400
-    switch.set_rules(Rule("s1", "s2", CutKind.RATE, (500,)))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.RATE, (500,)))
     start = time.monotonic()
     server.sendall(reply)
     with client.makefile("rb") as replies:
@@ -170,7 +172,7 @@ def test_loss_drops_a_percentage_and_is_reproducible(switch: Lab, s1: LabHost, s
     sender, receiver = udp_pair(s1, s2)
     runs = []
     for _ in range(2):
-        switch.set_rules(Rule("s1", "s2", CutKind.LOSS, (30,)))
+        switch.set_rules(PacketRule("s1", "s2", CutKind.LOSS, (30,)))
         for number in range(200):
             sender.send(bytes([number]))
         lost = switch.affected()
@@ -184,7 +186,7 @@ def test_loss_drops_a_percentage_and_is_reproducible(switch: Lab, s1: LabHost, s
 
 def test_duplicate_delivers_packets_twice(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     sender, receiver = udp_pair(s1, s2)
-    switch.set_rules(Rule("s1", "s2", CutKind.DUPLICATE, (100,)))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.DUPLICATE, (100,)))
     sender.send(b"1")
     sender.send(b"2")
     assert [receiver.recv(100) for _ in range(4)] == [b"1", b"1", b"2", b"2"]
@@ -192,7 +194,7 @@ def test_duplicate_delivers_packets_twice(switch: Lab, s1: LabHost, s2: LabHost)
 
 def test_reorder_changes_the_order_and_loses_nothing(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     sender, receiver = udp_pair(s1, s2)
-    switch.set_rules(Rule("s1", "s2", CutKind.REORDER, (100,)))
+    switch.set_rules(PacketRule("s1", "s2", CutKind.REORDER, (100,)))
     sender.send(b"1")
     assert receiver.recv(100) == b"1"
     assert switch.affected() == 0
@@ -206,9 +208,9 @@ def test_reorder_changes_the_order_and_loses_nothing(switch: Lab, s1: LabHost, s
 
 def test_the_order_of_rules_does_not_matter(switch: Lab, s1: LabHost, s2: LabHost) -> None:
     rules = (
-        Rule("s1", "s2", CutKind.SLOW, (1, 0)),
-        Rule("s1", "s2", CutKind.BLACKHOLE),
-        Rule("s1", "s2", CutKind.HOLD),
+        PacketRule("s1", "s2", CutKind.SLOW, (1, 0)),
+        PacketRule("s1", "s2", CutKind.BLACKHOLE),
+        PacketRule("s1", "s2", CutKind.HOLD),
     )
     sender, receiver = udp_pair(s1, s2)
     s2.listen_on(7002)
@@ -216,7 +218,7 @@ def test_the_order_of_rules_does_not_matter(switch: Lab, s1: LabHost, s2: LabHos
         switch.set_rules(*order)
         sender.send(b"lost")
         assert [switch.affected(rule) for rule in rules] == [0, 1, 0]
-        switch.set_rules(*order, Rule("s1", "s2", CutKind.REFUSE))
+        switch.set_rules(*order, PacketRule("s1", "s2", CutKind.REFUSE))
         with pytest.raises(ConnectionRefusedError):
             s1.connect_to(s2, 7002)
         switch.set_rules()

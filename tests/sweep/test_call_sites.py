@@ -7,7 +7,7 @@ import pytest
 
 from cutheal.harness.sweep.call_sites import Owner, Project, call_site, fault_at, parse_fault_id
 from cutheal.harness.sweep.in_process import django_orm
-from cutheal.harness.sweep.results import CallSite, FaultKind, Server
+from cutheal.harness.sweep.results import CallSite, Server, SweepFault
 
 REDIS = Server("Redis", "127.0.0.1:6379")
 SOURCE = "def reserve():\n    store.incr(key)\n    store.incr(key)\n"
@@ -35,8 +35,8 @@ def test_equal_lines_and_different_requests_are_different_sites(tmp_path: Path) 
     assert len({site.key for site in sites}) == 3
 
 
-@pytest.mark.parametrize("kind", FaultKind)
-def test_a_fault_id_holds_its_site_and_kind(tmp_path: Path, kind: FaultKind) -> None:
+@pytest.mark.parametrize("kind", SweepFault)
+def test_a_fault_id_holds_its_site_and_kind(tmp_path: Path, kind: SweepFault) -> None:
     site = site_at(tmp_path, SOURCE, 2)
     assert parse_fault_id(fault_at(site.key, kind).id) == (site.key, kind)
 

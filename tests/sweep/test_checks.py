@@ -7,7 +7,7 @@ from cutheal.harness.network.protocols.sql import sql_commands
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
 from cutheal.harness.sweep.messages import Phase, Response
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 
@@ -22,7 +22,7 @@ def operation_with(response: Response) -> Operation:
 
 
 def faulted_run(response: Response) -> Run:
-    return Run("test_orders", FaultKind.LOSE_REQUEST, faulted=operation_with(response).requests[0])
+    return Run("test_orders", SweepFault.LOSE_REQUEST, faulted=operation_with(response).requests[0])
 
 
 @pytest.mark.parametrize(

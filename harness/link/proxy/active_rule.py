@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
 from cutheal.harness.link.proxy.closing import LingeringClose
-from cutheal.harness.link.proxy.commands import Message, Outcome, Rule
+from cutheal.harness.link.proxy.commands import LinkRule, Message, RuleCounts
 
 LISTED_REQUESTS_MAX = 20
 
@@ -18,7 +18,7 @@ class ActiveRule:
     """The state of one rule on one link."""
 
     id: int
-    rule: Rule
+    rule: LinkRule
     is_on: bool = False
     """False while a flapping link is up."""
     last_connection_before_cut: int = 0
@@ -77,9 +77,9 @@ class ActiveRule:
         self.affected_traffic = True
         return True
 
-    def outcome(self) -> Outcome:
+    def outcome(self) -> RuleCounts:
         """Return what the rule has done."""
-        return Outcome(
+        return RuleCounts(
             affected_traffic=self.affected_traffic,
             may_affect_later=self.may_affect_later,
             matches=self.matches,

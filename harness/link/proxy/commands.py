@@ -23,7 +23,7 @@ class Flapping:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rule:
+class LinkRule:
     """One fault, as the proxy applies it.
 
     Args:
@@ -69,7 +69,7 @@ class Message:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Outcome:
+class RuleCounts:
     """What a rule has done.
 
     Args:
@@ -125,12 +125,12 @@ class AddRule:
 
     link: int
     rule_id: int
-    rule: Rule
+    rule: LinkRule
 
 
 @dataclass(frozen=True, slots=True)
 class MeasureRule:
-    """Returns the `Outcome` of a rule so far, or None if the link has no such rule."""
+    """Returns the `RuleCounts` of a rule so far, or None if the link has no such rule."""
 
     link: int
     rule_id: int
@@ -138,7 +138,7 @@ class MeasureRule:
 
 @dataclass(frozen=True, slots=True)
 class RemoveRule:
-    """Removes a rule and returns its `Outcome`, or None if the link has no such rule."""
+    """Removes a rule and returns its `RuleCounts`, or None if the link has no such rule."""
 
     link: int
     rule_id: int

@@ -11,7 +11,7 @@ from functools import partial
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, Effect, EffectKind, Stream, combine_effects
 from cutheal.harness.link.proxy.active_rule import DROPPING_KINDS, ActiveRule
-from cutheal.harness.link.proxy.commands import Message, Outcome, Rule, SocketAddress
+from cutheal.harness.link.proxy.commands import LinkRule, Message, RuleCounts, SocketAddress
 from cutheal.harness.link.proxy.connection import Connection, LinkState
 from cutheal.harness.link.proxy.listeners import Listeners
 from cutheal.harness.link.proxy.refusals import RefusalWatch
@@ -47,12 +47,12 @@ class ProxiedLink:
         self._drain()
         return sum(connection.is_connecting for connection in self._state.connections)
 
-    def add_rule(self, rule_id: int, rule: Rule) -> None:
+    def add_rule(self, rule_id: int, rule: LinkRule) -> None:
         """Apply a rule."""
         self._rules[rule_id] = ActiveRule(rule_id, rule)
         self._toggle(self._rules[rule_id])
 
-    def measure_rule(self, rule_id: int) -> Outcome | None:
+    def measure_rule(self, rule_id: int) -> RuleCounts | None:
         """Return what a rule has done so far, or None if there is no such rule."""
         rule = self._rules.get(rule_id) or self._removed_rules.get(rule_id)
         if rule is None:
@@ -60,7 +60,7 @@ class ProxiedLink:
         self._measure(rule)
         return rule.outcome()
 
-    def remove_rule(self, rule_id: int) -> Outcome | None:
+    def remove_rule(self, rule_id: int) -> RuleCounts | None:
         """Remove a rule and return what it did, or None if there is no such rule."""
         rule = self._rules.get(rule_id)
         if rule is None:

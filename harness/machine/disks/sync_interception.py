@@ -48,7 +48,7 @@ def install_sync_filter() -> int:
         OSError: The kernel or the architecture does not support it, or the process already has a listener.
     """
     try:
-        return seccomp.install_filter([seccomp.Rule(name) for name in _SYSCALL_NAMES])
+        return seccomp.install_filter([seccomp.CallFilter(name) for name in _SYSCALL_NAMES])
     except OSError as error:
         raise OSError(error.errno, f"cannot intercept sync(): {error.strerror}") from None
 

@@ -74,7 +74,7 @@ _PR_SET_NO_NEW_PRIVS = 38
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
-class Rule(NamedTuple):
+class CallFilter(NamedTuple):
     """Suspends a system call if `arguments[argument_index] & mask == value`, which by default is always."""
 
     syscall: str
@@ -99,7 +99,7 @@ def give_up_new_privileges() -> None:
     linux.call("prctl", "setting no_new_privs", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 
 
-def install_filter(rules: Sequence[Rule], *, defers_signals: bool = False) -> int:
+def install_filter(rules: Sequence[CallFilter], *, defers_signals: bool = False) -> int:
     """Install a filter for this thread and its descendants, and return its listener descriptor.
 
     With `defers_signals`, a signal does not interrupt a call that the listener has received, if the kernel
@@ -120,7 +120,7 @@ def install_filter(rules: Sequence[Rule], *, defers_signals: bool = False) -> in
     return syscall("seccomp", _SET_MODE_FILTER, flags, sock_fprog)
 
 
-def _compile(rules: Sequence[Rule]) -> list[tuple[int, int, int, int]]:
+def _compile(rules: Sequence[CallFilter]) -> list[tuple[int, int, int, int]]:
     allow, notify = (_BPF_RETURN, 0, 0, _RET_ALLOW), (_BPF_RETURN, 0, 0, _RET_USER_NOTIF)
     instructions = [
         (_BPF_LOAD_WORD, 0, 0, _DATA_ARCH),

@@ -69,7 +69,7 @@ class Bypass(NamedTuple):
     connection: ForwardedConnection
 
 
-class BypassDetector:
+class ForwardedPortAudit:
     """Compares a cluster's `enter()` blocks with the connections that its port forwarder has accepted."""
 
     def __init__(self, forwarded_since: Callable[[float], list[ForwardedConnection]]) -> None:

@@ -27,16 +27,16 @@ SNAPSHOT_BYTES = 400
 """Only this many bytes of each packet are kept."""
 
 
-class Outcome(Struct, frozen=True, array_like=True, gc=False):
+class PacketFate(Struct, frozen=True, array_like=True, gc=False):
     """What the switch did with a packet. `reason` names the rules or the circumstance, if there was any."""
 
     is_lost: bool
     reason: str | None
 
 
-FORWARDED = Outcome(is_lost=False, reason=None)
+FORWARDED = PacketFate(is_lost=False, reason=None)
 
-CaptureEntry = tuple[int, Route, bytes, int, Outcome]
+CaptureEntry = tuple[int, Route, bytes, int, PacketFate]
 """A `CapturedPacket` in the ring buffer, with a route for its two hosts. A tuple is the cheapest to build."""
 
 
@@ -48,7 +48,7 @@ class CapturedPacket(Struct, frozen=True, array_like=True, gc=False):
     target: str
     head: bytes
     size_bytes: int
-    outcome: Outcome
+    outcome: PacketFate
 
 
 class Capture(Struct, frozen=True):

@@ -36,7 +36,7 @@ from cutheal.harness.machine.processes.reaper import start_reaper
 from cutheal.harness.machine.processes.sockets import SocketAddress
 from cutheal.harness.machine.processes.users import closed_parent
 from cutheal.harness.machine.processes.waiting import wait_for
-from cutheal.harness.network.namespaces.bypass import BypassDetector, ForwardedConnection
+from cutheal.harness.network.namespaces.bypass import ForwardedConnection, ForwardedPortAudit
 from cutheal.harness.network.namespaces.holder_launch import holder_error, holder_launch
 from cutheal.harness.network.namespaces.host_files import HostAddresses, HostFiles
 from cutheal.harness.network.namespaces.reserved_ranges import reserve_pids, reserve_subnet
@@ -74,7 +74,7 @@ class Hosts:
         self.test_host = _name_of_test_host(node_names)
         """The name of the host on which the nodes reach the test's own servers."""
         self.time = time
-        self.bypasses = BypassDetector(self._forwarded_since)
+        self.bypasses = ForwardedPortAudit(self._forwarded_since)
         self.guests: dict[str, str] = {}
         """The host of each node that shares that of another node. A guest cannot be cut off on its own."""
         self.consul_hosts: set[str] = set()

@@ -14,7 +14,7 @@ from typing import Protocol
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.network.namespaces import packets
-from cutheal.harness.network.namespaces.capture import Outcome
+from cutheal.harness.network.namespaces.capture import PacketFate
 from cutheal.harness.network.namespaces.egress import Egress
 from cutheal.harness.network.namespaces.inspected_flow import InspectedFlow
 from cutheal.harness.network.namespaces.packets import (
@@ -103,7 +103,7 @@ class Inspector:
         for route, packet, is_inspected in awaiting_fault:
             self._resume(route, packet, is_inspected=is_inspected)
 
-    def intercept(self, route: Route, packet: bytes, *, is_inspected: bool) -> Outcome | None:
+    def intercept(self, route: Route, packet: bytes, *, is_inspected: bool) -> PacketFate | None:
         """Drop, reject or hold a packet and return the outcome, or return None to let it pass."""
         if self._fired and self._awaits_fault(route):
             return self._hold_for_fault(route, packet, is_inspected=is_inspected)
@@ -113,7 +113,7 @@ class Inspector:
             return self._inspect_segment(route, packet)
         return self._inspect_datagram(route, packet) if packet[PROTOCOL] == UDP else None
 
-    def _inspect_segment(self, route: Route, packet: bytes) -> Outcome | None:
+    def _inspect_segment(self, route: Route, packet: bytes) -> PacketFate | None:
         key, flags = packets.flow_key(packet), packets.tcp_flags(packet)
         sequence, acknowledgment = sequence_numbers(packet)
         if flags & Flag.SYN:
@@ -130,14 +130,14 @@ class Inspector:
         data = flow.stream.new_bytes(packet)
         if data is None:  # If it passed, the receiver could complete a message that we have not searched.
             route.lost += 1
-            return Outcome(is_lost=True, reason="it is out of order while its connection is inspected")
+            return PacketFate(is_lost=True, reason="it is out of order while its connection is inspected")
         if data:
             reverse.request_searches.clear()
             if reverse.loses_reply_to:
                 return self._silence(flow, reverse.loses_reply_to)
         return self._examine(flow, packet, data)
 
-    def _inspect_datagram(self, route: Route, packet: bytes) -> Outcome | None:
+    def _inspect_datagram(self, route: Route, packet: bytes) -> PacketFate | None:
         identification = packets.identification(packet)
         if packets.is_later_fragment(packet):
             last_identification, flow = self._fragmented.get(route, (None, None))
@@ -154,7 +154,7 @@ class Inspector:
         self._fragmented[route] = identification, flow
         return self._examine(flow, packet, packet[packets.payload_offset(packet) :])
 
-    def _examine(self, flow: InspectedFlow, packet: bytes, data: bytes) -> Outcome | None:
+    def _examine(self, flow: InspectedFlow, packet: bytes, data: bytes) -> PacketFate | None:
         """Search the new bytes of a packet, and apply the watches that they hit."""
         route = flow.route
         watches = self._watches_of(flow) if data else []
@@ -171,7 +171,7 @@ class Inspector:
             return outcome
         return self._hold_for_fault(route, packet, is_inspected=True) if fired else None
 
-    def _destroy(self, flow: InspectedFlow, packet: bytes, hit_cuts: list[ActiveWatch]) -> Outcome | None:
+    def _destroy(self, flow: InspectedFlow, packet: bytes, hit_cuts: list[ActiveWatch]) -> PacketFate | None:
         """Apply `lose_requests` or `reset`, if one of them has hit."""
         is_tcp = packet[PROTOCOL] == TCP
         if causes := _of_kind(hit_cuts, CutKind.LOSE_REQUESTS):
@@ -184,7 +184,7 @@ class Inspector:
             return self._drop(flow.route, causes)
         return None
 
-    def _delay(self, flow: InspectedFlow, packet: bytes, hit_cuts: list[ActiveWatch]) -> Outcome | None:
+    def _delay(self, flow: InspectedFlow, packet: bytes, hit_cuts: list[ActiveWatch]) -> PacketFate | None:
         """Apply `hold` and `slow`. Over TCP, all later data waits too. A datagram waits alone."""
         if packet[PROTOCOL] == UDP:
             if not hit_cuts:
@@ -214,13 +214,13 @@ class Inspector:
             for packet in held:
                 self._resume(flow.route, packet, is_inspected=True)
 
-    def _silence(self, flow: InspectedFlow, causes: list[ActiveWatch]) -> Outcome:
+    def _silence(self, flow: InspectedFlow, causes: list[ActiveWatch]) -> PacketFate:
         """Drop a segment and all later data of its connection, which TCP would otherwise retransmit."""
         reverse = self._flow(flow.route.reverse, reverse_key(flow.key))
         flow.silenced_by, reverse.silenced_by = list(causes), list(causes)
         return self._drop(flow.route, causes)
 
-    def _drop(self, route: Route, causes: list[ActiveWatch]) -> Outcome:
+    def _drop(self, route: Route, causes: list[ActiveWatch]) -> PacketFate:
         route.lost += 1
         return _count_affected(causes, is_lost=True)
 
@@ -247,7 +247,7 @@ class Inspector:
         edge = route.source, route.target
         return any(route.source == sender or edge in trigger.edges for trigger, sender in self._fired.items())
 
-    def _hold_for_fault(self, route: Route, packet: bytes, *, is_inspected: bool) -> Outcome:
+    def _hold_for_fault(self, route: Route, packet: bytes, *, is_inspected: bool) -> PacketFate:
         if len(self._awaiting_fault) >= HELD_PACKETS_MAX:
             return self._drop(route, list(self._fired))
         self._awaiting_fault.append((route, packet, is_inspected))
@@ -290,8 +290,8 @@ def _of_kind(watches: Iterable[ActiveWatch], *kinds: CutKind) -> list[ActiveWatc
     return [active for active in watches if active.watch.kind in kinds]
 
 
-def _count_affected(causes: Iterable[ActiveWatch], *, is_lost: bool) -> Outcome:
+def _count_affected(causes: Iterable[ActiveWatch], *, is_lost: bool) -> PacketFate:
     unique = dict.fromkeys(causes)
     for active in unique:
         active.counts.affected += 1
-    return Outcome(is_lost=is_lost, reason=", ".join(map(str, unique)))
+    return PacketFate(is_lost=is_lost, reason=", ".join(map(str, unique)))

@@ -6,7 +6,7 @@ from collections.abc import Container, Sequence
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.network.namespaces import packets
-from cutheal.harness.network.namespaces.capture import FORWARDED, Outcome
+from cutheal.harness.network.namespaces.capture import FORWARDED, PacketFate
 from cutheal.harness.network.namespaces.connection_retries import ConnectionRetries
 from cutheal.harness.network.namespaces.egress import Egress
 from cutheal.harness.network.namespaces.inspector import Inspector
@@ -47,7 +47,7 @@ class PacketFilter:
         """The last dropped packet of each flow, oldest first."""
         self.inspector = Inspector(loop, table, egress, self.process, resets.reset, speed)
 
-    def process(self, route: Route, packet: bytes, *, is_inspected: bool = False) -> Outcome:
+    def process(self, route: Route, packet: bytes, *, is_inspected: bool = False) -> PacketFate:
         """Forward a packet now, later or never, and return what was done.
 
         `is_inspected` is set for a packet that returns from a queue, and must not match a second time.
@@ -55,7 +55,7 @@ class PacketFilter:
         flags = packets.tcp_flags(packet)
         if route.half_open and _is_half_open(route, packet, flags):
             route.lost += 1
-            return Outcome(is_lost=True, reason="its connection is half-open")
+            return PacketFate(is_lost=True, reason="its connection is half-open")
 
         # A new connection is tracked before the rules are chosen, because they depend on who opened it.
         # FIN and RST are tracked only when they are delivered.
@@ -64,19 +64,19 @@ class PacketFilter:
         else:
             is_retried = self._retries.intercept(route, packet)
         if is_retried:
-            return Outcome(is_lost=True, reason="its connection is retried at another address")
+            return PacketFate(is_lost=True, reason="its connection is retried at another address")
 
         rules = route.rules_for_packet(packet)
         if rules:
             self._count_traffic(route, packet, rules)
         if self._resets.pending and self._resets.intercept(route, packet, flags):
-            return Outcome(is_lost=True, reason="its connection was reset")
+            return PacketFate(is_lost=True, reason="its connection was reset")
         if outcome := self._block(route, packet, rules):
             return outcome
         if route.target in self._table.powered_off:
             route.lost += 1
             self._keep_for_retransmission(route, packet)
-            return Outcome(is_lost=True, reason=f"{route.target} has no power")
+            return PacketFate(is_lost=True, reason=f"{route.target} has no power")
         if route.is_inspected:
             outcome = self.inspector.intercept(route, packet, is_inspected=is_inspected)
         return outcome or self._forward(route, packet, rules)
@@ -125,7 +125,7 @@ class PacketFilter:
                 for active in active_rules:
                     active.traffic += 1
 
-    def _block(self, route: Route, packet: bytes, rules: RulesByKind) -> Outcome | None:
+    def _block(self, route: Route, packet: bytes, rules: RulesByKind) -> PacketFate | None:
         """Apply the first rule that stops a packet: refuse, drop, hold, reset. Return None if none does."""
         is_tcp = packet[PROTOCOL] == TCP
         has_data = packets.has_data(packet)
@@ -152,7 +152,7 @@ class PacketFilter:
             return _drop(route, reset_rules)
         return None
 
-    def _forward(self, route: Route, packet: bytes, rules: RulesByKind) -> Outcome:
+    def _forward(self, route: Route, packet: bytes, rules: RulesByKind) -> PacketFate:
         """Apply the rules that only degrade a route: loss, slow, rate and duplicate."""
         loss_rules = rules.get(CutKind.LOSS)
         if loss_rules and loss_rules[0].hits_next_packet():
@@ -202,13 +202,13 @@ def _is_half_open(route: Route, packet: bytes, flags: int) -> bool:
     return False
 
 
-def _drop(route: Route, causes: Sequence[ActiveRule]) -> Outcome:
+def _drop(route: Route, causes: Sequence[ActiveRule]) -> PacketFate:
     route.lost += 1
     return _count_affected(causes, is_lost=True)
 
 
-def _count_affected(rules: Sequence[ActiveRule], *, is_lost: bool) -> Outcome:
+def _count_affected(rules: Sequence[ActiveRule], *, is_lost: bool) -> PacketFate:
     """Count a packet as affected by these rules, and return an outcome that names them."""
     for active in rules:
         active.affected += 1
-    return Outcome(is_lost=is_lost, reason=", ".join(str(active.rule) for active in rules))
+    return PacketFate(is_lost=is_lost, reason=", ".join(str(active.rule) for active in rules))

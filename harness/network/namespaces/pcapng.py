@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from cutheal.harness.network.namespaces.address_translation import real_address, restore_ipv6
-from cutheal.harness.network.namespaces.capture import Capture, CapturedPacket, Outcome
+from cutheal.harness.network.namespaces.capture import Capture, CapturedPacket, PacketFate
 from cutheal.harness.network.namespaces.packets import IP_START
 
 _SECTION_HEADER, _INTERFACE_DESCRIPTION, _NAME_RESOLUTION, _ENHANCED_PACKET = 0x0A0D0D0A, 1, 4, 6
@@ -60,7 +60,7 @@ def _packet_block(packet: CapturedPacket, interface_id: int, epoch_offset_ns: in
     return _block(_ENHANCED_PACKET, fields + _padded(data) + _comment_options(packet.outcome))
 
 
-def _comment_options(outcome: Outcome) -> bytes:
+def _comment_options(outcome: PacketFate) -> bytes:
     if outcome.reason is None:
         return b""
     comment = f"lost: {outcome.reason}" if outcome.is_lost else outcome.reason

@@ -32,8 +32,8 @@ _SILENT_KINDS = DATA_LOSS_KINDS | {CutKind.BLACKHOLE, CutKind.HOLD}
 _PER_PACKET_KINDS = PACKET_KINDS | {CutKind.RATE}
 
 
-class Rule(Struct, frozen=True, array_like=True):
-    """A fault between two hosts, such as `Rule("s1", "s2", CutKind.SLOW, (200, 0))`."""
+class PacketRule(Struct, frozen=True, array_like=True):
+    """A fault between two hosts, such as `PacketRule("s1", "s2", CutKind.SLOW, (200, 0))`."""
 
     source: str
     target: str
@@ -59,7 +59,7 @@ class Rule(Struct, frozen=True, array_like=True):
 class ActiveRule:
     """A rule that the switch applies, with its counters and its random generator."""
 
-    rule: Rule
+    rule: PacketRule
     seed: str
     affected: int = 0
     """The number of packets that it has dropped, delayed, duplicated or rejected, and connections reset."""

@@ -24,7 +24,7 @@ from cutheal.harness.network.namespaces.capture import (
     PACKETS_MAX,
     SNAPSHOT_BYTES,
     CaptureEntry,
-    Outcome,
+    PacketFate,
 )
 from cutheal.harness.network.namespaces.connection_retries import ConnectionRetries
 from cutheal.harness.network.namespaces.egress import Egress
@@ -40,7 +40,7 @@ from cutheal.harness.network.namespaces.packets import (
 from cutheal.harness.network.namespaces.resets import ConnectionResets
 from cutheal.harness.network.namespaces.route import DETACHED, Route
 from cutheal.harness.network.namespaces.route_table import RouteTable, TunDevice
-from cutheal.harness.network.namespaces.rules import ActiveRule, Rule, rules_by_route
+from cutheal.harness.network.namespaces.rules import ActiveRule, PacketRule, rules_by_route
 from cutheal.harness.network.namespaces.tun_device import set_segmentation_offload
 
 PACKET_BYTES_MAX = 65_600
@@ -51,7 +51,7 @@ TUN_QUEUE_PACKETS = 500
 """A TUN device queues this many unread packets, and drops any further ones."""
 
 _SYN_FIN_OR_RST = Flag.SYN | Flag.FIN | Flag.RST
-_WRITE_FAILED = Outcome(is_lost=True, reason="its target did not accept it")
+_WRITE_FAILED = PacketFate(is_lost=True, reason="its target did not accept it")
 
 
 class Switch:
@@ -66,7 +66,7 @@ class Switch:
 
     def __init__(self, loop: EventLoop, seed: str, speed: float, test_host: str, rescan_socket: Path) -> None:
         self.table = RouteTable()
-        self.active_rules: dict[Rule, ActiveRule] = {}
+        self.active_rules: dict[PacketRule, ActiveRule] = {}
         self.captured: deque[CaptureEntry] = deque(maxlen=PACKETS_MAX)
         self._loop = loop
         self._seed = seed
@@ -104,7 +104,7 @@ class Switch:
         for device in list(self.table.devices.values()):
             self._read_packets(device, TUN_QUEUE_PACKETS)
 
-    def set_rules(self, rules: Iterable[Rule]) -> None:
+    def set_rules(self, rules: Iterable[PacketRule]) -> None:
         """Replace all rules. One that stays active keeps its counters and the state of its generator."""
         self.active_rules = {rule: self.active_rules.get(rule) or self._activate(rule) for rule in rules}
         changed = self.table.set_rules(rules_by_route(self.active_rules.values()))
@@ -156,7 +156,7 @@ class Switch:
                     self._egress.probe(route, key, attempt)
                     self._read_packets(self.table.devices[host], TUN_QUEUE_PACKETS)
 
-    def _activate(self, rule: Rule) -> ActiveRule:
+    def _activate(self, rule: PacketRule) -> ActiveRule:
         active = ActiveRule(rule, self._seed)
         route = self.table.routes.get((rule.source, rule.target))
         if rule.kind is CutKind.HALF_OPEN and route is not None:
@@ -231,7 +231,7 @@ class Switch:
             route.lost += 1
             if route.source in self._dropping_sockets and packet[PROTOCOL] == TCP:
                 self._egress.reject(route, packet)
-            outcome = Outcome(is_lost=True, reason=f"{route.source} has no power")
+            outcome = PacketFate(is_lost=True, reason=f"{route.source} has no power")
         else:
             outcome = self._filter.process(route, packet)
         self.captured.append((time_ns, route, packet[:SNAPSHOT_BYTES], len(packet), outcome))

@@ -15,7 +15,7 @@ from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.namespaces import socket_names
 from cutheal.harness.network.namespaces.capture import Capture
 from cutheal.harness.network.namespaces.pcapng import write_pcapng
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 from cutheal.harness.network.namespaces.watches import Watch, WatchCounts
 
 ATTACHED = b"+"
@@ -41,8 +41,8 @@ class PacketCounts(Struct, frozen=True):
     """
 
     pairs: dict[tuple[str, str], RouteCounts]
-    affected: dict[Rule, int]
-    traffic: dict[Rule, int]
+    affected: dict[PacketRule, int]
+    traffic: dict[PacketRule, int]
     hosts: tuple[str, ...]
 
 
@@ -50,10 +50,10 @@ class SwitchControl(CommandClient):
     """Sends commands to a switch. Every method raises OSError if the switch does not respond.
 
     Example:
-        `SwitchControl("127.0.0.1:4711").set_rules([Rule("s1", "s2", CutKind.BLACKHOLE)])`
+        `SwitchControl("127.0.0.1:4711").set_rules([PacketRule("s1", "s2", CutKind.BLACKHOLE)])`
     """
 
-    def set_rules(self, rules: Iterable[Rule]) -> PacketCounts:
+    def set_rules(self, rules: Iterable[PacketRule]) -> PacketCounts:
         """Replace all rules. The new ones are active when this method returns."""
         return self._execute("set_rules", rules=[astuple(rule) for rule in rules])
 
@@ -112,7 +112,7 @@ class SwitchControl(CommandClient):
     def _execute(self, command: str, **arguments: object) -> PacketCounts:
         response = self.request(do=command, **arguments)
         pairs = {(source, target): RouteCounts(*counts) for source, target, *counts in response["counts"]}
-        rules = convert(response["rules"], list[tuple[Rule, int, int]])
+        rules = convert(response["rules"], list[tuple[PacketRule, int, int]])
         return PacketCounts(
             pairs=pairs,
             affected={rule: affected for rule, affected, _ in rules},

@@ -20,7 +20,7 @@ from cutheal.harness.faults.topology import Edge
 from cutheal.harness.network.namespaces.bypass import Bypass
 from cutheal.harness.network.namespaces.hosts import Hosts
 from cutheal.harness.network.namespaces.packet_matrix import PacketMatrix, PairCounts
-from cutheal.harness.network.namespaces.rules import DIRECTIONAL_KINDS, Rule
+from cutheal.harness.network.namespaces.rules import DIRECTIONAL_KINDS, PacketRule
 from cutheal.harness.network.namespaces.selective_cuts import describe_traffic, make_watch, record_counts
 from cutheal.harness.network.namespaces.switch_control import PacketCounts
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
@@ -40,7 +40,7 @@ _NO_COUNTS = PacketCounts(pairs={}, affected={}, traffic={}, hosts=())
 class SwitchCut(Struct, frozen=True):
     """The rules of an active cut, and the state in which it found the network."""
 
-    rules: tuple[Rule, ...]
+    rules: tuple[PacketRule, ...]
     initial_counts: PacketCounts
     """An overlapping cut may have counted packets for the same rules already."""
     open_bypasses: list[Bypass]
@@ -259,11 +259,11 @@ class SwitchFaults:
         with switch_must_respond():
             return self.hosts.bypasses.find({host for edge in fault.edges for host in edge})
 
-    def _rules_of(self, fault: ActiveCut) -> tuple[Rule, ...]:
+    def _rules_of(self, fault: ActiveCut) -> tuple[PacketRule, ...]:
         cut = fault.cut
         kind = CutKind.BLACKHOLE if cut.kind is CutKind.DROP else cut.kind
         serial = next(self._serials) if kind is CutKind.HALF_OPEN else 0
-        return tuple(Rule(*edge, kind, cut.amounts, cut.port, serial) for edge in fault.edges)
+        return tuple(PacketRule(*edge, kind, cut.amounts, cut.port, serial) for edge in fault.edges)
 
     def _send_rules(self) -> None:
         unique_rules = dict.fromkeys(rule for state in self._faults.values() for rule in state.rules)

@@ -21,7 +21,7 @@ from cutheal.harness.machine.event_loop import READ, EventLoop
 from cutheal.harness.network.namespaces import socket_names
 from cutheal.harness.network.namespaces.capture import dump
 from cutheal.harness.network.namespaces.route_table import TunDevice
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 from cutheal.harness.network.namespaces.switch import Switch
 from cutheal.harness.network.namespaces.switch_control import ATTACHED
 from cutheal.harness.network.namespaces.watches import Watch, WatchCounts
@@ -61,7 +61,7 @@ class SwitchServer:
             return {"counts": to_builtins(self._execute_for_watch(command))}
         match command["do"]:
             case "set_rules":
-                switch.set_rules(convert(command["rules"], list[Rule]))
+                switch.set_rules(convert(command["rules"], list[PacketRule]))
             case "unplug":
                 switch.detach(command["host"])
             case "power_off":

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 
 from cutheal.harness.sweep.checks import calls, effects, pacing, recovery, retries
 from cutheal.harness.sweep.checks.suspects import Suspect
-from cutheal.harness.sweep.results import FaultKind, FindingKind
+from cutheal.harness.sweep.results import FindingKind, SweepFault
 from cutheal.harness.sweep.runs import Run
 
 
@@ -31,7 +31,7 @@ def check_run(run: Run, controls: Sequence[Run], housekeeping: Collection[str]) 
         recovery.ended_background_work(run, controls),
     ]
     excused = {
-        FindingKind.PARTIAL_WRITE: run.fault is FaultKind.REFUSE,  # Nothing can be undone during an outage.
+        FindingKind.PARTIAL_WRITE: run.fault is SweepFault.REFUSE,  # Nothing can be undone during an outage.
         FindingKind.DUPLICATE_WRITE: altered is not None,
     }
     return [suspect for suspect in suspects if suspect is not None and not excused.get(suspect.kind)]

@@ -8,7 +8,7 @@ from cutheal.harness.sweep.call_sites import Location, project_callers
 from cutheal.harness.sweep.checks.retries import find_resend
 from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, place_of, shared_frame
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
-from cutheal.harness.sweep.results import FaultKind, FindingKind
+from cutheal.harness.sweep.results import FindingKind, SweepFault
 from cutheal.harness.sweep.runs import Run, SentRequest
 
 STORM_ATTEMPTS_MIN = 20
@@ -30,7 +30,7 @@ class _Loop(NamedTuple):
 
 def retry_storms(run: Run, control: Run) -> list[Suspect]:
     """Some code kept connecting without a pause."""
-    if run.fault is not FaultKind.REFUSE or run.has_mocked_sleep:
+    if run.fault is not SweepFault.REFUSE or run.has_mocked_sleep:
         return []
     by_place = defaultdict(list)
     for attempt in run.connects:
@@ -92,7 +92,7 @@ def _requests_from_line(attempt: SentRequest, control: Run) -> int:
 def early_retry(run: Run, control: Run) -> Suspect | None:
     """The client repeated a request while the time in `Retry-After` had not passed."""
     faulted = run.faulted
-    if faulted is None or run.fault is not FaultKind.RESPOND_429 or run.has_mocked_sleep:
+    if faulted is None or run.fault is not SweepFault.RESPOND_429 or run.has_mocked_sleep:
         return None
     repeat = find_resend(run, control)
     if repeat is None or repeat.record.is_delivered:  # It gets through only if it has waited.

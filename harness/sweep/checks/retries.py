@@ -14,7 +14,7 @@ from cutheal.harness.sweep.checks.suspects import (
     shared_frame,
 )
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import FaultKind, FindingKind
+from cutheal.harness.sweep.results import FindingKind, SweepFault
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 RESTART_WINDOW = 50
@@ -194,7 +194,7 @@ def describe_retry(run: Run, repeat: SentRequest, retrier: Location | None) -> s
     if run.faulted.record.is_delivered and (
         run.faulted.is_commit or run.faulted.record.label == repeat.record.label
     ):
-        problem = "its reply was lost" if run.fault is FaultKind.LOSE_REPLY else "its reply timed out"
+        problem = "its reply was lost" if run.fault is SweepFault.LOSE_REPLY else "its reply timed out"
         return f"the request was executed, {problem}, and {_sent_again(retrier)}"
     who = place_of(retrier) if retrier else "the code"
     return f"the request {FAULT_PHRASES[run.fault]}, and {who} repeated a write that had taken effect"

@@ -9,7 +9,7 @@ import msgspec
 from cutheal.harness.sweep.call_sites import Location, Owner, project_callers
 from cutheal.harness.sweep.error_handlers import guards_at
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
-from cutheal.harness.sweep.results import ERROR_STATUSES, FaultKind, FindingKind
+from cutheal.harness.sweep.results import ERROR_STATUSES, FindingKind, SweepFault
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 _VIEW_CALLERS = ("BaseHandler._get_response", "Flask.full_dispatch_request", "run_endpoint_function")
@@ -17,15 +17,15 @@ _CALLBACK_RUNNER = "Handle._run"
 """The frames beyond this one of asyncio only run the event loop, for all tasks alike."""
 
 FAULT_PHRASES = {
-    FaultKind.LOSE_REQUEST: "was lost",
-    FaultKind.LOSE_REPLY: "lost its reply",
-    FaultKind.HALF_OPEN: "got no reply",
-    FaultKind.LATE_REPLY: "got a late reply",
-    FaultKind.DEAD_CONNECTION: "was sent on a dead connection",
-    FaultKind.REFUSE: "met a short outage",
-    FaultKind.REFUSE_ONCE: "was refused",
-    FaultKind.RESPOND_503: "got status 503",
-    FaultKind.RESPOND_429: "got status 429",
+    SweepFault.LOSE_REQUEST: "was lost",
+    SweepFault.LOSE_REPLY: "lost its reply",
+    SweepFault.HALF_OPEN: "got no reply",
+    SweepFault.LATE_REPLY: "got a late reply",
+    SweepFault.DEAD_CONNECTION: "was sent on a dead connection",
+    SweepFault.REFUSE: "met a short outage",
+    SweepFault.REFUSE_ONCE: "was refused",
+    SweepFault.RESPOND_503: "got status 503",
+    SweepFault.RESPOND_429: "got status 429",
 }
 
 

@@ -24,7 +24,7 @@ from cutheal.harness.sweep.in_process import client_responses
 from cutheal.harness.sweep.in_process.calling import Method, Perform, after_init, as_awaitable, run_blocking
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter
 from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES, ErrorResponse
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 
 __tracebackhide__ = True
 
@@ -73,7 +73,7 @@ class HttpHooks:
         command = command._replace(digest=digest, body_bytes=_size_of(request.body))
         destination = Destination(WireProtocol.HTTP, url.netloc.rpartition("@")[2], is_forkable=True)
         call = self._reporter.announce(destination, [command], f"{request.method} {target}")
-        if call.fault is not None and call.fault is not FaultKind.LOSE_REPLY:
+        if call.fault is not None and call.fault is not SweepFault.LOSE_REPLY:
             if isinstance(request.body, IOBase):
                 request.body.read()  # The real client has sent it by the time that it notices the fault.
             raise _Rejected(ERROR_RESPONSES[call.fault]) if call.fault in ERROR_RESPONSES else _Reset
@@ -91,7 +91,7 @@ class HttpHooks:
         status = getattr(response, "status_code", None) or getattr(response, "status", None)
         status = status if isinstance(status, int) else None
         self._reporter.complete(call, Reply(is_error=(status or 0) >= 400, status=status))
-        if call.fault is FaultKind.LOSE_REPLY:
+        if call.fault is SweepFault.LOSE_REPLY:
             self._lost_responses = {key: response}
             raise _Reset
         return response

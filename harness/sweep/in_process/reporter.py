@@ -14,7 +14,7 @@ from cutheal.harness.network.protocols.commands import Command, Reply, WireProto
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Owner, Project, project_callers
 from cutheal.harness.sweep.interception.hooks import capture_stack, set_scope
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 
 PREVIEW_CHARS_MAX = 200
 BUFFERED_EVENTS_MAX = 1000
@@ -36,7 +36,7 @@ class Call(NamedTuple):
     """An announced request, and the fault that it gets."""
 
     number: int
-    fault: FaultKind | None
+    fault: SweepFault | None
 
 
 class Reporter:

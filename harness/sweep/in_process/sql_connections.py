@@ -15,7 +15,7 @@ from cutheal.harness.sweep.in_process.databases import Databases, Source
 from cutheal.harness.sweep.in_process.drivers import Driver
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter
 from cutheal.harness.sweep.in_process.side_connections import sqlite_file_source
-from cutheal.harness.sweep.results import FaultKind
+from cutheal.harness.sweep.results import SweepFault
 
 __tracebackhide__ = True
 
@@ -108,7 +108,7 @@ class SqlConnection(Source):
     async def _source(self) -> Source:
         return self
 
-    async def _send(self, statement: Statement, *, is_commit: bool = False) -> tuple[Any, FaultKind | None]:
+    async def _send(self, statement: Statement, *, is_commit: bool = False) -> tuple[Any, SweepFault | None]:
         """Report a request, and perform it unless it is lost. Return its result and its fault."""
         reporter = self._setup.reporter
         await self._setup.databases.include(await self._source())
@@ -117,7 +117,7 @@ class SqlConnection(Source):
             digest = new_hasher(repr(statement.parameters).encode(errors="replace")).digest()
             commands = tuple(with_parameters(command, digest) for command in commands)
         call = reporter.announce(await self._destination(), commands, statement.sql)
-        if call.fault is FaultKind.LOSE_REQUEST:
+        if call.fault is SweepFault.LOSE_REQUEST:
             return None, call.fault
         reply = Reply(is_error=True)
         try:
@@ -166,7 +166,7 @@ class SqliteConnection(SqlConnection):
         result, fault = await self._send(statement)
         if fault is None:
             return result
-        if fault is FaultKind.LOSE_REPLY and statement.cursor is not None:
+        if fault is SweepFault.LOSE_REPLY and statement.cursor is not None:
             statement.cursor.fetchall()  # SQLite ends a statement only when its last row has been fetched.
         raise self._reset_error()
 
@@ -275,13 +275,13 @@ class HeldConnection(SqlConnection):
             was_in_transaction = self.is_in_transaction
             await self.rollback()
             self._is_broken = was_in_transaction or self._notices_reconnects
-        elif fault is FaultKind.LOSE_REPLY and statement.cursor is not None:
+        elif fault is SweepFault.LOSE_REPLY and statement.cursor is not None:
             statement.cursor.fetchall()  # SQLite ends a statement only when its last row has been fetched.
         raise self._reset_error()
 
     async def _run(
         self, statement: Statement, commands: tuple[Command, ...], *, autocommits: bool
-    ) -> tuple[Any, FaultKind | None]:
+    ) -> tuple[Any, SweepFault | None]:
         stands_alone = autocommits and not self.is_in_transaction
         # An error aborts PostgreSQL's whole transaction, which must not be the test's.
         if not stands_alone or self.protocol is WireProtocol.POSTGRESQL:
@@ -309,7 +309,7 @@ class HeldConnection(SqlConnection):
             await perform()
             return
         _, fault = await self._send(Statement("COMMIT", perform), is_commit=True)
-        if fault is FaultKind.LOSE_REQUEST:
+        if fault is SweepFault.LOSE_REQUEST:
             await self._return_to_restore_point()
         restore_point = self._restore_point
         self.forget_transaction()

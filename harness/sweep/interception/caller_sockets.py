@@ -15,10 +15,10 @@ from contextlib import suppress
 from typing import NamedTuple, Protocol
 
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes.seccomp import Notification, Rule, syscall
+from cutheal.harness.machine.processes.seccomp import CallFilter, Notification, syscall
 from cutheal.harness.sweep.interception.threads import inode_of, shares_our_network, thread_status
 
-Handlers = dict[Rule, Callable[[Notification], object]]
+Handlers = dict[CallFilter, Callable[[Notification], object]]
 """The calls that a part of the interceptor needs to see, each with the function that answers it."""
 
 ABANDONED_POLL_S = 0.02
@@ -92,9 +92,9 @@ class SuppliedSockets:
     def handlers(self) -> Handlers:
         """Return the calls that create a stream socket or make it a server."""
         return {
-            Rule("socket", 1, _SOCK_TYPE_MASK, socket.SOCK_STREAM): self._on_socket,
-            Rule("bind"): self._on_bind,
-            Rule("listen"): self._on_listen,
+            CallFilter("socket", 1, _SOCK_TYPE_MASK, socket.SOCK_STREAM): self._on_socket,
+            CallFilter("bind"): self._on_bind,
+            CallFilter("listen"): self._on_listen,
         }
 
     def borrow(self, pid: int, descriptor: int, inode: int) -> int:  # noqa: ARG002

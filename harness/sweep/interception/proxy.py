@@ -12,7 +12,7 @@ from threading import get_native_id
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes.seccomp import Notification, Rule
+from cutheal.harness.machine.processes.seccomp import CallFilter, Notification
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception import journal_format
 from cutheal.harness.sweep.interception.caller_sockets import Handlers, caller_sockets
@@ -67,11 +67,11 @@ class Proxy:
             on_closed=self._on_closed,
         )
         handlers: Handlers = {
-            Rule("sendto", 3, journal_format.ANNOUNCED_FLAG, 0): self._on_unannounced_send,
-            Rule("connect"): self._on_connect,
-            Rule("getpeername"): self._on_getpeername,
-            Rule("getsockopt", 2, _ALL_BITS, socket.SO_PEERCRED): self._on_getsockopt,
-            Rule("setsockopt", 1, _ALL_BITS, socket.SOL_SOCKET): self._on_setsockopt,
+            CallFilter("sendto", 3, journal_format.ANNOUNCED_FLAG, 0): self._on_unannounced_send,
+            CallFilter("connect"): self._on_connect,
+            CallFilter("getpeername"): self._on_getpeername,
+            CallFilter("getsockopt", 2, _ALL_BITS, socket.SO_PEERCRED): self._on_getsockopt,
+            CallFilter("setsockopt", 1, _ALL_BITS, socket.SOL_SOCKET): self._on_setsockopt,
             **self._sockets.handlers(),
         }
         self._handlers = {rule.syscall: handler for rule, handler in handlers.items()}

@@ -12,7 +12,7 @@ import msgspec
 
 from cutheal.excerpt import printable
 from cutheal.harness.sweep.output.files import UnwritableFile, write_file
-from cutheal.harness.sweep.results import Finding
+from cutheal.harness.sweep.results import SweepFinding
 from cutheal.text_files import UnreadableFile, read_bytes, read_text, read_toml
 
 DEFAULT_NAME = "cutheal-accepted.toml"
@@ -71,7 +71,7 @@ def read_accepted(path: Path) -> dict[str, AcceptedFinding]:
     return {entry.key: entry for entry in ordered}
 
 
-def add_accepted(path: Path, findings: Iterable[Finding]) -> list[AcceptedFinding]:
+def add_accepted(path: Path, findings: Iterable[SweepFinding]) -> list[AcceptedFinding]:
     """Append the findings that the file lacks, and return their entries. Existing text is kept.
 
     Raises:
@@ -97,7 +97,7 @@ def add_accepted(path: Path, findings: Iterable[Finding]) -> list[AcceptedFindin
     return entries
 
 
-def _entry_for(finding: Finding) -> AcceptedFinding:
+def _entry_for(finding: SweepFinding) -> AcceptedFinding:
     site = finding.site
     frame = finding.cause if site.endpoint and finding.cause else next(iter(site.frames), None)
     place = f"{frame.path}::{frame.function}" if frame else site.endpoint or ""

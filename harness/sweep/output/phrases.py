@@ -9,7 +9,6 @@ from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import (
     BlindSpot,
     CallSite,
-    Finding,
     FindingGroup,
     FindingKind,
     RequestOutcome,
@@ -17,6 +16,7 @@ from cutheal.harness.sweep.results import (
     Server,
     ServerTraffic,
     SiteStatus,
+    SweepFinding,
     SweepResult,
 )
 
@@ -100,12 +100,12 @@ def _merge_ports(servers: Sequence[ServerTraffic]) -> list[ServerTraffic]:
     return merged
 
 
-def title(finding: Finding) -> str:
+def title(finding: SweepFinding) -> str:
     """Name a finding, as in `unsafe retry: shop/stock.py:60 in reserve (EXEC)`."""
     return f"{finding.kind.heading}: {subject(finding)}"
 
 
-def subject(finding: Finding) -> str:
+def subject(finding: SweepFinding) -> str:
     """Name the call site of a finding, or its endpoint and the function that has to change."""
     site = finding.site
     if site.endpoint is None:
@@ -116,7 +116,9 @@ def subject(finding: Finding) -> str:
     return f"{frame} ({site.endpoint})" if frame else site.endpoint
 
 
-def describe_group(group: FindingGroup, findings: Sequence[Finding], others_max: int | None) -> list[str]:
+def describe_group(
+    group: FindingGroup, findings: Sequence[SweepFinding], others_max: int | None
+) -> list[str]:
     """Explain the first of a group's findings, and list up to `others_max` of the others."""
     example, *others = findings
     lines = list(example.explanation)
@@ -203,7 +205,7 @@ def request_note(request: RequestRecord) -> str:
     return _OUTCOMES.get(request.outcome, "sent again" if request.is_repeat else "")
 
 
-def _finding_item(finding: Finding) -> str:
+def _finding_item(finding: SweepFinding) -> str:
     if finding.site.endpoint:
         return f"{title(finding)}: {finding.reproduce}"
     return f"{finding.kind.heading}: {_site_item(finding.site)}, --cutheal-fault={finding.fault.id}"

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cutheal.harness.sweep.output.accepted import AcceptedFinding
-from cutheal.harness.sweep.results import Finding, FindingGroup, FindingKind, SiteStatus, SweepResult
+from cutheal.harness.sweep.results import FindingGroup, FindingKind, SiteStatus, SweepFinding, SweepResult
 
 _DEEP_KINDS = (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY)
 
@@ -17,25 +17,25 @@ class Review:
     accepted: Mapping[str, AcceptedFinding]
     is_strict: bool = False
 
-    def entry_for(self, finding: Finding) -> AcceptedFinding | None:
+    def entry_for(self, finding: SweepFinding) -> AcceptedFinding | None:
         """Return the entry that accepts a finding, which an earlier release may have written."""
         return next((self.accepted[key] for key in _keys_of(finding) if key in self.accepted), None)
 
-    def is_new(self, finding: Finding) -> bool:
+    def is_new(self, finding: SweepFinding) -> bool:
         """Return whether the finding fails the run."""
         return self.entry_for(finding) is None
 
-    def new_in(self, group: FindingGroup) -> list[Finding]:
+    def new_in(self, group: FindingGroup) -> list[SweepFinding]:
         """Return the findings of a group that have not been accepted, with the best example first."""
         return [finding for finding in group.findings if self.is_new(finding)]
 
     @property
-    def new_findings(self) -> list[Finding]:
+    def new_findings(self) -> list[SweepFinding]:
         """The findings that fail the run."""
         return [finding for finding in self.result.findings if self.is_new(finding)]
 
     @property
-    def accepted_findings(self) -> list[Finding]:
+    def accepted_findings(self) -> list[SweepFinding]:
         """The findings that appeared in this sweep and are in the file."""
         return [finding for finding in self.result.findings if not self.is_new(finding)]
 
@@ -75,5 +75,5 @@ class Review:
         return sorted(unmatched, key=lambda entry: (entry.at, entry.request, entry.key))
 
 
-def _keys_of(finding: Finding) -> tuple[str, ...]:
+def _keys_of(finding: SweepFinding) -> tuple[str, ...]:
     return finding.key, *finding.earlier_keys

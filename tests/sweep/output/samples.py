@@ -12,8 +12,6 @@ from cutheal.harness.sweep.results import (
     CallSite,
     ExcludedTest,
     Fault,
-    FaultKind,
-    Finding,
     FindingGroup,
     FindingKind,
     Frame,
@@ -23,6 +21,8 @@ from cutheal.harness.sweep.results import (
     ServerTraffic,
     SiteResult,
     SiteStatus,
+    SweepFault,
+    SweepFinding,
     SweepResult,
 )
 
@@ -51,10 +51,10 @@ def call_site(function: str, line: int = 60) -> CallSite:
     return CallSite(f"site-{function.encode('ascii', 'ignore').hex()[:24]}", REDIS, "EXEC", frames)
 
 
-def finding(function: str, line: int = 60, kind: FindingKind = FindingKind.UNSAFE_RETRY) -> Finding:
+def finding(function: str, line: int = 60, kind: FindingKind = FindingKind.UNSAFE_RETRY) -> SweepFinding:
     site = call_site(function, line)
-    fault = Fault(site.key.removeprefix("site-"), FaultKind.LOSE_REPLY)
-    return Finding(
+    fault = Fault(site.key.removeprefix("site-"), SweepFault.LOSE_REPLY)
+    return SweepFinding(
         key=f"key-{fault.id}",
         kind=kind,
         site=site,
@@ -74,14 +74,16 @@ def finding(function: str, line: int = 60, kind: FindingKind = FindingKind.UNSAF
 
 
 def tried(site: CallSite) -> SiteResult:
-    return SiteResult(site, SiteStatus.TRIED, TEST, 7, (FaultKind.LOSE_REQUEST, FaultKind.LOSE_REPLY))
+    return SiteResult(site, SiteStatus.TRIED, TEST, 7, (SweepFault.LOSE_REQUEST, SweepFault.LOSE_REPLY))
 
 
 def untried(function: str, status: SiteStatus = SiteStatus.OUT_OF_TIME) -> SiteResult:
     return SiteResult(call_site(function), status, TEST, 1)
 
 
-def sweep(*causes: list[Finding], other_sites: tuple[SiteResult, ...] = (), **fields: Any) -> SweepResult:
+def sweep(
+    *causes: list[SweepFinding], other_sites: tuple[SiteResult, ...] = (), **fields: Any
+) -> SweepResult:
     """Return a result with one group for each list of findings."""
     groups = [FindingGroup(f"cause-{cause[0].key}", cause[0].kind, RETRY, tuple(cause)) for cause in causes]
     sites = (*(tried(member.site) for cause in causes for member in cause), *other_sites)

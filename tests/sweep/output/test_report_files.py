@@ -17,10 +17,10 @@ from cutheal.harness.sweep.output.files import UnwritableFile, write_file
 from cutheal.harness.sweep.output.publish import OutputOptions, check_output_options
 from cutheal.harness.sweep.results import (
     AdviceKind,
-    FaultKind,
     FindingKind,
     RequestOutcome,
     SiteStatus,
+    SweepFault,
     SweepResult,
 )
 from tests.pages import ROOT
@@ -60,7 +60,7 @@ def test_json_keeps_untrusted_text_unchanged(tmp_path: Path) -> None:
 def test_every_json_field_and_value_is_documented(tmp_path: Path) -> None:
     published(full_sweep(), json_path=tmp_path / "sweep.json")
     names = set(field_names(json.loads((tmp_path / "sweep.json").read_text())))
-    names |= {*FaultKind, *FindingKind, *AdviceKind, *SiteStatus, *RequestOutcome}
+    names |= {*SweepFault, *FindingKind, *AdviceKind, *SiteStatus, *RequestOutcome}
     section = (ROOT / "docs/reference/file-formats.md").read_text().partition("\n## Sweep reports\n")[2]
     assert names - set(re.findall(r"`(\w+)`", section)) == set()
 

@@ -11,13 +11,13 @@ from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
 from cutheal.harness.sweep.results import (
     BlindSpot,
-    Finding,
     FindingKind,
     Frame,
     OperationResult,
     Server,
     ServerTraffic,
     SiteStatus,
+    SweepFinding,
 )
 from tests.sweep.output.samples import UNTRUSTED, finding, full_sweep, published, sweep, untried
 
@@ -58,7 +58,7 @@ def test_findings_with_one_cause_are_one_report_and_verbose_lists_them_all() -> 
     assert all(f"--cutheal-fault={member.fault.id}\n" in verbose for member in findings)
 
 
-def partial_write(function: str) -> Finding:
+def partial_write(function: str) -> SweepFinding:
     member = finding(function, kind=FindingKind.PARTIAL_WRITE)
     site = replace(member.site, endpoint=f"POST /{function}")
     return replace(member, site=site, cause=Frame("shop/views.py", 7, f"{function}_view"))

@@ -22,7 +22,7 @@ from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.machine.processes import Launcher
 from cutheal.harness.machine.processes.ports import Reservations
 from cutheal.harness.network.namespaces.hosts import Hosts
-from cutheal.harness.network.namespaces.rules import Rule
+from cutheal.harness.network.namespaces.rules import PacketRule
 
 
 def hosts(run: BenchRun) -> None:
@@ -83,7 +83,7 @@ def _compare_partition(run: BenchRun, namespaces: Hosts) -> None:
     minority = ("s1", "s2")
     majority = ("s3", "s4", "s5")
     edges = [*product(minority, majority), *product(majority, minority)]
-    rules = [Rule(source, target, CutKind.BLACKHOLE) for source, target in edges]
+    rules = [PacketRule(source, target, CutKind.BLACKHOLE) for source, target in edges]
 
     def cut_ms() -> float:
         elapsed_ms = duration_ms(lambda: namespaces.switch.set_rules(rules))
