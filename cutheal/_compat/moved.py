@@ -765,6 +765,7 @@ MOVED_SINCE_0_8 = {
     "harness.request_count": "harness.http.request_count",
     "harness.search.age": "harness.cluster.reuse.age",
     "harness.server_link": "harness.link",
+    "harness.server_link.proxy.sock_diag": "harness.machine.processes.socket_state",
     "harness.topology": "harness.faults.topology",
     "harness.workload": "harness.workload.workload",
     "harness.workload_plan": "harness.workload.plan",

@@ -13,7 +13,8 @@ from cutheal.harness.machine.disks.mount import detach
 from cutheal.harness.machine.processes import linux
 from cutheal.harness.machine.processes.engine import Engine, EngineRefused
 from cutheal.harness.machine.processes.host_sockets import socket_on
-from cutheal.harness.machine.processes.sockets import SOCK_DIAG, SocketTable
+from cutheal.harness.machine.processes.sock_diag import SOCK_DIAG
+from cutheal.harness.machine.processes.sockets import SocketTable
 from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs import container_status
 from cutheal.harness.programs.container_launch import ContainerLaunch

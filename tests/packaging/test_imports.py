@@ -14,7 +14,7 @@ from cutheal.harness.faults.fault import ActiveFault
 from cutheal.harness.load import RunningLoad
 from cutheal.harness.machine.processes.node_log import NodeLog
 from cutheal.harness.network.proxies.links import Links
-from cutheal.nodecore import __version__
+from cutheal.version import __version__
 from tests.pages import ROOT
 from tests.released import LAST_RELEASE
 
@@ -65,7 +65,7 @@ def git(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 def test_version_is_raised_after_a_release() -> None:
     """The first change to an installed file after a release must raise the version."""
-    released = git("show", f"{LAST_RELEASE}:nodecore/__init__.py")
+    released = git("grep", "^__version__", LAST_RELEASE, "--", *INSTALLED)
     if released.returncode:
         pytest.skip(f"this clone lacks the last release, {LAST_RELEASE}: git fetch --unshallow brings it")
     has_changed = git("diff", "--quiet", LAST_RELEASE, "--", *INSTALLED).returncode == 1

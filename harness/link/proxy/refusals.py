@@ -9,8 +9,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cutheal.harness.link.proxy.sock_diag import read_destroyed_sockets, subscribe_to_destroyed_sockets
 from cutheal.harness.machine.event_loop import READ, EventLoop
+from cutheal.harness.machine.processes.socket_state import (
+    read_destroyed_sockets,
+    subscribe_to_destroyed_sockets,
+)
 
 if TYPE_CHECKING:
     import socket

@@ -1,8 +1,7 @@
 """Lists this machine's TCP and UDP sockets through the sock_diag netlink interface, as `ss` does.
 
 This needs Linux but no privileges. sock_diag maps a connection's addresses to an inode, and
-`linux.socket_owner` maps the inode to a process. psutil is not used, because it parses all of /proc/net for
-each query.
+`linux.socket_owner` maps the inode to a process.
 
 A kernel built without the TCP or UDP diag module reports that no socket exists. Each table therefore first
 looks up a socket of its own, and falls back to the slower /proc/net files if that fails.
@@ -10,7 +9,6 @@ looks up a socket of its own, and falls back to the slower /proc/net files if th
 
 import os
 import socket
-import struct
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
@@ -18,32 +16,14 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.processes import linux, sock_diag
 
 SocketAddress = tuple[str, int]
 
 ANY = "0.0.0.0"
 
-SOCK_DIAG = 4
-"""NETLINK_SOCK_DIAG, which Python's socket module does not define."""
-_TCPDIAG_GETSOCK, _SOCK_DIAG_BY_FAMILY = 18, 20
-_NLMSG_DONE, _NLMSG_ERROR = 3, 2
-_NLM_F_REQUEST, _NLM_F_DUMP = 0x1, 0x300
-_DUMP_BYTES = 1 << 16
-_LOOKUP_BYTES = 1 << 10
-
-_NLMSG_HEADER = struct.Struct("=IHHII")
-_REQUEST_HEAD = struct.Struct("=BBBBI")
-_PORTS = struct.Struct("!HH")
-_NO_INTERFACE_OR_COOKIE = struct.pack("=III", 0, 0xFFFFFFFF, 0xFFFFFFFF)
-_ANY_ADDRESS = bytes(4 + 48)
-_ENTRY = struct.Struct("!B3xHH16s16s")
-"""The start of struct inet_diag_msg: the family, both ports and both addresses."""
 _IPV4_MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 """The prefix of an IPv4 address on an IPv6 socket, as Java and most Go servers use them."""
-_USER_AND_INODE = struct.Struct("=II")
-_USER_OFFSET = _NLMSG_HEADER.size + 4 + 48 + 12
-"""The offset of idiag_uid, which follows the socket id, the expiry and both queue lengths."""
 
 CONNECTED = sum(1 << state for state in (1, 2, 4, 5, 8, 9, 11))
 """A mask of the TCP states ESTABLISHED, SYN_SENT, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING."""
@@ -81,7 +61,7 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def __init__(
         self, diag_protocols: Collection[int] = tuple(_PROC_FILES), kernel: socket.socket | None = None
     ) -> None:
-        self._netlink = kernel or socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG)
+        self._netlink = kernel or sock_diag.open_netlink()
         self._diag_protocols: Collection[int] = diag_protocols
         if kernel is not None:
             return
@@ -100,20 +80,8 @@ class SocketTable(AbstractContextManager["SocketTable"]):
             return _inode_from_proc(local, remote, protocol)
         if protocol == socket.IPPROTO_UDP:
             local, remote = remote, local  # For UDP, the kernel looks up the receiver of such a datagram.
-        socket_id = (
-            _PORTS.pack(local[1], remote[1])
-            + _packed_ip(local)
-            + _packed_ip(remote)
-            + _NO_INTERFACE_OR_COOKIE
-        )
-        self._send(
-            _SOCK_DIAG_BY_FAMILY,
-            _NLM_F_REQUEST,
-            _REQUEST_HEAD.pack(socket.AF_INET, protocol, 0, 0, 0xFFFFFFFF) + socket_id,
-        )
-        response = self._netlink.recv(_LOOKUP_BYTES)
-        is_found = _NLMSG_HEADER.unpack_from(response)[1] == _SOCK_DIAG_BY_FAMILY
-        return int(_USER_AND_INODE.unpack_from(response, _USER_OFFSET)[1]) if is_found else 0
+        entry = sock_diag.look_up(self._netlink, socket.AF_INET, protocol, local, remote)
+        return entry.inode if entry else 0
 
     def connected(self) -> list[Socket]:
         """Return both ends of all TCP connections over IPv4, including those on IPv6 sockets."""
@@ -141,29 +109,14 @@ class SocketTable(AbstractContextManager["SocketTable"]):
             return os.fstat(ours.fileno()).st_ino in found
 
     def _dump(self, states: int) -> Iterator[Socket]:
-        """Yield all TCP sockets in these states. Only the older TCPDIAG_GETSOCK covers both families."""
+        """Yield all TCP sockets in these states."""
         if socket.IPPROTO_TCP not in self._diag_protocols:
             yield from _sockets_from_proc(socket.IPPROTO_TCP, states)
             return
-        self._send(
-            _TCPDIAG_GETSOCK, _NLM_F_REQUEST | _NLM_F_DUMP, _ANY_ADDRESS + struct.pack("=II", states, 0)
-        )
-        while True:
-            response = memoryview(self._netlink.recv(_DUMP_BYTES))
-            while response:
-                length, kind, *_ = _NLMSG_HEADER.unpack_from(response)
-                if kind in (_NLMSG_DONE, _NLMSG_ERROR):
-                    return
-                family, port, remote_port, ip, remote_ip = _ENTRY.unpack_from(response, _NLMSG_HEADER.size)
-                size = 4 if family == socket.AF_INET else 16
-                local, remote = _ipv4(ip[:size]), _ipv4(remote_ip[:size])
-                if local and remote:
-                    user, inode = _USER_AND_INODE.unpack_from(response, _USER_OFFSET)
-                    yield Socket((local, port), (remote, remote_port), inode, user)
-                response = response[(length + 3) & ~3 :]  # Netlink messages are aligned to 4 bytes.
-
-    def _send(self, kind: int, flags: int, request: bytes) -> None:
-        self._netlink.send(_NLMSG_HEADER.pack(_NLMSG_HEADER.size + len(request), kind, flags, 1, 0) + request)
+        for entry in sock_diag.dump_tcp(self._netlink, states):
+            local, remote = _ipv4(entry.local_ip), _ipv4(entry.remote_ip)
+            if local and remote:
+                yield Socket((local, entry.local_port), (remote, entry.remote_port), entry.inode, entry.user)
 
 
 def inodes_of(pids: Iterable[int]) -> set[int]:
@@ -185,7 +138,7 @@ def listening_sockets(at: SocketAddress | None = None) -> list[Socket]:
     try:
         with SocketTable() as table:
             return table.listening(at)
-    except (AttributeError, OSError):  # Outside Linux, socket.AF_NETLINK does not exist.
+    except OSError:
         return []
 
 
@@ -200,7 +153,7 @@ def _inode_from_proc(local: SocketAddress, remote: SocketAddress, protocol: int)
 
 
 def _sockets_from_proc(protocol: int, states: int = ~0) -> Iterator[Socket]:
-    """Yield every socket in /proc/net that has an IPv4 address and sock of these states."""
+    """Yield every socket in /proc/net that has an IPv4 address and one of these states."""
     for name in _PROC_FILES[protocol]:
         with suppress(FileNotFoundError), Path("/proc/net", name).open(encoding="ascii") as table:
             next(table)
@@ -228,7 +181,3 @@ def _ipv4(raw: bytes) -> str | None:
     if raw == socket.inet_pton(socket.AF_INET6, LOCALHOST_6):
         return LOCALHOST_6
     return None if any(raw) else ANY
-
-
-def _packed_ip(address: SocketAddress) -> bytes:
-    return socket.inet_aton(address[0]) + bytes(12)

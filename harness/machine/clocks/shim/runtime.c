@@ -3,18 +3,6 @@
 
 enum { STDERR = 2 };
 
-i64 raw_syscall(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4, i64 arg5) {
-    register i64 r10 __asm__("r10") = arg3;
-    register i64 r8 __asm__("r8") = arg4;
-    register i64 r9 __asm__("r9") = arg5;
-    i64 result = number;
-    __asm__ volatile("syscall"
-                     : "+a"(result)
-                     : "D"(arg0), "S"(arg1), "d"(arg2), "r"(r10), "r"(r8), "r"(r9)
-                     : "rcx", "r11", "memory");
-    return result;
-}
-
 void *memcpy(void *target, const void *source, size_t size) {
     for (size_t i = 0; i < size; i++) {
         ((char *)target)[i] = ((const char *)source)[i];

@@ -15,7 +15,18 @@ typedef int64_t i64;
 #define EXIT_CANNOT_RUN 127  // the status that shells use for a command that cannot be run
 
 // Makes a system call. Returns its result, or a negated errno value.
-i64 raw_syscall(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4, i64 arg5);
+// It is inline because the payload may refer to nothing outside of itself.
+static inline i64 raw_syscall(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4, i64 arg5) {
+    register i64 r10 __asm__("r10") = arg3;
+    register i64 r8 __asm__("r8") = arg4;
+    register i64 r9 __asm__("r9") = arg5;
+    i64 result = number;
+    __asm__ volatile("syscall"
+                     : "+a"(result)
+                     : "D"(arg0), "S"(arg1), "d"(arg2), "r"(r10), "r"(r8), "r"(r9)
+                     : "rcx", "r11", "memory");
+    return result;
+}
 
 // SYSCALL(write, fd, buffer, size) casts its arguments and fills the unused ones with zero.
 #define SYSCALL(name, ...) SYSCALL_PADDED(__NR_##name, __VA_ARGS__, 0, 0, 0, 0, 0, 0)

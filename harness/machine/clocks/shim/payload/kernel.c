@@ -5,25 +5,13 @@
 
 enum { SIGNAL_SET_BYTES = 8, INVALID_MASK_OPERATION = -1 };
 
-static i64 syscall_instruction(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4, i64 arg5) {
-    register i64 r10 __asm__("r10") = arg3;
-    register i64 r8 __asm__("r8") = arg4;
-    register i64 r9 __asm__("r9") = arg5;
-    i64 result = number;
-    __asm__ volatile("syscall"
-                     : "+a"(result)
-                     : "D"(arg0), "S"(arg1), "d"(arg2), "r"(r10), "r"(r8), "r"(r9)
-                     : "rcx", "r11", "memory");
-    return result;
-}
-
 i64 call_kernel(const struct system_call *call) {
     const i64 *args = call->args;
-    return syscall_instruction(call->number, args[0], args[1], args[2], args[3], args[4], args[5]);
+    return raw_syscall(call->number, args[0], args[1], args[2], args[3], args[4], args[5]);
 }
 
 i64 call_kernel_with(i64 number, i64 arg0, i64 arg1, i64 arg2, i64 arg3, i64 arg4) {
-    return syscall_instruction(number, arg0, arg1, arg2, arg3, arg4, 0);
+    return raw_syscall(number, arg0, arg1, arg2, arg3, arg4, 0);
 }
 
 static i64 page_of(const void *address) {
