@@ -12,7 +12,7 @@ from zlib import crc32
 import pytest
 
 from tests import quiet_summary, skip_policy
-from tests.plugin.warm_pytest import WarmPytest
+from tests.fixtures.warm_pytest import WarmPytest
 
 pytest_plugins = ["pytester"]
 
@@ -151,7 +151,7 @@ def _silence_client_disconnects() -> None:
 def _load_hypothesis_profile() -> None:
     """Turn off deadlines in Hypothesis, because a slow machine must not fail a test.
 
-    The suite tries half the usual number of examples. `python -m tests.fuzz` tries thousands.
+    The suite tries half the usual number of examples. `python -m tests.nodecore.fuzz` tries thousands.
     """
     from hypothesis import HealthCheck, settings  # noqa: PLC0415 - the import takes a second, and not every run needs it
 

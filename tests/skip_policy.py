@@ -17,9 +17,9 @@ VARIABLE = "CUTHEAL_TEST_FORBID_SKIPS"
 EXPECTED_SKIPS = (
     r"examples/test_kafka\.py",  # Debian has no package for Kafka.
     r"no nats-server 2\.10",  # Debian 12 has NATS 2.9.
-    r"tests/containers/.*podman",  # Rootless Podman needs a user account, and CI creates none.
+    r"tests/programs/containers/.*podman",  # Rootless Podman needs a user account, and CI creates none.
     r"::1 is",  # IPv6 is optional.
-    r"tests/clocks/.*(newer kernel|address space layout)",  # CI does not choose its kernel.
+    r"tests/machine/clocks/.*(newer kernel|address space layout)",  # CI does not choose its kernel.
     r"git fetch --unshallow",  # A shallow clone lacks the last release.
 )
 """Regular expressions that are searched in `NODE_ID: REASON`."""

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.fixtures.conftest import InnerRun, inner, link_server
 from tests.pages import ROOT
-from tests.plugin.conftest import InnerRun, inner, link_server
 
 __all__ = ["inner", "link_server"]
 

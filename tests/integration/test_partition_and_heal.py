@@ -2,22 +2,34 @@
 
 import pytest
 
-from cutheal.harness.cli.commands.demo_scenario import (
-    AGENTS,
-    CUT,
-    CUT_WITHIN_S,
-    HEALED,
-    HEALED_WITHIN_S,
-    SERVICES,
-    STEADY,
-    STEADY_WITHIN_S,
-    Tables,
-    await_phase,
-)
+from cutheal.harness.cli.commands.demo_scenario import Tables, await_phase
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.nodecore_program.ownership import owner_of
 from tests.integration.profiles import CORRECTED
 from tests.messages import in_order
+
+SERVICES = ("ServiceA0", "ServiceB1", "ServiceC5")
+
+
+def row(*cells: str) -> dict[str, str]:
+    return dict(zip(SERVICES, cells, strict=True))
+
+
+EVERYONE = row("C1, C2, C3", "C1, C2, C3", "C1, C2, C3")
+CONNECTED = Tables(
+    healthy={"s1": "s1, s2, s3", "s2": "s1, s2, s3", "s3": "s1, s2, s3"},
+    owners={"s1": row("s1", "s2", "s3"), "s2": row("s1", "s2", "s3"), "s3": row("s1", "s2", "s3")},
+    lists={"s1": EVERYONE, "s2": EVERYONE, "s3": EVERYONE},
+)
+PARTITIONED = Tables(
+    healthy={"s1": "s1, s2", "s2": "s1, s2", "s3": "s3"},
+    owners={"s1": row("s2", "s2", "s1"), "s2": row("s2", "s2", "s1"), "s3": row("s3", "s3", "s3")},
+    lists={
+        "s1": row("C1, C2", "C1, C2", "C1, C2"),
+        "s2": row("C1, C2", "C1, C2", "C1, C2"),
+        "s3": row("C3", "C3", "C3"),
+    },
+)
 
 
 def check(cluster: Cluster, name: str, expected: Tables, within_s: float) -> None:
@@ -34,11 +46,11 @@ def test_lists_and_owners_match_the_specification_through_partition_and_heal(clu
     `cutheal demo` runs the same scenario under `documented`.
     """
     s1, s2, s3 = cluster.nodes
-    c1, c2, c3 = (cluster.agent(name, SERVICES) for name in AGENTS)
-    check(cluster, "steady (R22)", STEADY, STEADY_WITHIN_S)
+    c1, c2, c3 = (cluster.agent(name, SERVICES) for name in ("C1", "C2", "C3"))
+    check(cluster, "steady (R22)", CONNECTED, within_s=200)
     with cluster.partition([s1, s2, c1, c2], [s3, c3]):
-        check(cluster, "cut (R23)", CUT, CUT_WITHIN_S)
-    check(cluster, "healed (R24)", HEALED, HEALED_WITHIN_S)
+        check(cluster, "cut (R23)", PARTITIONED, within_s=300)
+    check(cluster, "healed (R24)", CONNECTED, within_s=200)
     cluster.wait_converged(within_s=20)
 
 

@@ -13,8 +13,8 @@ from cutheal.harness.interactive.expected_responses import without_election_resu
 from cutheal.harness.interactive.generated_test import GeneratedTest
 from cutheal.harness.interactive.node_requests import AskNode, NodeResponse
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
+from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 from tests.interactive.conftest import ControlClient, running_cluster
-from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
 ELECTED = Path(__file__).parents[1] / "search" / "examples" / "elected.py"
 SILENT_PROGRAM = """

@@ -25,8 +25,8 @@ from cutheal.harness.interactive.pause_search import PauseSearch, recovery_pause
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
 from cutheal.harness.interactive.response_recorder import RESPONSES_FILE
 from cutheal.harness.search.run_protocol import RunOutcome
+from tests.fixtures.warm_pytest import DISABLED_PLUGINS, WarmPytest
 from tests.interactive.conftest import ControlClient, running_cluster
-from tests.plugin.warm_pytest import DISABLED_PLUGINS, WarmPytest
 
 BUG = "raise  # the bug"
 STORE = f'''

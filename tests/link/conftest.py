@@ -3,8 +3,8 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.fixtures.conftest import inner, link_server  # noqa: F401
 from tests.link.ends import Ends, accept_and_close
-from tests.plugin.conftest import inner, link_server  # noqa: F401
 
 
 @pytest.fixture(autouse=True)

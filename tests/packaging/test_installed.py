@@ -12,8 +12,8 @@ from zipfile import ZipFile
 import pytest
 
 from cutheal.harness.machine.deterministic.kernel import patch_series
+from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 from tests.pages import ROOT
-from tests.plugin.warm_pytest import DISABLED_PLUGINS
 
 pytestmark = [pytest.mark.slow, pytest.mark.takes_long]
 

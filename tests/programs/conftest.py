@@ -1,5 +1,5 @@
 """Fixtures for tests that run pytest in a subprocess."""
 
-from tests.plugin.conftest import inner, link_server
+from tests.fixtures.conftest import inner, link_server
 
 __all__ = ["inner", "link_server"]

@@ -12,7 +12,7 @@ import pytest
 
 from cutheal import Command, ExternalProgram, Unsupported
 from cutheal.harness.programs import Capability
-from tests.plugin.warm_pytest import DISABLED_PLUGINS
+from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 from tests.programs.test_same_ports import SERVER
 
 DAEMON = [sys.executable, str(Path(__file__).with_name("daemon.py"))]

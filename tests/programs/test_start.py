@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from cutheal import Command, ConditionNotMet, ExternalProgram, LogLine, NodeDied
-from tests.plugin.warm_pytest import DISABLED_PLUGINS
+from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 
 BECOMES_NOBODY = """
 import os, signal, sys

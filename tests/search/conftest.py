@@ -10,8 +10,8 @@ from typing import IO
 import pytest
 
 from cutheal.harness.search import pytest_runner, time_limits
-from tests.plugin.conftest import InnerRun, inner, link_server
-from tests.plugin.warm_pytest import Run, WarmPytest
+from tests.fixtures.conftest import InnerRun, inner, link_server
+from tests.fixtures.warm_pytest import Run, WarmPytest
 
 __all__ = ["inner", "link_server"]
 

@@ -9,7 +9,7 @@ from cutheal.harness import cli
 from cutheal.harness.cli.commands.machines import search_on
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.search.replay_case import ReplayCase
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 
 def run_python(*argv: str, directory: Path) -> "subprocess.CompletedProcess[str]":

@@ -8,7 +8,7 @@ from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.faults.schedule import Kill, Partition, SchedulePlan
 from cutheal.harness.search.exhaustive import every_partition
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 
 def test_an_exhaustive_search_runs_every_partition_and_kill(

@@ -18,7 +18,7 @@ from cutheal.harness.machine.processes import linux
 from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.replay_case import ReplayCase
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 
 @pytest.mark.takes_long

@@ -18,7 +18,7 @@ from cutheal.harness.search import failure_search, tally, time_limits
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.pytest_runner import PytestRunner
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 from tests.search.test_distributed_search import run_python
 
 Capture = pytest.CaptureFixture[str]

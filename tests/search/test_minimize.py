@@ -14,7 +14,7 @@ from cutheal.harness.cluster.reuse.age import EarlierRun
 from cutheal.harness.faults.schedule import OneWay, Partition, Pause, Schedule
 from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search.replay_case import ReplayCase
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 NODES = ("s1", "s2", "s3")
 

@@ -20,7 +20,7 @@ from cutheal.harness.faults.schedule import (
     Rot,
 )
 from cutheal.harness.programs import Capability, Unsupported
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 from tests.search.corruption_app import make_verifying_app
 
 

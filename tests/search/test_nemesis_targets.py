@@ -10,7 +10,7 @@ from cutheal import Cluster, Command, ExternalProgram, FaultNotApplied
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.nemesis import fault_targets
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 
 def server(role: str) -> ExternalProgram:

@@ -17,7 +17,7 @@ from cutheal.harness.machine.deterministic.kernel import VARIABLE, platform_prob
 from cutheal.harness.search.deterministic_runner import RECORDED_TASK_FILE, DeterministicRunner, GuestTask
 from cutheal.harness.search.replay_case import InvalidBundle, ReplayCase, fingerprint
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 CUT_OFF = """
     def test_hears_all(cluster):

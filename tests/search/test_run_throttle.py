@@ -12,7 +12,7 @@ from cutheal.harness.search import run_throttle
 from cutheal.harness.search.pytest_runner import PytestRunner
 from cutheal.harness.search.run_protocol import RunOutcome
 from cutheal.harness.search.run_throttle import RunThrottle
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 
 def test_the_limit_follows_stalls_and_free_memory(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,7 @@ from cutheal.nodecore.core.model.answers import Answer, Done
 from cutheal.nodecore.core.model.events import ClientRequest, NodeEffect, NodeEvent, Reply, Tick
 from cutheal.nodecore.core.model.operations import ClientOperation, DeregisterInstance
 from cutheal.nodecore.defects import DEFECTS, Defective
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 
 
 class RecordingCore:

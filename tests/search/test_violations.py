@@ -26,7 +26,7 @@ from cutheal.harness.search.replay_case import ReplayCase
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.set_aside import BUNDLES_PER_CAUSE, SetAside
 from cutheal.harness.search.violations import is_violation
-from tests.plugin.conftest import InnerRun
+from tests.fixtures.conftest import InnerRun
 from tests.search.test_distributed_search import run_python
 
 Capture = pytest.CaptureFixture[str]

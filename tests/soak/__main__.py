@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.plugin.warm_pytest import DISABLED_PLUGINS
+from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 from tests.soak.census import take_census
 
 SCENARIO = Path(__file__).with_name("soak_scenario.py")

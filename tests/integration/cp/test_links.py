@@ -10,9 +10,9 @@ from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.workload.workload import Indeterminate, Refused
 from tests.integration.cp.conftest import CheckScenario
-from tests.integration.cp.ephemeral_rate import measure
 from tests.integration.cp.registers import Registers
 from tests.integration.cp.scenario import STEP_TIMEOUT_S, WorkloadSize, run_workload
+from tests.measurements.ephemeral_rate import measure
 
 pytestmark = pytest.mark.requirement("R3")
 
@@ -42,7 +42,7 @@ def test_minority_refuses_writes_while_the_majority_continues(
 def test_ephemeral_writes_continue_without_a_quorum(shared_cluster: Cluster) -> None:
     """Without a leader, persistent writes fail, but a node still registers the ephemeral instances it owns.
 
-    `python -m tests.integration.cp.ephemeral_rate` measures the rate.
+    `python -m tests.measurements.ephemeral_rate` measures the rate.
     """
     before, without, _ = measure(shared_cluster, 0.05)
     assert min(before, without) > 0

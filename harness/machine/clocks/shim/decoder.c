@@ -1,6 +1,6 @@
 // A table-driven length decoder, after the opcode maps in appendix A of Intel's instruction set reference.
 //
-// The shim links no library, and it needs only lengths. tests/clocks/test_decoder.py compares it with objdump.
+// The shim links no library, and it needs only lengths. tests/machine/clocks/test_decoder.py compares it with objdump.
 #include "decoder.h"
 
 // Each letter tells what follows an opcode:

@@ -1,6 +1,6 @@
 // Every x86-64 system call that takes or returns a time.
 //
-// The seccomp filter, the payload and the tracer all follow this table, and tests/clocks/test_timed_calls.py
+// The seccomp filter, the payload and the tracer all follow this table, and tests/machine/clocks/test_timed_calls.py
 // fails unless each row that they act on has a test. The rows come from arch/x86/entry/syscalls/syscall_64.tbl
 // and include/linux/syscalls.h of Linux 6.12.
 #include "timed_calls.h"

@@ -1,1 +1,0 @@
-"""Unit tests of the embedded backend. `tests/contract` checks that it behaves like Toxiproxy."""

@@ -1,0 +1,265 @@
+"""Real nodes and a fake Nacos 1.4 server form one cluster (R15).
+
+The peer identity is unset, as a third-party member requires. The fake server is passive, so each test
+triggers its actions and waits for the result.
+"""
+
+import itertools
+import json
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes.waiting import wait_for
+from tests.doubles.fake_nacos import FakeNacos
+from tests.doubles.nacos_formats import key_of, md5_of, name_of
+from tests.doubles.peer import serving
+from tests.nodecore.runtime.node_process import START_REAL_S, NodeProcess, node_process
+
+INSTANCE = "/nacos/v1/ns/instance"
+LONG_LIVED = '{"preserved.heart.beat.timeout":"3600000","preserved.ip.delete.timeout":"3600000"}'
+
+pytestmark = pytest.mark.requirement("R15")
+
+
+class MixedCluster:
+    """Nodes s1 and s2 and a fake Nacos server, on reserved ports."""
+
+    def __init__(self, stack: ExitStack, directory: Path) -> None:
+        self._stack = stack
+        self._directory = directory
+        self.addresses = stack.enter_context(Reservations()).reserve(3)
+        self.nacos = stack.enter_context(serving(FakeNacos(self.addresses[2], self.addresses)))
+        self.nodes: list[NodeProcess] = []
+        self._names = itertools.count()
+
+    def start(self, name: str) -> NodeProcess:
+        address = self.addresses[int(name[1:]) - 1]
+        flags = ["--name", name, "--client-port", address.rpartition(":")[2], "--time-scale", "0.05"]
+        flags += ["--member", ",".join(self.addresses), "--log-level", "debug"]
+        # A report that is slow on a loaded machine must not remove a member from the ring.
+        flags += ["--set", "timings.call_timeout_min_real_s=10"]
+        node = self._stack.enter_context(node_process(self._directory, *flags))
+        self.nodes.append(node)
+        return node
+
+    def start_all(self) -> "MixedCluster":
+        """Start both nodes, and wait until all three members consider each other UP."""
+        for name in ("s1", "s2"):
+            self.start(name)
+        for node in self.nodes:
+            node.await_state("a ring of three", lambda s: s["loaded"] and len(s["ring"]) == 3)
+        assert self.nacos.report_to_all() == ["true", "true"]
+        return self
+
+    def service_of(self, address: str) -> str:
+        """Return a new grouped service name that the fake server assigns to this member."""
+        names = (f"DEFAULT_GROUP@@Service{number}" for number in self._names)
+        return next(name for name in names if self.nacos.owner(name) == address)
+
+    def wait_ips(self, service: str, expected: list[str]) -> None:
+        """Wait until all three members list exactly these IPs, while the fake server sends verifies."""
+        for node in self.nodes:
+            wait_for(
+                f"{node.ready['name']} lists {expected}",
+                lambda node=node: self._after_verify(node, service),
+                lambda found: found == expected,
+                START_REAL_S,
+            )
+        wait_for(
+            "Nacos lists them",
+            lambda: self.nacos.ips(service),
+            lambda found: found == expected,
+            START_REAL_S,
+        )
+
+    def _after_verify(self, node: NodeProcess, service: str) -> list[str]:
+        self.nacos.verify_to_all()
+        listed = node.request("GET", f"{INSTANCE}/list", params={"serviceName": service}).json()
+        return sorted(host["ip"] for host in listed["hosts"])
+
+
+@pytest.fixture(scope="module")
+def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedCluster]:
+    """Yield a cluster that the tests share. Each test uses its own services."""
+    with ExitStack() as stack:
+        yield MixedCluster(stack, tmp_path_factory.mktemp("mixed")).start_all()
+
+
+def instance_params(service: str, ip: str) -> dict[str, str]:
+    return {"serviceName": service, "ip": ip, "port": "80", "metadata": LONG_LIVED}
+
+
+@pytest.mark.requirement("R9")
+@pytest.mark.requirement("R17")
+def test_members_agree_on_service_ownership(mixed: MixedCluster) -> None:
+    for number in range(30):
+        service = f"group{number}@@Service{number}"
+        for node in mixed.nodes:
+            path = "/nacos/v1/ns/operator/distro/server"
+            owner = node.request("GET", path, params={"serviceName": service}).json()["responsibleServer"]
+            assert owner == mixed.nacos.owner(service)
+    report = mixed.nacos.requests_to("POST", "/nacos/v1/core/cluster/report")[0]
+    assert report.headers["nacos-server"] == "1.4.2"
+
+
+def test_caller_and_callee_log_the_same_call_id(mixed: MixedCluster) -> None:
+    def ids(event: str) -> set[str]:
+        logs = "".join(node.log_text() for node in mixed.nodes)
+        return set(re.findall(rf"event={event} call_id=(s\S+)", logs))
+
+    received = ids("call_received")
+    assert received
+    assert received <= ids("call_sent")
+
+
+@pytest.mark.requirement("R10")
+def test_write_is_forwarded_to_a_nacos_owner_and_replicated(mixed: MixedCluster) -> None:
+    """The forward has the headers that Nacos sends, and the owner's response is relayed."""
+    service = mixed.service_of(mixed.nacos.address)
+    response = mixed.nodes[0].request("POST", INSTANCE, params=instance_params(service, "10.0.0.1"))
+    assert (response.status_code, response.text) == (200, "ok")
+    forwarded = mixed.nacos.requests_to("POST", INSTANCE)[-1]
+    assert forwarded.headers["user-agent"].startswith("Nacos-Server")
+    assert forwarded.headers["request-source"] == mixed.addresses[0]
+    mixed.wait_ips(service, ["10.0.0.1"])
+    gone = mixed.nodes[1].request("DELETE", INSTANCE, params=instance_params(service, "10.0.0.1"))
+    assert (gone.status_code, gone.text) == (200, "ok")
+    mixed.wait_ips(service, [])
+
+
+@pytest.mark.requirement("R10")
+def test_write_forwarded_by_nacos_is_applied_and_replicated(mixed: MixedCluster) -> None:
+    """Nacos puts all parameters in the query and copies the client's headers, including `Host`."""
+    service = mixed.service_of(mixed.addresses[0])
+    assert mixed.nacos.request("POST", instance_params(service, "10.0.0.1"), "Nacos-Java-Client:v1.4.6") == (
+        200,
+        "ok",
+    )
+    assert mixed.nacos.request("POST", instance_params(service, "10.0.0.2")) == (200, "ok")
+    mixed.wait_ips(service, ["10.0.0.1", "10.0.0.2"])
+    assert mixed.nacos.request("DELETE", instance_params(service, "10.0.0.1")) == (200, "ok")
+    mixed.wait_ips(service, ["10.0.0.2"])
+
+
+@pytest.mark.requirement("R10")
+def test_second_forwarding_hop_is_rejected_in_both_directions(mixed: MixedCluster) -> None:
+    service = mixed.service_of(mixed.addresses[1])
+    theirs = mixed.service_of(mixed.nacos.address)
+    whole_ring = mixed.nacos.ring
+    mixed.nacos.ring = [mixed.addresses[0]]
+    status, message = mixed.nacos.request("POST", instance_params(service, "10.0.0.1"))
+    refused = mixed.nodes[0].request("POST", INSTANCE, params=instance_params(theirs, "10.0.0.1"))
+    mixed.nacos.ring = whole_ring
+    assert (status, message.startswith("receive invalid redirect request from peer")) == (400, True)
+    assert (refused.status_code, "receive invalid redirect" in refused.text) == (400, True)
+
+
+@pytest.mark.requirement("R13")
+def test_checksums_match_those_of_nacos(mixed: MixedCluster) -> None:
+    """They cover health, weight and metadata, so that Nacos has no reason to pull."""
+    service = mixed.service_of(mixed.addresses[0])
+    for number, weight in [(1, "1"), (2, "2.5"), (10, "0.5")]:
+        sent = instance_params(service, f"10.0.0.{number}") | {"weight": weight}
+        assert mixed.nodes[0].request("POST", INSTANCE, params=sent).text == "ok"
+    mixed.wait_ips(service, ["10.0.0.1", "10.0.0.10", "10.0.0.2"])
+    sums = wait_for(
+        "a checksum of three instances",
+        lambda: last_checksums(mixed, mixed.addresses[0]),
+        lambda sums: sums.get(key_of(service)) == md5_of(mixed.nacos.data[key_of(service)]),
+        START_REAL_S,
+    )
+    assert all(mixed.nacos.owner(name_of(key)) == mixed.addresses[0] for key in sums)
+
+
+@pytest.mark.requirement("R13")
+def test_verify_repairs_data_lost_on_either_side(mixed: MixedCluster) -> None:
+    """Nacos pulls with a GET that has a JSON body and no Nacos headers."""
+    owners = mixed.addresses[0], mixed.nacos.address, mixed.nacos.address
+    ours, theirs, kept = map(mixed.service_of, owners)
+    mixed.nodes[0].request("POST", INSTANCE, params=instance_params(ours, "10.0.0.1"))
+    mixed.nacos.request("POST", instance_params(theirs, "10.0.0.2"))
+    mixed.nacos.request("POST", instance_params(kept, "10.0.0.4"))
+    for service, ip in [(ours, "10.0.0.1"), (theirs, "10.0.0.2"), (kept, "10.0.0.4")]:
+        mixed.wait_ips(service, [ip])
+    del mixed.nacos.data[key_of(ours)]
+    mixed.nacos.data[key_of(theirs)][0]["ip"] = "10.0.0.3"
+    mixed.wait_ips(ours, ["10.0.0.1"])
+    mixed.wait_ips(theirs, ["10.0.0.3"])
+    del mixed.nacos.data[key_of(theirs)]  # Our nodes drop it once the ring is stable.
+    mixed.wait_ips(theirs, [])
+    mixed.wait_ips(kept, ["10.0.0.4"])
+
+
+@pytest.mark.requirement("R18")
+@pytest.mark.endpoint("POST /nacos/v1/ns/service/status", "GET /nacos/v1/ns/instance/statuses")
+def test_health_changes_propagate_to_nacos(mixed: MixedCluster) -> None:
+    """Nacos ignores health in pulled lists.
+
+    It requests statuses after we respond to its checksums with ours.
+    """
+    service = mixed.service_of(mixed.addresses[0])
+    short_timeout = '{"preserved.heart.beat.timeout":"100","preserved.ip.delete.timeout":"3600000"}'
+    mixed.nodes[0].request(
+        "POST", INSTANCE, params=instance_params(service, "10.0.0.1") | {"metadata": short_timeout}
+    )
+    mixed.nodes[0].request("POST", INSTANCE, params=instance_params(service, "10.0.0.2"))
+    wait_health(mixed, service, {"10.0.0.1": False, "10.0.0.2": True})
+    long_lived = instance_params(service, "10.0.0.1")
+    mixed.nodes[0].request("POST", INSTANCE, params=long_lived)
+    wait_health(mixed, service, {"10.0.0.1": True, "10.0.0.2": True})
+
+
+@pytest.mark.requirement("R14")
+def test_snapshots_load_in_both_directions(tmp_path: Path) -> None:
+    service = "DEFAULT_GROUP@@before"
+    with ExitStack() as stack:
+        mixed = MixedCluster(stack, tmp_path)
+        mixed.nacos.members = [mixed.nacos.address]
+        mixed.nacos.request("POST", instance_params(service, "10.0.0.1"))
+        mixed.nacos.members = mixed.addresses
+        node = mixed.start("s1")
+        node.await_state("loaded", lambda s: s["loaded"] and f"public##{service}" in s["services"])
+        mixed.nacos.data.clear()
+        mixed.nacos.load_from(mixed.addresses[0])
+        assert mixed.nacos.ips(service) == ["10.0.0.1"]
+
+
+@pytest.mark.requirement("R12")
+def test_verify_propagates_a_delete_that_nacos_does_not_support(mixed: MixedCluster) -> None:
+    """The delete must not stay pending, and our next checksums make Nacos drop the key."""
+    node = mixed.nodes[0]
+    service = mixed.service_of(mixed.addresses[0])
+    node.request("POST", INSTANCE, params=instance_params(service, "10.0.0.1"))
+    mixed.wait_ips(service, ["10.0.0.1"])
+    assert node.request("DELETE", "/nacos/v1/ns/service", params={"serviceName": service}).text == "ok"
+    node.await_state("no pending writes", lambda s: s["pending"] == 0)
+    wait_for(
+        "Nacos to receive the delete",
+        lambda: mixed.nacos.requests_to("DELETE", "/nacos/v1/ns/distro/datum"),
+        lambda received: any(service in h.body.decode() for h in received),
+        START_REAL_S,
+    )
+    mixed.wait_ips(service, [])
+    assert key_of(service) not in mixed.nacos.data
+
+
+def wait_health(mixed: MixedCluster, service: str, expected: dict[str, bool]) -> None:
+    """Wait until the fake server lists this health, sending its status messages meanwhile."""
+
+    def after_status() -> dict[str, bool]:
+        mixed.nacos.status_to_all()
+        return mixed.nacos.health(service)
+
+    wait_for(f"Nacos lists {expected}", after_status, lambda h: h == expected, START_REAL_S)
+
+
+def last_checksums(mixed: MixedCluster, source: str) -> dict[str, Any]:
+    """Return the checksums that this member sent most recently."""
+    received = mixed.nacos.requests_to("PUT", "/nacos/v1/ns/distro/checksum")
+    return next((json.loads(h.body) for h in reversed(received) if h.query["source"] == source), {})
