@@ -743,6 +743,8 @@ MOVED_SINCE_0_8 = {
     "harness.disks": "harness.machine.disks",
     "harness.excerpt": "excerpt",
     "harness.failure_facts": "failure_facts",
+    "harness.faults.cluster_commands": "harness.faults.commands",
+    "harness.faults.fault": "harness.faults.active",
     "harness.faults.link": "harness.faults.node_links",
     "harness.forwarding": "harness.network.forwarding",
     "harness.forwarding.control_channel": "harness.machine.control_channel",

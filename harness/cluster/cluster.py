@@ -27,8 +27,8 @@ from cutheal.harness.cluster.triggers.triggers import Trigger, Triggers
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.convergence import NodeViews
 from cutheal.harness.cluster.waiting.observation import Expected, Observe
+from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.faults.selector import Matching, Times
 from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.machine.disks.disk_control import LostPower

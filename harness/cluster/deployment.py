@@ -17,7 +17,7 @@ from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
 from cutheal.harness.cluster.waiting.waits import Waits
-from cutheal.harness.faults.fault import ActiveFault, FaultCallback
+from cutheal.harness.faults.active import ActiveFault, FaultCallback
 from cutheal.harness.machine.disks.mount import can_attach_for
 from cutheal.harness.machine.disks.sync_interception import sync_warning
 from cutheal.harness.machine.processes import Launcher, LauncherDied, Mark, Process

@@ -16,10 +16,10 @@ from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import take_snapshot
 from cutheal.harness.cluster.strict import raise_no_traffic
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.faults.active import ActiveCut, ActiveFault, record_instant_fault
 from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.faults.fault import ActiveCut, ActiveFault, record_instant_fault
 from cutheal.harness.faults.selector import Matching, Times, describe_selector
 from cutheal.harness.faults.topology import Grudge, groups, one_way
 from cutheal.harness.machine.disks.disk_control import LostPower

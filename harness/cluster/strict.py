@@ -2,7 +2,7 @@
 
 from typing import NoReturn
 
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 
 __tracebackhide__ = True

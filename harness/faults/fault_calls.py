@@ -5,7 +5,7 @@ from typing import Any
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from cutheal.harness.faults.cluster_commands import MethodCall, command_for
+from cutheal.harness.faults.commands import MethodCall, command_for
 from cutheal.harness.faults.scheduled import Fault, OneWay, OnLog, Partition, SelectedRequests
 
 

@@ -10,7 +10,7 @@ from random import Random
 
 from msgspec import structs
 
-from cutheal.harness.faults.fault import DiskFaultKind
+from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS
 from cutheal.harness.faults.scheduled import (
     AllPower,

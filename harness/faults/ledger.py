@@ -11,9 +11,9 @@ from typing import Protocol
 
 from msgspec import structs
 
+from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import NOT_ON_TOXIPROXY, Cut, CutKind
 from cutheal.harness.faults.effects import Effect, Effects, Stream, combine_effects, effect_of
-from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.faults.node_links import Channel, Link
 from cutheal.harness.faults.topology import Edge
 

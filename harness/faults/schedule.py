@@ -12,8 +12,8 @@ from typing import Self, TypeVar
 import msgspec
 
 from cutheal._compat.members import with_released_members
-from cutheal.harness.faults.fault import require_integer
 from cutheal.harness.faults.generator import FAULTS, MIXES, FaultGenerator, kinds_of
+from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.roles import ROLES, check_roles, roles_of
 from cutheal.harness.faults.scheduled import (
     AllPower,

@@ -11,7 +11,7 @@ import msgspec
 
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.events import compile_log_pattern, describe_log_event
-from cutheal.harness.faults.fault import SLOW_MAX_MS, ClockSkew, DiskFaultKind, require_integer
+from cutheal.harness.faults.parameters import SLOW_MAX_MS, ClockSkew, DiskFaultKind, require_integer
 from cutheal.harness.faults.selector import (
     Matching,
     Times,

@@ -15,7 +15,7 @@ from cutheal.clock import monotonic, monotonic_ns, wall_ns
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.waits import NodeDied
-from cutheal.harness.faults.fault import ActiveCut, ActiveFault
+from cutheal.harness.faults.active import ActiveCut, ActiveFault
 from cutheal.harness.interactive.live_events import JsonObject, LiveEventLog
 from cutheal.harness.interactive.session_roles import SessionRoles
 from cutheal.harness.machine.processes import LauncherDied, ProcessDied

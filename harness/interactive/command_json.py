@@ -7,7 +7,7 @@ import msgspec
 from cutheal.errors import CuthealError
 from cutheal.excerpt import excerpt
 from cutheal.harness.faults import schedule
-from cutheal.harness.faults.cluster_commands import COMMAND_TYPES, AnyClusterCommand, command_for
+from cutheal.harness.faults.commands import COMMAND_TYPES, AnyClusterCommand, command_for
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.queries import ShowLeader, ShowLogs
 from cutheal.harness.interactive.saving import Save

@@ -23,8 +23,8 @@ from cutheal.harness.cluster.leaders.roles import RoleNotResolved
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import BadSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
-from cutheal.harness.faults.cluster_commands import Heal, InjectDiskFault, LosePower
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
+from cutheal.harness.faults.commands import Heal, InjectDiskFault, LosePower
 from cutheal.harness.faults.roles import Assignment, describe_assignment, targets_of
 from cutheal.harness.interactive.cluster_watcher import ClusterWatcher
 from cutheal.harness.interactive.command_json import ConsoleCommand, MalformedCommand

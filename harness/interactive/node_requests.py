@@ -17,7 +17,7 @@ import requests
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.faults.cluster_commands import ClusterCommand
+from cutheal.harness.faults.commands import ClusterCommand
 from cutheal.harness.machine.processes.waiting import WaitTimeout
 from cutheal.harness.programs.protocol import uses_netns
 from cutheal.harness.search.syntax_trees import parse_expression

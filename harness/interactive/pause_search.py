@@ -14,7 +14,7 @@ from pathlib import Path
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
-from cutheal.harness.faults.cluster_commands import ClusterCommand, Heal, Restart, Resume
+from cutheal.harness.faults.commands import ClusterCommand, Heal, Restart, Resume
 from cutheal.harness.interactive.expected_responses import ANY, generalize_responses
 from cutheal.harness.interactive.generated_test import GeneratedTest
 from cutheal.harness.interactive.node_requests import NodeResponse

@@ -11,9 +11,9 @@ from prompt_toolkit.completion import CompleteEvent, Completer, Completion
 from prompt_toolkit.document import Document
 from prompt_toolkit.patch_stdout import patch_stdout
 
-from cutheal.harness.faults.cluster_commands import PartitionNodes
+from cutheal.harness.faults.commands import PartitionNodes
 from cutheal.harness.faults.cut import kinds_between_nodes
-from cutheal.harness.faults.fault import DiskFaultKind
+from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, describe_assignment
 from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS
 from cutheal.harness.interactive.console import Console, describe_error

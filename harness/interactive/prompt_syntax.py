@@ -10,7 +10,7 @@ from difflib import get_close_matches
 
 import msgspec
 
-from cutheal.harness.faults.cluster_commands import PartitionNodes
+from cutheal.harness.faults.commands import PartitionNodes
 from cutheal.harness.faults.cut import CutKind, kinds_between_nodes, syntax_of
 from cutheal.harness.interactive.command_json import (
     CONSOLE_COMMANDS,

@@ -2,7 +2,7 @@
 
 from cutheal.excerpt import printable
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.faults.cluster_commands import ClusterCommand
+from cutheal.harness.faults.commands import ClusterCommand
 from cutheal.harness.interactive.live_events import JsonObject
 from cutheal.harness.interactive.session_roles import SessionRoles
 

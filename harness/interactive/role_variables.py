@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import COMMAND_LEADER_WITHIN_S
-from cutheal.harness.faults.cluster_commands import AddNode, ClusterCommand
+from cutheal.harness.faults.commands import AddNode, ClusterCommand
 from cutheal.harness.faults.roles import targets_of, with_targets
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.recorded_session import ExecutedCommand

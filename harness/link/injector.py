@@ -6,10 +6,10 @@ from itertools import count
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
+from cutheal.harness.faults.active import ActiveCut, ActiveFault
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.faults.fault import ActiveCut, ActiveFault
 from cutheal.harness.link.address import connect
 from cutheal.harness.link.proxy import commands
 from cutheal.harness.link.proxy.commands import LinkRule, RuleCounts

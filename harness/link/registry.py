@@ -16,8 +16,8 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any, NoReturn
 
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.cut import PORT_MAX
-from cutheal.harness.faults.fault import ActiveFault
 from cutheal.harness.link.address import ServerAddress, format_address, parse_server
 from cutheal.harness.link.injector import FaultInjector, LinkFault
 from cutheal.harness.link.link import ServerLink

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
+from cutheal.harness.faults.active import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.fault import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.node_links import Link
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.clocks.dilation import ClusterTime

@@ -19,8 +19,8 @@ from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts
-from cutheal.harness.faults.fault import ActiveFault
 from cutheal.harness.link.injector import CLIENT
 from cutheal.harness.link.proxy.commands import Fate, Message
 from cutheal.harness.link.registry import ServerLinks

@@ -7,8 +7,8 @@ meet them too.
 import math
 from collections import defaultdict
 
-from cutheal.harness.sweep.call_sites import is_called_by_test
 from cutheal.harness.network.protocols.commands import WireProtocol
+from cutheal.harness.sweep.call_sites import is_called_by_test
 from cutheal.harness.sweep.checks.pacing import has_pauses
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S

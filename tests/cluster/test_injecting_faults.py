@@ -7,7 +7,7 @@ import pytest
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.protocol import Observed, Unsupported, View

@@ -5,7 +5,7 @@ import pytest
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.network.proxies.links import Links
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from cutheal.harness import Cut
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.effects import Effect, EffectKind, Stream
-from cutheal.harness.faults.fault import ActiveFault
 from cutheal.harness.faults.node_links import Link
 
 SOME_CUTS = [

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from cutheal import Cut
-from cutheal.harness.faults.fault import ActiveCut, no_explanation
+from cutheal.harness.faults.active import ActiveCut, no_explanation
 
 
 def make_fault(

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cutheal import Cut
+from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.effects import NO_EFFECTS
-from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.faults.ledger import Ledger, effects_of
 from cutheal.harness.faults.node_links import Channel, Link
 from cutheal.harness.faults.topology import (

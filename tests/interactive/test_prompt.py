@@ -12,7 +12,7 @@ from importlib.util import find_spec
 
 import pytest
 
-from cutheal.harness.faults.cluster_commands import (
+from cutheal.harness.faults.commands import (
     Heal,
     Isolate,
     LosePower,

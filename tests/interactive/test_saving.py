@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cutheal.harness.faults.cluster_commands import (
+from cutheal.harness.faults.commands import (
     ClusterCommand,
     Heal,
     Isolate,

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 import cutheal
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.load import RunningLoad
 from cutheal.harness.machine.processes.node_log import NodeLog
 from cutheal.harness.network.proxies.links import Links

@@ -1,7 +1,7 @@
 """Attributes and methods that have been renamed still work under their released names."""
 
 from cutheal import Cluster, Node, Schedule
-from cutheal.harness.faults.fault import ActiveFault, ClockFault
+from cutheal.harness.faults.active import ActiveFault, ClockFault
 from cutheal.harness.network.proxies.verification.matrix import Evidence, Reading
 
 

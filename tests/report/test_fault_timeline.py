@@ -9,7 +9,7 @@ import pytest
 from cutheal._compat import prose
 from cutheal.clock import REAL_PACE
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.faults.fault import ActiveFault, block_exit_time
+from cutheal.harness.faults.active import ActiveFault, block_exit_time
 from cutheal.harness.report.fault_timeline import active_at, describe_faults, faults_at_loss
 from cutheal.harness.report.plain_text import summary
 from cutheal.harness.report.run_record import (

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import Cluster, Command, ExternalProgram, LogLine, Schedule, Wsgi
-from cutheal.harness.faults.fault import DiskFaultKind
+from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.faults.schedule import AllPower, Disk, Fault, Kill, Partition, Pause, Power, Rot
 from cutheal.harness.search.fault_script import WorkloadSize, script_from_schedule
 from tests.search.corruption_app import make_verifying_app

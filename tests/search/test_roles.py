@@ -25,7 +25,7 @@ from cutheal.harness.cluster.leaders.roles import CommandRoles, RoleNotResolved
 from cutheal.harness.cluster.nemesis import fault_targets
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.reuse.reset import ClusterReset
-from cutheal.harness.faults.cluster_commands import (
+from cutheal.harness.faults.commands import (
     ClusterCommand,
     KillNode,
     PartitionNodes,

@@ -14,9 +14,9 @@ from cutheal.harness.checkers.history import FAULT, NEMESIS, Call, History, Hist
 from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.facts import FaultFacts, process_facts
-from cutheal.harness.faults.fault import ActiveFault
 
 _NS_PER_S = 1_000_000_000
 

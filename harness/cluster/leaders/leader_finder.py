@@ -22,7 +22,7 @@ from cutheal.harness.cluster.leaders.election_groups import (
 from cutheal.harness.cluster.leaders.leader import Claim, agreed_leader, claimed_leader, describe_views
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.faults.fault import ActiveCut, ActiveFault
+from cutheal.harness.faults.active import ActiveCut, ActiveFault
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.protocol import Capability, ProgramError, Unsupported, close_api, is_refusal
 from cutheal.harness.programs.system import System, program_of

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader, LeaderSurvey
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.faults.cluster_commands import KillNode, LosePower, PauseNode, Restart, Resume, Terminate
+from cutheal.harness.faults.commands import KillNode, LosePower, PauseNode, Restart, Resume, Terminate
 from cutheal.harness.faults.roles import (
     FOLLOWER,
     LEADER,

@@ -13,8 +13,8 @@ from msgspec import UNSET
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.faults.active import ActiveCut, ClockFault
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.fault import ActiveCut, ClockFault
 from cutheal.harness.faults.schedule import (
     Clock,
     Disk,

@@ -28,7 +28,7 @@ from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, RunRequest
 from cutheal.harness.cluster.nemesis.scheduled_triggers import ScheduledTriggers
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults import schedule as schedules
-from cutheal.harness.faults.fault import mark_block_exit
+from cutheal.harness.faults.active import mark_block_exit
 from cutheal.harness.faults.fault_calls import call_for
 from cutheal.harness.faults.restarts import Outage, delays_restart
 from cutheal.harness.faults.roles import FaultStart, with_targets

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from threading import Lock
 
-from cutheal.harness.faults.fault import ActiveFault, ClockFault, FaultCallback
+from cutheal.harness.faults.active import ActiveFault, ClockFault, FaultCallback
 from cutheal.harness.machine.clocks import skew
 from cutheal.harness.machine.clocks.dilation import ClusterTime
 from cutheal.harness.machine.processes import Process, ProcessDied

@@ -5,7 +5,7 @@ Writes that no sync has covered are lost when the power fails. Killing the node'
 
 from pathlib import Path
 
-from cutheal.harness.faults.fault import FaultCallback
+from cutheal.harness.faults.active import FaultCallback
 from cutheal.harness.machine.control_channel import CommandClient
 from cutheal.harness.machine.disks.disk_control import NO_DISK, DiskControl
 from cutheal.harness.machine.processes import Launch, Launcher, Process, ProcessDied

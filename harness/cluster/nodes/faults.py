@@ -5,7 +5,8 @@ from cutheal.harness.cluster.nodes.addresses import check_ports_closed, server_o
 from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
-from cutheal.harness.faults.fault import ClockFault, require_integer
+from cutheal.harness.faults.active import ClockFault
+from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.disks.mount import can_attach_for
 from cutheal.harness.machine.processes import Exit

@@ -22,8 +22,8 @@ from cutheal.harness.cluster.nodes.startup import (
     with_progress,
 )
 from cutheal.harness.cluster.nodes.state import UP, NodeState
+from cutheal.harness.faults.active import record_instant_fault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.faults.fault import record_instant_fault
 from cutheal.harness.machine.processes import Exit, Launch, Launcher, Mark, Process, ProcessDied
 from cutheal.harness.machine.processes.launch_spec import ContainerRef, NamespaceSpec
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState

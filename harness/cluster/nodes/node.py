@@ -11,7 +11,7 @@ from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.faults import NodeFaults
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
-from cutheal.harness.faults.fault import ClockFault
+from cutheal.harness.faults.active import ClockFault
 from cutheal.harness.http.client import HttpClient
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.processes import Exit, Launcher, Process

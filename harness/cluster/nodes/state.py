@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.client import NodeClient
 from cutheal.harness.cluster.nodes.clock import NodeClock
+from cutheal.harness.faults.active import FaultCallback
 from cutheal.harness.faults.cause import current_cause
-from cutheal.harness.faults.fault import FaultCallback
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.logs import LogFollower
 from cutheal.harness.machine.processes.node_log import NodeLog

@@ -6,8 +6,8 @@ from typing import ClassVar
 
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.events import Event
-from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability

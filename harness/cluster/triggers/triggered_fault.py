@@ -6,7 +6,7 @@ from typing import Self
 from cutheal.coroutines import ThreadedAsyncContext
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.triggers.armed_fault import ArmedFault
-from cutheal.harness.faults.fault import mark_block_exit
+from cutheal.harness.faults.active import mark_block_exit
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

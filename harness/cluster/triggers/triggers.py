@@ -20,7 +20,7 @@ from cutheal.harness.cluster.triggers.log_watch import LogWatch
 from cutheal.harness.cluster.triggers.triggered_fault import TriggeredFault
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.events import EventWatch, compile_log_pattern, describe_log_event
-from cutheal.harness.faults.fault import require_integer
+from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.selector import make_selector
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.machine.processes.process import ProcessState

@@ -8,9 +8,10 @@ from msgspec import Struct
 
 from cutheal._compat.disks import OldDiskNames
 from cutheal.excerpt import pluralize
-from cutheal.harness.faults import fault
+from cutheal.harness.faults import active as fault
+from cutheal.harness.faults.active import ActiveFault, FaultCallback, record_instant_fault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.faults.fault import ActiveFault, DiskFaultKind, FaultCallback, record_instant_fault
+from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.machine.control_channel import CommandClient
 from cutheal.harness.machine.disks.file_content import FileLoss
 

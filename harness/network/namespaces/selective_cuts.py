@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from itertools import count
 
 from cutheal.excerpt import pluralize
+from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.fault import ActiveCut
 from cutheal.harness.faults.selector import Selector
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.network.forwarding.preview import is_tls, preview

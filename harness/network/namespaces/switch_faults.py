@@ -13,8 +13,8 @@ from time import monotonic
 from msgspec import Struct
 
 from cutheal.excerpt import pluralize
+from cutheal.harness.faults.active import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.cut import STREAM_KINDS, Cut, CutKind
-from cutheal.harness.faults.fault import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.selector import Selector
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.network.namespaces.bypass import Bypass

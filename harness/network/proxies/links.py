@@ -10,9 +10,9 @@ from threading import RLock
 from typing import TYPE_CHECKING, Protocol
 
 from cutheal.clock import monotonic
+from cutheal.harness.faults.active import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effects
-from cutheal.harness.faults.fault import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.ledger import Ledger, LossObserver, Wanted, effects_of_all
 from cutheal.harness.faults.node_links import Link, socket_address
 from cutheal.harness.faults.topology import Edge

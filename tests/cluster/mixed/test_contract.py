@@ -22,8 +22,8 @@ from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.triggers.triggers import Trigger
 from cutheal.harness.faults import scheduled
 from cutheal.harness.faults.cut import CutKind, kinds_between_nodes
-from cutheal.harness.faults.fault import DiskFaultKind
 from cutheal.harness.faults.generator import FAULTS, MIXES
+from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.faults.roles import ROLES
 from cutheal.harness.faults.topology import groups
 from cutheal.harness.machine.disks.disk_control import DiskControl

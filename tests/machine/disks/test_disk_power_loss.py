@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
 from tests.machine.disks.machine import Machine
 
 WRITE = """

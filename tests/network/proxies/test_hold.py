@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal.harness import Cut
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.waiting import wait_for

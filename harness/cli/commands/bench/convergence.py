@@ -11,7 +11,7 @@ from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, wa
 from cutheal.harness.cli.commands.bench.registry_load import long_lived_instance, register
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.faults.fault import ActiveFault
+from cutheal.harness.faults.active import ActiveFault
 
 PERIOD_S = 5.0
 """The interval of a node's health reports and of its verify rounds, in scaled seconds."""

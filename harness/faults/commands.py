@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, get_args
 from msgspec import UNSET, Struct, structs
 
 from cutheal.harness.faults import schedule
-from cutheal.harness.faults.fault import DiskFaultKind
+from cutheal.harness.faults.parameters import DiskFaultKind
 
 
 class MethodCall(NamedTuple):
