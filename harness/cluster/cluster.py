@@ -29,7 +29,7 @@ from cutheal.harness.cluster.waiting.convergence import NodeViews
 from cutheal.harness.cluster.waiting.observation import Expected, Observe
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.selector import Matching, Times
+from cutheal.harness.faults.selector import Direction, Matching, Times
 from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S
@@ -166,6 +166,7 @@ class Cluster(ClusterAliases):
         matching: Matching | None = None,
         times: Times | None = None,
         after: int | None = None,
+        direction: Direction | None = None,
     ) -> ActiveCut:
         """Partition the network, so that endpoints on different sides cannot reach each other.
 
@@ -184,6 +185,7 @@ class Cluster(ClusterAliases):
                 "lose_replies", "reset", "hold" and "slow".
             times: How many requests to fault, or "all". The default is one.
             after: How many selected requests pass unharmed first.
+            direction: With "slow" and "hold", pass "requests": between nodes, they delay the request.
 
         Returns:
             The active, verified fault. To end it, leave its `with` block or call its `heal`.
@@ -194,7 +196,7 @@ class Cluster(ClusterAliases):
             FaultNotApplied: A link is not cut as intended. Also when a cut that selects requests is healed,
                 if it has hit none.
         """
-        return self._faults.partition(*sides, cut=cut, port=port, matching=matching, times=times, after=after)
+        return self._faults.partition(sides, cut, CutScope(port, matching, times, after, direction))
 
     def isolate(
         self,
@@ -205,6 +207,7 @@ class Cluster(ClusterAliases):
         matching: Matching | None = None,
         times: Times | None = None,
         after: int | None = None,
+        direction: Direction | None = None,
     ) -> ActiveCut:
         """Cut one endpoint off from all others, in both directions. See `partition` for the details.
 
@@ -212,7 +215,7 @@ class Cluster(ClusterAliases):
             with cluster.isolate(s1):
                 cluster.wait_leader(within_s=60, among=[s2, s3])
         """
-        return self._faults.isolate(node, cut, port=port, matching=matching, times=times, after=after)
+        return self._faults.isolate(node, cut, CutScope(port, matching, times, after, direction))
 
     def cut(
         self,
@@ -224,6 +227,7 @@ class Cluster(ClusterAliases):
         matching: Matching | None = None,
         times: Times | None = None,
         after: int | None = None,
+        direction: Direction | None = None,
     ) -> ActiveCut:
         """Cut only the direction from `source` to `target`. See `partition` for the details.
 
@@ -234,7 +238,7 @@ class Cluster(ClusterAliases):
             with cluster.cut(s1, s2, "slow(200)"):
                 cluster.run_for(30)
         """
-        return self._faults.cut(source, target, cut, port=port, matching=matching, times=times, after=after)
+        return self._faults.cut(source, target, cut, CutScope(port, matching, times, after, direction))
 
     def grudge(
         self,
@@ -246,6 +250,7 @@ class Cluster(ClusterAliases):
         matching: Matching | None = None,
         times: Times | None = None,
         after: int | None = None,
+        direction: Direction | None = None,
     ) -> ActiveCut:
         """Inject a partition of any shape. `description` names it in reports. See `partition` for the rest.
 
@@ -254,7 +259,7 @@ class Cluster(ClusterAliases):
                 cluster.run_for(30)
         """
         return self._faults.grudge(
-            grudge, cut, description, port=port, matching=matching, times=times, after=after
+            grudge, cut, description, CutScope(port, matching, times, after, direction)
         )
 
     def on_log(

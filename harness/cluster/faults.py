@@ -3,7 +3,7 @@
 Every cut and every heal is verified before the call returns.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from typing import Protocol
 
@@ -17,11 +17,13 @@ from cutheal.harness.cluster.snapshot import take_snapshot
 from cutheal.harness.cluster.strict import raise_no_traffic
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveCut, ActiveFault, record_instant_fault
+from cutheal.harness.faults.catalog import CutOneWay, Isolate, PartitionNodes
 from cutheal.harness.faults.cause import with_cause
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.faults.selector import Matching, Times, describe_selector
-from cutheal.harness.faults.topology import Grudge, groups, one_way
+from cutheal.harness.faults.model import NetworkFault
+from cutheal.harness.faults.selector import describe_selected_cut
+from cutheal.harness.faults.topology import Grudge, groups
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.programs.protocol import Capability
 
@@ -56,74 +58,28 @@ class ClusterFaults:
         deployment.links.on_restored = lambda: record_instant_fault(PROXY_BACKEND_REPLACED, self.record)
         deployment.on_fault = self.record
 
-    def partition(
-        self,
-        *sides: Collection[Endpoint],
-        cut: Cut | str = Cut.BLACKHOLE,
-        port: int | None = None,
-        matching: Matching | None = None,
-        times: Times | None = None,
-        after: int | None = None,
-    ) -> ActiveCut:
+    def partition(self, sides: Iterable[Collection[Endpoint]], cut: Cut | str, scope: CutScope) -> ActiveCut:
         """Partition the network, so that endpoints on different sides cannot reach each other."""
-        sides = tuple(list(side) if isinstance(side, Iterator) else side for side in sides)  # read twice
-        groups(*sides)  # This rejects a side that is not a list, before a string is split into letters.
-        names = [[self._deployment.name_of(endpoint) for endpoint in side] for side in sides]
-        label = " | ".join("{" + ", ".join(side) + "}" for side in names)
-        facts = FaultFacts(FaultKind.PARTITION, sides=tuple(map(tuple, names)))
-        scope = CutScope(port, matching, times, after)
-        return self._inject(groups(*names), cut, f"partition {label}", facts, scope)
+        return self._inject_shape(PartitionNodes(sides=self.names_of_sides(sides)), cut, scope)
 
-    def isolate(
-        self,
-        node: Endpoint,
-        cut: Cut | str = Cut.BLACKHOLE,
-        *,
-        port: int | None = None,
-        matching: Matching | None = None,
-        times: Times | None = None,
-        after: int | None = None,
-    ) -> ActiveCut:
+    def isolate(self, node: Endpoint, cut: Cut | str, scope: CutScope) -> ActiveCut:
         """Cut one endpoint off from all others, in both directions."""
-        name = self._deployment.name_of(node)
-        others = [other for other in self._deployment.links.names if other != name]
-        facts = FaultFacts(FaultKind.ISOLATION, nodes=(name,))
-        scope = CutScope(port, matching, times, after)
-        return self._inject(groups([name], others), cut, f"isolate {name}", facts, scope)
+        return self._inject_shape(Isolate(node=self._deployment.name_of(node)), cut, scope)
 
-    def cut(
-        self,
-        source: Endpoint,
-        target: Endpoint,
-        cut: Cut | str = Cut.BLACKHOLE,
-        *,
-        port: int | None = None,
-        matching: Matching | None = None,
-        times: Times | None = None,
-        after: int | None = None,
-    ) -> ActiveCut:
+    def cut(self, source: Endpoint, target: Endpoint, cut: Cut | str, scope: CutScope) -> ActiveCut:
         """Cut only the direction from `source` to `target`."""
-        source_name = self._deployment.name_of(source)
-        target_name = self._deployment.name_of(target)
-        facts = FaultFacts(FaultKind.ONE_WAY, nodes=(source_name, target_name))
-        grudge = one_way([source_name], [target_name])
-        scope = CutScope(port, matching, times, after)
-        return self._inject(grudge, cut, f"cut {source_name} -> {target_name}", facts, scope)
+        name_of = self._deployment.name_of
+        return self._inject_shape(CutOneWay(source=name_of(source), target=name_of(target)), cut, scope)
 
-    def grudge(
-        self,
-        grudge: Grudge,
-        cut: Cut | str = Cut.BLACKHOLE,
-        description: str = "grudge",
-        *,
-        port: int | None = None,
-        matching: Matching | None = None,
-        times: Times | None = None,
-        after: int | None = None,
-    ) -> ActiveCut:
+    def grudge(self, grudge: Grudge, cut: Cut | str, description: str, scope: CutScope) -> ActiveCut:
         """Inject a partition of any shape. `description` names it in reports."""
-        scope = CutScope(port, matching, times, after)
         return self._inject(grudge, cut, description, FaultFacts(FaultKind.GRUDGE), scope)
+
+    def names_of_sides(self, sides: Iterable[Collection[Endpoint]]) -> tuple[tuple[str, ...], ...]:
+        """Return the sides of a partition with the name of each endpoint."""
+        listed = [list(side) if isinstance(side, Iterator) else side for side in sides]  # read twice
+        groups(*listed)  # This rejects a side that is not a list, before a string is split into letters.
+        return tuple(tuple(map(self._deployment.name_of, side)) for side in listed)
 
     def lose_power(self, seed: int | None = None) -> dict[str, LostPower]:
         """Cut the power of all nodes at once, and return what each one lost."""
@@ -166,6 +122,9 @@ class ClusterFaults:
         for recording in self.recordings:
             recording.begin(fault)
 
+    def _inject_shape(self, shape: NetworkFault, cut: Cut | str, scope: CutScope) -> ActiveCut:
+        return self._inject(shape.grudge(self._deployment.links.names), cut, shape.label, shape.facts, scope)
+
     def _inject(
         self, grudge: Grudge, cut: Cut | str, description: str, facts: FaultFacts, scope: CutScope
     ) -> ActiveCut:
@@ -176,7 +135,9 @@ class ClusterFaults:
             cut = replace(cut, port=scope.port)
         selector = scope.selector_for(cut)
         # Reports conclude from a bare kind, such as "reset", that nothing got through.
-        summary = str(cut) if selector is None else f"{cut} for {describe_selector(selector, scope.matching)}"
+        summary = str(cut) + (
+            "" if selector is None else describe_selected_cut(cut, selector, scope.matching)
+        )
         description = with_cause(f"{description} ({summary})")
         if selector is None:
             fault = self._deployment.links.cut(grudge.edges, cut, description, self._explain)

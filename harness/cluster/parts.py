@@ -8,7 +8,7 @@ from cutheal.harness.cluster.faults import ClusterFaults
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
-from cutheal.harness.faults.commands import MethodCall
+from cutheal.harness.faults.operation import MethodCall
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -5,9 +5,11 @@ from typing import TYPE_CHECKING, Any, Self
 
 from cutheal._compat.members import with_released_members
 from cutheal.clock import monotonic
+from cutheal.harness.faults.catalog import SetClock
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effect
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts, FaultKind
+from cutheal.harness.faults.model import Fault
 from cutheal.harness.faults.parameters import ClockSkew
 from cutheal.harness.faults.topology import Edge
 
@@ -65,10 +67,13 @@ class ActiveFault:
         explain: Explain = no_explanation,
         *,
         facts: FaultFacts = NO_FACTS,
+        value: Fault | None = None,
     ) -> None:
         self.description = description
         """Text for people. Code must read `facts` instead."""
-        self.facts = facts
+        self.value = value
+        """For a fault of one node, what a schedule needs to repeat it."""
+        self.facts = facts if value is None else value.facts
         """What the fault does, and to which nodes. Set it before the fault is recorded."""
         self._heal = heal
         self._explain = explain
@@ -223,8 +228,8 @@ class ClockFault(ActiveFault):
     """An active clock skew, as in `with node.clock("+30s"): ...`."""
 
     def __init__(self, node: str, text: str, heal: Callable[[ActiveFault], None]) -> None:
-        facts = FaultFacts(FaultKind.CLOCK, nodes=(node,), detail=str(text))
-        super().__init__(f"the clock of {node} {text}", heal, facts=facts)
+        value = SetClock(node=node, wrong=str(text))
+        super().__init__(f"the {value}", heal, value=value)
         self.node = node
         self.text = text
         self.skew = ClockSkew.parse(text)

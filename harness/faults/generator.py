@@ -7,25 +7,25 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from math import inf
 from random import Random
+from typing import cast
 
 from msgspec import structs
 
+from cutheal.harness.faults.catalog import (
+    AddNode,
+    CorruptFiles,
+    CutOneWay,
+    InjectDiskFault,
+    KillNode,
+    LosePower,
+    PartitionNodes,
+    SetClock,
+    UpgradeNode,
+)
+from cutheal.harness.faults.model import Fault, NodeFault
 from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS
-from cutheal.harness.faults.scheduled import (
-    AllPower,
-    Clock,
-    Disk,
-    Fault,
-    Join,
-    Kill,
-    OneWay,
-    Partition,
-    Pause,
-    Power,
-    Rot,
-    Upgrade,
-)
+from cutheal.harness.faults.scheduled import STORED_FORMS, ScheduledFault, scheduled
 
 MIXES = {
     "network": ("partition", "one-way", "bridge", "slow", "flaky"),
@@ -77,6 +77,13 @@ def kinds_of(faults: Collection[str]) -> tuple[str, ...]:
     return tuple(sorted(kinds))
 
 
+def fault_type_of(kind: str) -> type[Fault]:
+    """Return the class of the faults that a kind generates, or that a schedule stores under that name."""
+    if kind in (*MIXES["network"], "isolate-leader"):
+        return PartitionNodes
+    return KillNode if kind in MIXES["restarts"] else STORED_FORMS[kind.removesuffix("-leader")].fault_type
+
+
 @dataclass(eq=False)
 class FaultGenerator:
     """Generates the faults of one schedule. The fields are described at `Schedule.generate`.
@@ -97,9 +104,9 @@ class FaultGenerator:
         self._busy_until_s |= dict.fromkeys(self.spared, inf)
         self._targets = [node for node in self.nodes if node not in self.spared]
 
-    def faults(self, kinds: Sequence[str], for_s: float) -> tuple[Fault, ...]:
+    def faults(self, kinds: Sequence[str], for_s: float) -> tuple[ScheduledFault, ...]:
         """Fill a schedule of this length with faults. About a third of them overlap with the next one."""
-        generated: list[Fault] = []
+        generated: list[ScheduledFault] = []
         at_s = self.random.uniform(0, min(self.dwell_s, for_s) / 4)
         while True:
             duration_s = min(self.random.uniform(self.dwell_s, 3 * self.dwell_s), for_s - at_s)
@@ -136,7 +143,9 @@ class FaultGenerator:
         # A node's refusal of its corrupted files can only be observed if nothing else keeps it down.
         return kind != "rot"
 
-    def rolling_upgrade(self, nodes: Sequence[str], kinds: Sequence[str], for_s: float) -> tuple[Fault, ...]:
+    def rolling_upgrade(
+        self, nodes: Sequence[str], kinds: Sequence[str], for_s: float
+    ) -> tuple[ScheduledFault, ...]:
         """Upgrade each of these nodes once, at even intervals, with other faults in between.
 
         There is a period before the first upgrade, so that the old version writes some data, and one after
@@ -146,41 +155,44 @@ class FaultGenerator:
         downtime_s = round(min(self.dwell_s, period_s) / 4, 1)
         generated = self._faults_between(kinds, 0.0, period_s)
         for number, node in enumerate(self.random.sample(nodes, len(nodes)), start=1):
-            upgrade = Upgrade(node=node, at_s=round(number * period_s, 1), for_s=downtime_s)
+            upgrade = scheduled(UpgradeNode(node=node), at_s=round(number * period_s, 1), for_s=downtime_s)
             generated += [upgrade, *self._faults_between(kinds, upgrade.end_s, (number + 1) * period_s)]
         return tuple(generated)
 
-    def _faults_between(self, kinds: Sequence[str], start_s: float, end_s: float) -> list[Fault]:
+    def _faults_between(self, kinds: Sequence[str], start_s: float, end_s: float) -> list[ScheduledFault]:
         length_s = end_s - start_s - _ROUNDING_MARGIN_S
         if not kinds or length_s <= 0:
             return []
         faults = replace(self).faults(kinds, length_s)  # In the copy, every node is free again.
         return [structs.replace(fault, at_s=round(start_s + fault.at_s, 1)) for fault in faults]
 
-    def faults_of_kind(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
+    def faults_of_kind(self, kind: str, at_s: float, for_s: float) -> list[ScheduledFault]:
         """Choose the targets for a fault of this kind. The result is empty if there is no suitable target."""
-        if kind in MIXES["network"]:
-            return self._network_faults(kind, at_s, for_s)
-        if kind in MIXES["leader"]:
-            return self._leader_faults(kind, at_s, for_s)
-        if kind == "join":
-            return [Join(at_s=at_s, for_s=for_s)]
         if kind == "kill-often":
             return self._short_kills(at_s, for_s)
+        return [scheduled(fault, at_s=at_s, for_s=for_s) for fault in self._choose(kind, at_s, for_s)]
+
+    def _choose(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
+        if kind in MIXES["network"]:
+            return self._network_faults(kind)
+        if kind in MIXES["leader"]:
+            return self._leader_faults(kind)
+        if kind == "join":
+            return [AddNode()]
         if kind == "disk":
             node = self.random.choice(self._targets)
-            return [Disk(node=node, trouble=self.random.choice(_DISK_FAULTS), at_s=at_s, for_s=for_s)]
+            return [InjectDiskFault(node=node, trouble=self.random.choice(_DISK_FAULTS))]
         return self._process_faults(kind, at_s, for_s)
 
-    def _network_faults(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
+    def _network_faults(self, kind: str) -> list[Fault]:
         if len(self.nodes) + len(self.bystanders) < 2:
             return []
         if kind == "one-way":
             source, target = self.random.sample(self._ends_of_link(), 2)
-            return [OneWay(source=source, target=target, at_s=at_s, for_s=for_s)]
+            return [CutOneWay(source=source, target=target)]
         sides = self._bridged_sides() if kind == "bridge" and len(self.nodes) > 2 else self._disjoint_sides()
         cut = {"slow": "slow(200,50)", "flaky": "reset"}.get(kind, "blackhole")
-        return [Partition(sides=sides, cut=cut, at_s=at_s, for_s=for_s)]
+        return [PartitionNodes(sides=sides, cut=cut)]
 
     def _ends_of_link(self) -> list[str]:
         """Return nodes of which any two are the ends of a link that involves a target."""
@@ -189,14 +201,13 @@ class FaultGenerator:
         target, *others = self._shuffled_nodes()
         return [target, self.random.choice([*others, *self.bystanders])]
 
-    def _leader_faults(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
+    def _leader_faults(self, kind: str) -> list[Fault]:
         if kind == "isolate-leader":
             if self.quorum is False or len(self.nodes) < 2:  # Without a majority, the leader is cut off too.
-                return self._network_faults("partition", at_s, for_s)
-            return [Partition(sides=((LEADER,), (OTHERS,)), at_s=at_s, for_s=for_s)]
+                return self._network_faults("partition")
+            return [PartitionNodes(sides=((LEADER,), (OTHERS,)))]
         followers = [FOLLOWER] * (len(self.nodes) // 2) if self.quorum is False else []
-        process_kind = kind.removesuffix("-leader")
-        return [self._process_fault(process_kind, role, at_s, for_s) for role in (*followers, LEADER)]
+        return [self._process_fault(kind, role) for role in (*followers, LEADER)]
 
     def _process_faults(self, kind: str, at_s: float, for_s: float) -> list[Fault]:
         free = [node for node in self.nodes if self._busy_until_s[node] <= at_s]
@@ -211,29 +222,27 @@ class FaultGenerator:
         victims = self.random.sample(free, min(count, len(free)))
         self._busy_until_s.update(dict.fromkeys(victims, at_s + for_s))
         if kind == "all-power" and not self.bystanders:
-            return [AllPower(seed=self._power_loss_seed(), at_s=at_s, for_s=for_s)]
-        return [self._process_fault(kind, node, at_s, for_s) for node in sorted(victims)]
+            return [LosePower(seed=self._power_loss_seed())]
+        return [self._process_fault(kind, node) for node in sorted(victims)]
 
-    def _process_fault(self, kind: str, node: str, at_s: float, for_s: float) -> Fault:
+    def _process_fault(self, kind: str, node: str) -> Fault:
         match kind:
             case "power" | "all-power":
-                return Power(node=node, seed=self._power_loss_seed(), at_s=at_s, for_s=for_s)
+                return LosePower(node=node, seed=self._power_loss_seed())
             case "rot":
-                return Rot(node=node, seed=self.random.randrange(_SEED_COUNT), at_s=at_s, for_s=for_s)
+                return CorruptFiles(node=node, seed=self.random.randrange(_SEED_COUNT))
             case "clock":
-                return Clock(node=node, wrong=self.random.choice(_CLOCK_SKEWS), at_s=at_s, for_s=for_s)
-            case "pause":
-                return Pause(node=node, at_s=at_s, for_s=for_s)
+                return SetClock(node=node, wrong=self.random.choice(_CLOCK_SKEWS))
             case _:
-                return Kill(node=node, at_s=at_s, for_s=for_s)
+                return cast("type[NodeFault]", fault_type_of(kind))(node=node)
 
-    def _short_kills(self, at_s: float, for_s: float) -> list[Fault]:
+    def _short_kills(self, at_s: float, for_s: float) -> list[ScheduledFault]:
         """Kill one node after another briefly, so that each comes back after the others have moved on."""
-        kills: list[Fault] = []
+        kills: list[ScheduledFault] = []
         end_s = at_s + for_s
         downtime_s = self.dwell_s / 4
         while at_s + downtime_s <= end_s:
-            kills += self._process_faults("kill", round(at_s, 1), round(downtime_s, 1))
+            kills += self.faults_of_kind("kill", round(at_s, 1), round(downtime_s, 1))
             at_s += self.random.uniform(1, 2) * self.dwell_s
         return kills
 

@@ -5,9 +5,9 @@ the name means that node.
 """
 
 from collections.abc import Collection, Mapping
-from typing import Any, TypeVar
+from typing import Protocol
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 LEADER = "leader"
 
@@ -22,10 +22,17 @@ ROLES = (LEADER, FOLLOWER, OTHERS)
 Assignment = Mapping[str, tuple[str, ...]]
 """The nodes that each role stands for. Only `others` can stand for more than one."""
 
-Targeted = TypeVar("Targeted", bound=Struct)
-"""A scheduled fault or a cluster command. Both name their targets in the same fields."""
 
-_NODE_FIELDS = ("node", "source", "target")
+class Targeted(Protocol):
+    """A fault or a command."""
+
+    @property
+    def name(self) -> str:
+        """The name of its kind."""
+
+    @property
+    def targets(self) -> list[str]:
+        """The nodes and roles that it names."""
 
 
 class FaultStart(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -48,42 +55,15 @@ class FaultStart(Struct, frozen=True, kw_only=True, omit_defaults=True):
     group: tuple[str, ...] = ()
 
 
-def targets_of(targeted: Struct) -> list[str]:
-    """Return the nodes and roles that a fault or a command names, in order, and each once."""
-    names = [getattr(targeted, field, "") for field in _NODE_FIELDS]
-    names += [name for side in getattr(targeted, "sides", ()) for name in side]
-    return [name for name in dict.fromkeys(names) if name]
-
-
-def roles_of(targeted: Struct, nodes: Collection[str]) -> list[str]:
+def roles_of(targeted: Targeted, nodes: Collection[str]) -> list[str]:
     """Return the roles that a fault or a command names, given the names of the real nodes."""
-    return [name for name in targets_of(targeted) if name in ROLES and name not in nodes]
+    return [name for name in targeted.targets if name in ROLES and name not in nodes]
 
 
-def check_roles(targeted: Struct, nodes: Collection[str]) -> None:
+def check_roles(targeted: Targeted, nodes: Collection[str]) -> None:
     """Raise ValueError if `others` appears where a single node is needed."""
-    if OTHERS in roles_of(targeted, nodes) and not hasattr(targeted, "sides"):
+    if OTHERS in roles_of(targeted, nodes) and targeted.name != "partition":
         raise ValueError(f"expected a node, {LEADER} or {FOLLOWER}; only a partition can name {OTHERS!r}")
-
-
-def with_targets(targeted: Targeted, assignment: Assignment) -> Targeted:
-    """Return a fault or a command with its targets replaced. Those not in `assignment` stay as they are.
-
-    Example:
-        with_targets(Kill(node="leader", at_s=1, for_s=5), {"leader": ("s2",)})  # kill s2
-
-    Raises:
-        ValueError: The result is not a valid fault, for example a cut from a node to itself.
-    """
-    fields: dict[str, Any] = structs.asdict(targeted)
-    for field in _NODE_FIELDS:
-        if fields.get(field) in assignment:
-            [fields[field]] = assignment[fields[field]]
-    if "sides" in fields:
-        fields["sides"] = tuple(
-            tuple(node for name in side for node in assignment.get(name, (name,))) for side in fields["sides"]
-        )
-    return type(targeted)(**fields)
 
 
 def describe_assignment(assignment: Assignment) -> str:

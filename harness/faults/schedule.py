@@ -17,10 +17,9 @@ from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.roles import ROLES, check_roles, roles_of
 from cutheal.harness.faults.scheduled import (
     AllPower,
+    AnyScheduledFault,
     Clock,
     Disk,
-    ExclusiveFault,
-    Fault,
     Join,
     Kill,
     OneWay,
@@ -33,7 +32,7 @@ from cutheal.harness.faults.scheduled import (
 )
 from cutheal.text_files import check_json_limits
 
-# The classes of faults are exported from here too, because generated tests import them from this module.
+# The stored forms of faults are exported from here too, because generated tests import them from this module.
 __all__ = [
     "FAULTS",
     "MIXES",
@@ -54,6 +53,8 @@ __all__ = [
     "Upgrade",
     "kinds_of",
 ]
+
+Fault = AnyScheduledFault
 
 T = TypeVar("T")
 
@@ -88,7 +89,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
     nodes: tuple[str, ...]
     """The names of the nodes that the faults can target."""
-    faults: tuple[Fault, ...]
+    faults: tuple[AnyScheduledFault, ...]
     """The faults, in the order in which they start."""
     for_s: float
     """The length of the schedule."""
@@ -104,20 +105,17 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         if unknown:
             raise ValueError(f"expected the nodes {', '.join(self.nodes)}, got {unknown[0]!r}")
         stopped_until_s: dict[str, float] = {}
-        for fault in sorted(self.faults, key=lambda fault: fault.at_s):
+        for entry in sorted(self.faults, key=lambda entry: entry.at_s):
+            fault = entry.fault
             check_roles(fault, self.nodes)
-            for node in self._nodes_stopped_by(fault):
-                if fault.at_s < stopped_until_s.get(node, 0.0):
+            stopped = fault.affected_nodes(self.nodes) if fault.leaves_node else ()
+            # The nemesis keeps a fault with a role from overlapping with another one on the same node.
+            for node in filter(self.nodes.__contains__, stopped):
+                if entry.at_s < stopped_until_s.get(node, 0.0):
                     raise ValueError(
-                        f"expected {node} to be running at {fault.at_s} s, but another fault has stopped it"
+                        f"expected {node} to be running at {entry.at_s} s, but another fault has stopped it"
                     )
-                stopped_until_s[node] = fault.end_s
-
-    def _nodes_stopped_by(self, fault: Fault) -> Collection[str]:
-        if isinstance(fault, AllPower):
-            return self.nodes
-        # The nemesis keeps a fault with a role from overlapping with another one on the same node.
-        return fault.nodes.intersection(self.nodes) if isinstance(fault, ExclusiveFault) else ()
+                stopped_until_s[node] = entry.end_s
 
     @classmethod
     def generate(  # noqa: PLR0913 - all are keywords
@@ -218,7 +216,7 @@ class SchedulePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 def uses_roles(schedule: Schedule) -> bool:
     """Return whether any fault of a schedule names a role."""
-    return any(roles_of(fault, schedule.nodes) for fault in schedule.faults)
+    return any(roles_of(entry.fault, schedule.nodes) for entry in schedule.faults)
 
 
 def check_length(schedule: Schedule) -> None:

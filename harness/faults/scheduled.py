@@ -1,28 +1,39 @@
-"""The faults that a schedule can contain, each with a start and a duration in scaled seconds.
+"""`ScheduledFault`, which gives a fault a start and a duration, and the codec for its stored form.
 
-Tags and field names are stored in schedule files and bundles, and must not change.
+Schedule files and bundles hold one flat object for each: `{"fault": "kill", "at_s": 1, "for_s": 5, "node":
+"s1"}`. Each kind therefore has a struct of that shape, which is derived from the fault's class. Its tag is
+the name of the fault, unless it was stored under another one first.
 """
 
-import re
+from collections.abc import Collection, Mapping
+from functools import reduce
 from math import isfinite
-from typing import Literal
+from operator import or_
+from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 import msgspec
+from msgspec import NODEFAULT, UNSET, UnsetType, structs
 
-from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.events import compile_log_pattern, describe_log_event
-from cutheal.harness.faults.parameters import SLOW_MAX_MS, ClockSkew, DiskFaultKind, require_integer
-from cutheal.harness.faults.selector import (
-    Matching,
-    Times,
-    check_selective_kind,
-    describe_selector,
-    make_selector,
-)
-from cutheal.harness.faults.topology import groups
+from cutheal.harness.faults import catalog
+from cutheal.harness.faults.model import Fault, SelectedRequests
+from cutheal.harness.faults.roles import Assignment
+
+_OMITTED_IF_NONE = {"port": int, "requests": SelectedRequests}
+"""The fields that earlier releases do not know, so that they can read the schedules that do without them."""
 
 
-class _Fault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="fault"):
+class ScheduledFault(
+    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="fault"
+):
+    """A fault with a start and a duration in scaled seconds. It has the fault's fields as attributes too.
+
+    Example:
+        entry = scheduled(KillNode(node="s1"), at_s=1, for_s=5)
+        assert (entry.kind, entry.end_s, entry.fault) == ("kill", 6, KillNode(node="s1"))
+    """
+
+    fault_type: ClassVar[type[Fault]]
+
     at_s: float
     for_s: float
 
@@ -30,247 +41,119 @@ class _Fault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
         for name, value in (("at_s", self.at_s), ("for_s", self.for_s)):
             if not isfinite(value) or value < 0:
                 raise ValueError(f"expected {name} of 0 or more scaled seconds, got {value}")
+        fault = self.fault
+        fault.check()
+        if _form_of(fault) is not type(self):
+            raise ValueError(f"{self.kind}: expected the name of a node, got ''")
+
+    @property
+    def fault(self) -> Fault:
+        """What happens, without its times."""
+        fields = structs.asdict(self)
+        del fields["at_s"], fields["for_s"]
+        return self.fault_type(**{name: value for name, value in fields.items() if value is not UNSET})
 
     @property
     def kind(self) -> str:
-        """The fault's tag in JSON."""
+        """The stored name of the fault's kind."""
         return str(self.__struct_config__.tag)
 
     @property
     def nodes(self) -> set[str]:
         """The nodes that the fault names. It names none if it applies to all nodes, or to a new one."""
-        return set()
+        return set(self.fault.targets)
 
     @property
     def end_s(self) -> float:
         """The time at which the fault ends. It is rounded, so that 0.1 + 0.2 gives 0.3."""
         return round(self.at_s + self.for_s, 6)
 
+    def with_fault(self, fault: Fault) -> "ScheduledFault":
+        """Return another fault with the same times. Raises ValueError if it is invalid."""
+        return scheduled(fault, at_s=self.at_s, for_s=self.for_s)
 
-class SelectedRequests(
-    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
-):
-    """The `matching=`, `after=` and `times=` of a cut."""
-
-    matching: str | None = None
-    pattern: str | None = None
-    """A regular expression in place of `matching`. Each of its characters stands for one byte (Latin-1)."""
-    after: int = 0
-    times: Times = 1
-
-    def __post_init__(self) -> None:
-        if self.matching is not None and self.pattern is not None:
-            raise ValueError("expected either matching or pattern, got both")
-        try:
-            make_selector(self.as_matching(), self.times, self.after)
-        except re.error as error:
-            raise ValueError(f"pattern: {self.pattern!r} is not a regular expression: {error}") from None
-
-    def as_matching(self) -> Matching | None:
-        """Return the value for `matching=`."""
-        return self.matching if self.pattern is None else re.compile(self.pattern.encode("latin-1"))
+    def with_targets(self, assignment: Assignment) -> "ScheduledFault":
+        """Return a copy with other targets. Raises ValueError if that is invalid."""
+        return self.with_fault(self.fault.with_targets(assignment))
 
     def __str__(self) -> str:
-        selector = make_selector(self.as_matching(), self.times, self.after)
-        assert selector is not None
-        return describe_selector(selector, self.as_matching())
+        return str(self.fault)
 
 
-class Partition(_Fault, frozen=True, kw_only=True, tag="partition"):
-    """A network partition. A node that is on two sides is a bridge."""
-
-    sides: tuple[tuple[str, ...], ...]
-    cut: str = "blackhole"
-    port: int | msgspec.UnsetType = msgspec.UNSET
-    """The only port that is cut. It is left out of the JSON if all ports are."""
-    requests: SelectedRequests | msgspec.UnsetType = msgspec.UNSET
-    """The only requests that are cut. It is left out of the JSON if all traffic is."""
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        _check_cut(self)
-        if len(self.sides) < 2 or not all(self.sides):
-            raise ValueError(f"expected two sides or more with a node in each, got {list(self.sides)}")
-        if not groups(*self.sides).edges:
-            raise ValueError(f"expected nodes on different sides, got all of them on one: {list(self.sides)}")
-
-    @property
-    def nodes(self) -> set[str]:
-        """The nodes on all sides."""
-        return {node for side in self.sides for node in side}
-
-    def __str__(self) -> str:
-        sides = " | ".join("{" + ", ".join(side) + "}" for side in self.sides)
-        return f"partition {sides} ({self.cut}{_scope_suffix(self)})"
+def scheduled(fault: Fault, *, at_s: float, for_s: float) -> ScheduledFault:
+    """Give a fault a start and a duration. Raises ValueError if any of the three is invalid."""
+    form = _form_of(fault)
+    fields = {name: value for name, value in structs.asdict(fault).items() if name in form.__struct_fields__}
+    return form(
+        at_s=at_s, for_s=for_s, **{name: value for name, value in fields.items() if value is not None}
+    )
 
 
-class OneWay(_Fault, frozen=True, kw_only=True, tag="one-way"):
-    """A cut that affects only the messages from `source` to `target`."""
-
-    source: str
-    target: str
-    cut: str = "blackhole"
-    port: int | msgspec.UnsetType = msgspec.UNSET
-    requests: SelectedRequests | msgspec.UnsetType = msgspec.UNSET
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        _check_cut(self)
-        if self.source == self.target:
-            raise ValueError(f"expected two nodes, got {self.source!r} twice")
-
-    @property
-    def nodes(self) -> set[str]:
-        """The source and the target."""
-        return {self.source, self.target}
-
-    def __str__(self) -> str:
-        return f"cut {self.source} -> {self.target} ({self.cut}{_scope_suffix(self)})"
-
-
-class _NodeFault(_Fault, frozen=True, kw_only=True):
-    node: str
-
-    @property
-    def nodes(self) -> set[str]:
-        return {self.node}
-
-    def __str__(self) -> str:
-        return f"{self.kind} {self.node}"
-
-
-class Kill(_NodeFault, frozen=True, kw_only=True, tag="kill"):
-    """A node is killed, and is restarted when the fault ends."""
-
-
-class Pause(_NodeFault, frozen=True, kw_only=True, tag="pause"):
-    """A node is paused, and is resumed when the fault ends."""
-
-
-class Upgrade(_NodeFault, frozen=True, kw_only=True, tag="upgrade"):
-    """A node is shut down, and is started with the nemesis' `upgrade_to` program when the fault ends."""
-
-
-class Join(_Fault, frozen=True, kw_only=True, tag="join"):
-    """A new node joins the cluster, and leaves it when the fault ends."""
-
-    def __str__(self) -> str:
-        return "a new node joins"
-
-
-class Power(_NodeFault, frozen=True, kw_only=True, tag="power"):
-    """A node loses power, and with it its unsynced writes. It is restarted when the fault ends."""
-
-    seed: int | None = None
-    """Selects unsynced writes that reach the disk anyway. With None, all of them are lost."""
-
-    def __str__(self) -> str:
-        return f"{self.node} loses power{_seed_suffix(self.seed)}"
-
-
-class AllPower(_Fault, frozen=True, kw_only=True, tag="all-power"):
-    """All nodes lose power at the same time, and are restarted when the fault ends."""
-
-    seed: int | None = None
-
-    def __str__(self) -> str:
-        return f"all nodes lose power{_seed_suffix(self.seed)}"
-
-
-class Rot(_NodeFault, frozen=True, kw_only=True, tag="rot"):
-    """Bit rot: a node is killed, one bit in its files is flipped, and it is restarted when the fault ends."""
-
-    seed: int = 0
-    files: str = "**/*"
-
-    def __str__(self) -> str:
-        return f"a bit of {self.node} flips in {self.files}{_seed_suffix(self.seed)}"
-
-
-class Disk(_NodeFault, frozen=True, kw_only=True, tag="disk"):
-    """A node's disk is full, is slow, or fails every sync."""
-
-    trouble: DiskFaultKind = "full"
-    ms: float = 100.0
-    """The delay that a slow disk adds to each sync."""
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        if self.trouble == "slow" and not 0 < self.ms <= SLOW_MAX_MS:
-            raise ValueError(f"expected ms of more than 0 and up to {SLOW_MAX_MS}, got {self.ms}")
-
-    def __str__(self) -> str:
-        symptoms = {"full": "is full", "slow": f"is {self.ms:g} ms slower", "fsync": "fails to sync"}
-        return f"disk of {self.node} {symptoms[self.trouble]}"
-
-
-class Clock(_NodeFault, frozen=True, kw_only=True, tag="clock"):
-    """A node's wall clock is skewed."""
-
-    wrong: str = "+30s"
-    """The skew, as `Node.clock` takes it."""
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        ClockSkew.parse(self.wrong)
-
-    def __str__(self) -> str:
-        return f"clock of {self.node} {self.wrong}"
-
-
-LogAction = Literal["kill", "pause", "isolate"]
-
-
-class OnLog(_Fault, frozen=True, kw_only=True, tag="on-log"):
-    """The first node that logs a matching line between `at_s` and the end is killed, paused or isolated."""
-
-    pattern: str
-    action: LogAction = "kill"
-    after: int = 0
-    """How many matching lines are ignored first."""
-    lasts_s: float | None = None
-    """How long the node stays down or cut off. With None, that lasts until the end."""
-    optional: bool = False
-    """Whether the line may fail to come. In a bundle, a fault that is still optional did not start."""
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        compile_log_pattern(self.pattern)
-        require_integer("after", self.after, least=0)
-        if self.lasts_s is not None and not (isfinite(self.lasts_s) and self.lasts_s >= 0):
-            raise ValueError(f"expected lasts_s of 0 or more scaled seconds, got {self.lasts_s}")
-
-    def __str__(self) -> str:
-        duration = "" if self.lasts_s is None else f" for {self.lasts_s:g} s"
-        return f"{self.action} a node{duration} {describe_log_event(self.pattern, 'it', self.after)}"
-
-
-TimedFault = Partition | OneWay | Kill | Pause | Join | Power | AllPower | Rot | Disk | Clock | Upgrade
-
-Fault = TimedFault | OnLog
-
-ExclusiveFault = Kill | Pause | Power | Rot | Upgrade
-"""The faults that need a running process. Two of them cannot overlap on the same node."""
-
-
-def never_started(fault: Fault) -> bool:
+def never_started(entry: ScheduledFault) -> bool:
     """Return whether a fault of a schedule that has been played waited for its log line in vain."""
-    return isinstance(fault, OnLog) and fault.optional
+    fault = entry.fault
+    return isinstance(fault, catalog.AtLogLine) and fault.optional
 
 
-def _check_cut(fault: Partition | OneWay) -> None:
-    """Raise ValueError if the kind of cut or the port of a network fault is invalid."""
-    cut = Cut.parse(fault.cut)
-    if fault.port is not msgspec.UNSET:
-        Cut(cut.kind, cut.amounts, fault.port)
-    if fault.requests is not msgspec.UNSET:
-        check_selective_kind(cut)
+def _stored_form(
+    class_name: str,
+    fault_type: type[Fault],
+    tag: str | None = None,
+    *,
+    defaults: Mapping[str, object] = {},
+    without: Collection[str] = (),
+) -> type[ScheduledFault]:
+    """Derive the struct that stores a kind of fault, with other defaults or fewer fields if it has those."""
+    fields: list[tuple[str, Any, Any]] = []
+    for field in sorted(structs.fields(fault_type), key=lambda field: not field.required):
+        if field.name in _OMITTED_IF_NONE:
+            fields.append((field.name, _OMITTED_IF_NONE[field.name] | UnsetType, UNSET))
+        elif field.name not in without:
+            fields.append((field.name, field.type, defaults.get(field.name, field.default)))
+    form = msgspec.defstruct(
+        class_name,
+        fields,
+        bases=(ScheduledFault,),
+        module=__name__,
+        namespace={"fault_type": fault_type, "__doc__": fault_type.__doc__},
+        tag=tag or fault_type.__struct_config__.tag,
+        frozen=True,
+        kw_only=True,
+    )
+    return cast("type[ScheduledFault]", form)
 
 
-def _scope_suffix(fault: Partition | OneWay) -> str:
-    port = "" if fault.port is msgspec.UNSET else f" on port {fault.port}"
-    return port if fault.requests is msgspec.UNSET else f"{port} for {fault.requests}"
+# Programs can import these classes, as in `Kill(node="s1", at_s=1, for_s=5)`, so their names stay too.
+Partition = _stored_form("Partition", catalog.PartitionNodes)
+OneWay = _stored_form("OneWay", catalog.CutOneWay, "one-way")
+Kill = _stored_form("Kill", catalog.KillNode)
+Pause = _stored_form("Pause", catalog.PauseNode)
+Join = _stored_form("Join", catalog.AddNode, "join")
+Power = _stored_form("Power", catalog.LosePower, "power", defaults={"node": NODEFAULT})
+AllPower = _stored_form("AllPower", catalog.LosePower, "all-power", without=["node"])
+Rot = _stored_form("Rot", catalog.CorruptFiles)
+Disk = _stored_form("Disk", catalog.InjectDiskFault, defaults={"trouble": "full"})
+Clock = _stored_form("Clock", catalog.SetClock, defaults={"wrong": "+30s"})
+Upgrade = _stored_form("Upgrade", catalog.UpgradeNode)
+OnLog = _stored_form("OnLog", catalog.AtLogLine, "on-log")
+
+_NAMED_FORMS = (Partition, OneWay, Kill, Pause, Join, Power, Rot, Disk, Clock, Upgrade, OnLog)
+
+_FORMS = {
+    fault_type: _stored_form(f"Scheduled{fault_type.__name__}", fault_type)
+    for fault_type in catalog.FAULT_TYPES
+    if fault_type is not catalog.Isolate  # A schedule has it as a partition from `others`.
+    and all(form.fault_type is not fault_type for form in _NAMED_FORMS)
+} | {form.fault_type: form for form in _NAMED_FORMS}
+
+STORED_FORMS = {str(form.__struct_config__.tag): form for form in (*_FORMS.values(), AllPower)}
+"""The struct of each kind, by its stored name."""
+
+if TYPE_CHECKING:
+    AnyScheduledFault = ScheduledFault
+else:
+    AnyScheduledFault = reduce(or_, STORED_FORMS.values())  # msgspec decodes a union by its tags.
 
 
-def _seed_suffix(seed: int | None) -> str:
-    return "" if seed is None else f" (seed {seed})"
+def _form_of(fault: Fault) -> type[ScheduledFault]:
+    return AllPower if isinstance(fault, catalog.LosePower) and not fault.node else _FORMS[type(fault)]

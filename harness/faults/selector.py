@@ -14,11 +14,15 @@ __tracebackhide__ = True  # a wrong argument is shown at the test's own line
 
 Matching = str | bytes | re.Pattern[str] | re.Pattern[bytes]
 Times = int | Literal["all"]
+Direction = Literal["requests", "replies", "both"]
 
 WINDOW_BYTES = 4096
 """A match is found even if the request arrives in pieces, as long as the match is no longer than this."""
 
-_SELECTIVE_KINDS = (CutKind.LOSE_REQUESTS, CutKind.LOSE_REPLIES, CutKind.RESET, CutKind.HOLD, CutKind.SLOW)
+DELAYING_KINDS = (CutKind.HOLD, CutKind.SLOW)
+"""The kinds that can apply to a selected request or to its reply, which `direction=` tells apart."""
+
+_SELECTIVE_KINDS = (CutKind.LOSE_REQUESTS, CutKind.LOSE_REPLIES, CutKind.RESET, *DELAYING_KINDS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +76,12 @@ def describe_selector(selector: Selector, matching: Matching | None) -> str:
     if matching is not None:
         phrase += f" matching {getattr(matching, 'pattern', matching)!r}"
     return f"{phrase}, after the first {selector.after:,}" if selector.after else phrase
+
+
+def describe_selected_cut(cut: Cut, selector: Selector, matching: Matching | None) -> str:
+    """Return what follows the kind in the description of a cut of single requests between nodes."""
+    direction = " on requests" if cut.kind in DELAYING_KINDS else ""
+    return f"{direction} for {describe_selector(selector, matching)}"
 
 
 def _compile(matching: object) -> re.Pattern[bytes]:

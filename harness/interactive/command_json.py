@@ -6,16 +6,17 @@ import msgspec
 
 from cutheal.errors import CuthealError
 from cutheal.excerpt import excerpt
-from cutheal.harness.faults import schedule
-from cutheal.harness.faults.commands import COMMAND_TYPES, AnyClusterCommand, command_for
+from cutheal.harness.faults.catalog import AtLogLine
+from cutheal.harness.faults.commands import COMMAND_TYPES
+from cutheal.harness.faults.model import Fault, NetworkFault
+from cutheal.harness.faults.operation import ClusterCommand
+from cutheal.harness.faults.scheduled import AnyScheduledFault
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.queries import ShowLeader, ShowLogs
 from cutheal.harness.interactive.saving import Save
 from cutheal.text_files import UnreadableFile, check_json_limits
 
-ConsoleCommand = AnyClusterCommand | AskNode | Save | ShowLeader | ShowLogs
-
-CONSOLE_COMMANDS: dict[str, type[ConsoleCommand]] = {
+CONSOLE_COMMANDS: dict[str, type[ClusterCommand]] = {
     **COMMAND_TYPES,
     "ask": AskNode,
     "leader": ShowLeader,
@@ -32,7 +33,7 @@ class MalformedCommand(CuthealError, ValueError):
     """A command is malformed. The one-line message says what was expected."""
 
 
-def parse_json_command(text: str | bytes) -> ConsoleCommand:
+def parse_json_command(text: str | bytes) -> ClusterCommand:
     """Parse a command such as `{"command": "kill", "node": "s1"}`, or raise `MalformedCommand`.
 
     A fault from a schedule is accepted too. Its times are ignored: it begins now and lasts until healed.
@@ -45,14 +46,24 @@ def parse_json_command(text: str | bytes) -> ConsoleCommand:
             raise _unknown_command(document)
         document = _with_wire_field_names(document)
         if "fault" in document and _TAG_FIELD not in document:
-            return command_for(msgspec.convert({"at_s": 0, "for_s": 0} | document, schedule.Fault))
+            entry = msgspec.convert({"at_s": 0, "for_s": 0} | document, AnyScheduledFault)
+            return _as_command(entry.fault)
         name = document.get(_TAG_FIELD)
         if not isinstance(name, str) or name not in CONSOLE_COMMANDS:
             raise _unknown_command(name)
-        command: ConsoleCommand = msgspec.convert(document, CONSOLE_COMMANDS[name])
+        command = msgspec.convert(document, CONSOLE_COMMANDS[name])
+        return _as_command(command) if isinstance(command, Fault) else command
     except (msgspec.MsgspecError, UnreadableFile, ValueError) as error:
         raise MalformedCommand(str(error)) from None
-    return command
+
+
+def _as_command(fault: Fault) -> ClusterCommand:
+    """Return the command that starts a fault. For one that is no command itself, that is its first call."""
+    if isinstance(fault, AtLogLine) or (isinstance(fault, NetworkFault) and fault.requests):
+        raise ValueError(f"there is no command for `{fault}`; inject it from a test or a schedule")
+    if fault.is_command:
+        return fault
+    return msgspec.convert({"node": fault.call.node}, COMMAND_TYPES[fault.call.method])
 
 
 def _with_wire_field_names(document: dict[str, Any]) -> dict[str, Any]:

@@ -24,10 +24,12 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import BadSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
-from cutheal.harness.faults.commands import Heal, InjectDiskFault, LosePower
-from cutheal.harness.faults.roles import Assignment, describe_assignment, targets_of
+from cutheal.harness.faults.commands import Heal
+from cutheal.harness.faults.model import Fault
+from cutheal.harness.faults.operation import ClusterCommand
+from cutheal.harness.faults.roles import Assignment, describe_assignment
 from cutheal.harness.interactive.cluster_watcher import ClusterWatcher
-from cutheal.harness.interactive.command_json import ConsoleCommand, MalformedCommand
+from cutheal.harness.interactive.command_json import MalformedCommand
 from cutheal.harness.interactive.live_events import JsonObject
 from cutheal.harness.interactive.node_requests import ALL_NODES, AskNode, NodeResponse, send_request
 from cutheal.harness.interactive.queries import ShowLeader, ShowLogs, describe_leader, read_log
@@ -58,7 +60,7 @@ class Console:
         self._executed: list[ExecutedCommand] = []
         self._cluster_lock = threading.Lock()
 
-    def execute(self, command: ConsoleCommand, front_end: str = "http") -> JsonObject:
+    def execute(self, command: ClusterCommand, front_end: str = "http") -> JsonObject:
         """Execute a command and return its event. It raises what the same call in a test would raise."""
         event: JsonObject = {"command": command.name, "order": msgspec.to_builtins(command), "by": front_end}
         start_ms = self._watcher.now_ms()
@@ -106,12 +108,12 @@ class Console:
         query, _ = self._roles.resolve(query)
         return read_log(self.cluster, query)
 
-    def _resolve_and_run(self, command: ConsoleCommand) -> JsonObject:
+    def _resolve_and_run(self, command: ClusterCommand) -> JsonObject:
         """Run a command on the nodes that its roles stand for, and return the fields of its event."""
-        if isinstance(command, LosePower | InjectDiskFault) and not self._setup.has_disks:
+        if isinstance(command, Fault) and command.needs_disk and not self._setup.has_disks:
             raise Unsupported("the nodes have no simulated disks; run `cutheal up --disk`", call=command.name)
         command, assignment = self._resolve(command)
-        roles = self._roles.survey_for(targets_of(command))
+        roles = self._roles.survey_for(command.targets)
         if isinstance(command, AskNode) and command.node == ALL_NODES and ALL_NODES not in self.cluster.names:
             return self._ask_all_nodes(command, roles)
         fields = self._run(command, roles)
@@ -120,7 +122,7 @@ class Console:
             fields["roles"] = {role: list(nodes) for role, nodes in assignment.items()}
         return fields
 
-    def _resolve(self, command: ConsoleCommand) -> tuple[ConsoleCommand, Assignment]:
+    def _resolve(self, command: ClusterCommand) -> tuple[ClusterCommand, Assignment]:
         try:
             return self._roles.resolve(command)
         except ConditionNotMet as error:  # No leader was elected, so nothing has been done.
@@ -138,7 +140,7 @@ class Console:
             "until_ms": self._watcher.now_ms(),
         }
 
-    def _run(self, command: ConsoleCommand, roles: LeaderSurvey) -> JsonObject:
+    def _run(self, command: ClusterCommand, roles: LeaderSurvey) -> JsonObject:
         """Run a command that names no role, and record it for `save`."""
         start_ms = self._watcher.now_ms()
         result = self._dispatch(command)
@@ -156,7 +158,7 @@ class Console:
             self._executed.append(executed)
         return fields | {"at_ms": start_ms, "until_ms": end_ms}
 
-    def _dispatch(self, command: ConsoleCommand) -> _CommandResult:
+    def _dispatch(self, command: ClusterCommand) -> _CommandResult:
         if isinstance(command, AskNode):
             return send_request(self.cluster, command)
         if isinstance(command, Save):
@@ -170,7 +172,7 @@ class Console:
         result: _CommandResult = command.call.on(self.cluster)
         return result
 
-    def _describe_result(self, command: ConsoleCommand, result: _CommandResult) -> JsonObject:
+    def _describe_result(self, command: ClusterCommand, result: _CommandResult) -> JsonObject:
         """Return the message for the user, and whatever data the result has for programs."""
         match result:
             case ActiveFault():
@@ -189,14 +191,13 @@ class Console:
                 losses = [f"{name}: {describe_loss(loss)}" for name, loss in (result or {}).items()]
                 return {"said": "; ".join(losses) or self._describe_state_after(command)}
 
-    def _describe_state_after(self, command: ConsoleCommand) -> str:
+    def _describe_state_after(self, command: ClusterCommand) -> str:
         """Describe the part of the cluster that a command without a return value has changed."""
         if isinstance(command, Heal):
             remaining = [f"still active: {fault.description}" for fault in self._active_faults()]
             return "; ".join(remaining) or "no faults are active"
-        node_name = getattr(command, "node", None)
         for node in self.cluster.nodes:
-            if node.name == node_name:
+            if node.name in command.targets:
                 return f"{node.name} is {node.condition}"
         return "done"
 

@@ -4,7 +4,8 @@ import ast
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from cutheal.harness.faults.commands import ClusterCommand, Heal
+from cutheal.harness.faults.commands import Heal
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive import response_recorder
 from cutheal.harness.interactive.expected_responses import assertion_source
 from cutheal.harness.interactive.node_requests import AskNode, NodeResponse, request_expression

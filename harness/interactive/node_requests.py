@@ -17,7 +17,7 @@ import requests
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.faults.commands import ClusterCommand
+from cutheal.harness.faults.operation import NodeCommand
 from cutheal.harness.machine.processes.waiting import WaitTimeout
 from cutheal.harness.programs.protocol import uses_netns
 from cutheal.harness.search.syntax_trees import parse_expression
@@ -36,10 +36,9 @@ _PLACEHOLDER = re.compile(r"\{(host|port|address)\}")
 SendRequest = Callable[[], requests.Response | subprocess.CompletedProcess[str]]
 
 
-class AskNode(ClusterCommand, frozen=True, kw_only=True, tag="ask"):
+class AskNode(NodeCommand, frozen=True, kw_only=True, tag="ask"):
     """Send a node an HTTP request, or run a program on its host, bypassing all cuts."""
 
-    node: str
     method: str = "GET"
     path: str = ""
     json: Any = None

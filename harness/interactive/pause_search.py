@@ -14,7 +14,8 @@ from pathlib import Path
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
-from cutheal.harness.faults.commands import ClusterCommand, Heal, Restart, Resume
+from cutheal.harness.faults.commands import Heal, Restart, Resume
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.expected_responses import ANY, generalize_responses
 from cutheal.harness.interactive.generated_test import GeneratedTest
 from cutheal.harness.interactive.node_requests import NodeResponse

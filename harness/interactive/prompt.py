@@ -11,7 +11,7 @@ from prompt_toolkit.completion import CompleteEvent, Completer, Completion
 from prompt_toolkit.document import Document
 from prompt_toolkit.patch_stdout import patch_stdout
 
-from cutheal.harness.faults.commands import PartitionNodes
+from cutheal.harness.faults.catalog import PartitionNodes
 from cutheal.harness.faults.cut import kinds_between_nodes
 from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, describe_assignment
@@ -94,7 +94,7 @@ class CommandCompleter(Completer):
         command_type = CONSOLE_COMMANDS.get(preceding[0])
         if command_type is None:
             return
-        fields = command_type.__struct_fields__
+        fields = [field.name for field in command_type.parameters()]
         argument_count = len(preceding) - 1
         endpoint_count = sum(field in _ENDPOINT_FIELDS for field in fields)
         if command_type is PartitionNodes or argument_count < endpoint_count:

@@ -1,6 +1,6 @@
 """The syntax of the commands that are typed at the prompt: the parser and the help text.
 
-Both are derived from the fields of the command structs, so a new command needs only its examples here.
+Both are derived from the fields of the command structs, so a new command needs at most its examples here.
 """
 
 import re
@@ -10,14 +10,10 @@ from difflib import get_close_matches
 
 import msgspec
 
-from cutheal.harness.faults.commands import PartitionNodes
+from cutheal.harness.faults.catalog import PartitionNodes
 from cutheal.harness.faults.cut import CutKind, kinds_between_nodes, syntax_of
-from cutheal.harness.interactive.command_json import (
-    CONSOLE_COMMANDS,
-    ConsoleCommand,
-    MalformedCommand,
-    parse_json_command,
-)
+from cutheal.harness.faults.operation import ClusterCommand
+from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS, MalformedCommand, parse_json_command
 from cutheal.harness.interactive.node_requests import HTTP_METHODS, AskNode
 
 HELP_COMMAND = "help"
@@ -30,7 +26,6 @@ EXAMPLES = {
     "isolate": ("isolate s1", "isolate leader refuse"),
     "cut": ("cut s1 s2", "cut leader follower lose_replies"),
     "kill": ("kill s1", "kill leader"),
-    "terminate": ("terminate s1",),
     "pause": ("pause s1", "pause leader"),
     "resume": ("resume s1", "resume leader"),
     "restart": ("restart s1", "restart leader", "restart s1 wipe=true"),
@@ -43,7 +38,7 @@ EXAMPLES = {
     "logs": ("logs s1", "logs leader 100"),
     "save": ("save test_found.py",),
 }
-"""The examples that `help COMMAND` shows. A command that is missing here takes no arguments."""
+"""The examples that `help COMMAND` shows. A command that is missing here takes at most a node."""
 
 _PROMPT_ONLY_COMMANDS = {
     STATUS_COMMAND: (STATUS_COMMAND, STATUS_SUMMARY),
@@ -64,7 +59,7 @@ _PARTITION_TOKEN = re.compile(r"\||[^\s{},|()]+(?:\([^)]*\))?")
 partition as cutheal prints it: `{s1, s2} | {s3}`."""
 
 
-def parse_line(line: str) -> ConsoleCommand:
+def parse_line(line: str) -> ClusterCommand:
     """Parse a line such as `partition s1 | s2 s3`, or a command in JSON. Raises `MalformedCommand`."""
     if line.startswith("{"):
         return parse_json_command(line)
@@ -76,7 +71,7 @@ def parse_line(line: str) -> ConsoleCommand:
         raise MalformedCommand(f"{error}; usage: {usage(command_type)}") from None
 
 
-def _command_type(name: str) -> type[ConsoleCommand]:
+def _command_type(name: str) -> type[ClusterCommand]:
     if name not in CONSOLE_COMMANDS:
         similar = get_close_matches(name, CONSOLE_COMMANDS, n=1)
         suggestion = f"Did you mean `{similar[0]}`? " if similar else ""
@@ -84,12 +79,12 @@ def _command_type(name: str) -> type[ConsoleCommand]:
     return CONSOLE_COMMANDS[name]
 
 
-def _parse_fields(command_type: type[ConsoleCommand], arguments: str) -> dict[str, object]:
+def _parse_fields(command_type: type[ClusterCommand], arguments: str) -> dict[str, object]:
     if command_type is AskNode:
         return _parse_ask_fields(arguments)
     if command_type is PartitionNodes:
         return _parse_partition_fields(arguments)
-    field_names = command_type.__struct_fields__
+    field_names = _field_names(command_type)
     positional, keywords = _split_keywords(shlex.split(arguments), field_names)
     open_fields = [name for name in field_names if name not in keywords and name != "port"]
     if len(positional) > len(open_fields):
@@ -97,6 +92,10 @@ def _parse_fields(command_type: type[ConsoleCommand], arguments: str) -> dict[st
         last = max(0, len(open_fields) - 1)
         positional[last:] = [" ".join(positional[last:])]
     return {**dict(zip(open_fields, positional, strict=False)), **keywords}
+
+
+def _field_names(command_type: type[ClusterCommand]) -> list[str]:
+    return [field.name for field in command_type.parameters()]
 
 
 def _split_keywords(tokens: Sequence[str], field_names: Sequence[str]) -> tuple[list[str], dict[str, str]]:
@@ -113,7 +112,7 @@ def _split_keywords(tokens: Sequence[str], field_names: Sequence[str]) -> tuple[
 def _parse_partition_fields(arguments: str) -> dict[str, object]:
     """Parse `s1 | s2 s3`, which may be followed by a kind of cut."""
     tokens = _PARTITION_TOKEN.findall(arguments)
-    positional, keywords = _split_keywords(tokens, PartitionNodes.__struct_fields__)
+    positional, keywords = _split_keywords(tokens, _field_names(PartitionNodes))
     if positional and positional[-1].partition("(")[0] in list(CutKind):
         keywords["cut"] = positional.pop()
     sides = [side.split() for side in " ".join(positional).split("|")]
@@ -138,17 +137,17 @@ def _parse_ask_fields(arguments: str) -> dict[str, object]:
     return fields
 
 
-def summary(command_type: type[ConsoleCommand]) -> str:
+def summary(command_type: type[ClusterCommand]) -> str:
     """Return the one-line description of a command, which is the first line of its docstring."""
     return str(command_type.__doc__).partition("\n")[0]
 
 
-def usage(command_type: type[ConsoleCommand]) -> str:
+def usage(command_type: type[ClusterCommand]) -> str:
     """Return the syntax of a command, such as `partition A B | C [cut=blackhole]`."""
     name = str(command_type.__struct_config__.tag)
     if command_type is AskNode:
         return f"{name} NODE METHOD /PATH [BODY], or {name} NODE COMMAND"
-    return " ".join([name, *map(_field_usage, msgspec.structs.fields(command_type))])
+    return " ".join([name, *map(_field_usage, command_type.parameters())])
 
 
 def _field_usage(field: msgspec.structs.FieldInfo) -> str:
@@ -189,5 +188,5 @@ def command_help(name: str, *, netns: bool) -> str:
         lines.append(_ROLES_HELP)
     if "cut" in command_type.__struct_fields__:
         lines.append(f"kinds of cuts: {', '.join(map(syntax_of, kinds_between_nodes(netns=netns)))}")
-    examples = EXAMPLES.get(name, (name,))
+    examples = EXAMPLES.get(name, [f"{name} s1" if "node" in command_type.__struct_fields__ else name])
     return "\n".join([*lines, "for example:", *(f"  {example}" for example in examples)])

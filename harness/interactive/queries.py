@@ -2,7 +2,7 @@
 
 from cutheal.excerpt import printable
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.faults.commands import ClusterCommand
+from cutheal.harness.faults.operation import ClusterCommand, NodeCommand
 from cutheal.harness.interactive.live_events import JsonObject
 from cutheal.harness.interactive.session_roles import SessionRoles
 
@@ -14,10 +14,9 @@ class ShowLeader(ClusterCommand, frozen=True, kw_only=True, tag="leader"):
     """Show which node is the leader."""
 
 
-class ShowLogs(ClusterCommand, frozen=True, kw_only=True, tag="logs"):
+class ShowLogs(NodeCommand, frozen=True, kw_only=True, tag="logs"):
     """Show the last lines of a node's log."""
 
-    node: str
     lines: int = LOG_LINES_DEFAULT
 
     def __post_init__(self) -> None:

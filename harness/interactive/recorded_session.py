@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
-from cutheal.harness.faults.commands import ClusterCommand
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.node_requests import NodeResponse
 
 

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import COMMAND_LEADER_WITHIN_S
-from cutheal.harness.faults.commands import AddNode, ClusterCommand
-from cutheal.harness.faults.roles import targets_of, with_targets
+from cutheal.harness.faults.catalog import AddNode
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.recorded_session import ExecutedCommand
 from cutheal.harness.search.node_variables import VARIABLE_MARKER
@@ -63,7 +63,7 @@ class _RoleVariables:
             assignments = self._assign_after_election(entry.roles)
         self._record_treatment(entry.command)
         markers = {node: (VARIABLE_MARKER + variable,) for node, variable in self._variables.items()}
-        return RoleStep(assignments, with_targets(entry.command, markers))
+        return RoleStep(assignments, entry.command.with_targets(markers))
 
     def _assign_after_election(self, roles: LeaderSurvey) -> list[ast.stmt]:
         leader = roles.leader
@@ -98,8 +98,7 @@ class _RoleVariables:
         if isinstance(command, AskNode):
             return
         command_number = next(self._command_numbers)
-        sides = getattr(command, "sides", None) or [[node] for node in targets_of(command)]
-        for side_number, side in enumerate(sides):
+        for side_number, side in enumerate(command.target_groups):
             for node in side:
                 self._treatments[node].append((command_number, side_number))
 
@@ -115,7 +114,7 @@ def _without_unused_assignments(steps: Sequence[RoleStep]) -> list[RoleStep]:
     for step in reversed(steps):
         live.update(
             target.removeprefix(VARIABLE_MARKER)
-            for target in targets_of(step.command)
+            for target in step.command.targets
             if VARIABLE_MARKER in target
         )
         needed: list[ast.stmt] = []

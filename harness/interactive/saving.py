@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from cutheal.errors import CuthealError
 from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED
-from cutheal.harness.faults.commands import ClusterCommand
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.expected_responses import (
     ASSERTION_PREFIXES,
     asserted_part,

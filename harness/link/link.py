@@ -11,13 +11,12 @@ from cutheal.excerpt import excerpt
 from cutheal.harness.cluster.waiting.observation import Expected, Observation, Observe
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.selector import Matching, Times, describe_selector, make_selector
+from cutheal.harness.faults.selector import Direction, Matching, Times, describe_selector, make_selector
 from cutheal.harness.link import rules
 from cutheal.harness.link.address import POSTGRESQL_SOCKET_PREFIX, ServerAddress, format_address
 from cutheal.harness.link.injector import FaultInjector, LinkFault
 from cutheal.harness.link.link_matrix import matrix_of
 from cutheal.harness.link.proxy.commands import SocketAddress
-from cutheal.harness.link.rules import Direction
 from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.verification.matrix import Matrix
 
@@ -133,7 +132,10 @@ class ServerLink:
             TargetNotAnswering: The server neither accepts nor refuses connections.
         """
         kind = Cut.parse(cut)
-        rule = rules.cut_rule(kind, make_selector(matching, times, after), direction, reset=reset)
+        selector = make_selector(matching, times, after)
+        if direction is None:
+            direction = rules.default_direction(kind, selector)
+        rule = rules.cut_rule(kind, selector, direction, reset=reset)
         summary = str(kind)
         if direction is not None:
             summary += " in both directions" if direction == "both" else f" on {direction}"

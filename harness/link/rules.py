@@ -3,18 +3,15 @@
 import math
 import re
 from collections.abc import Mapping
-from typing import Literal
 
 from cutheal.harness.faults.cut import PACKET_KINDS, Cut, CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, Effect, EffectKind, Effects, Stream, effect_of
-from cutheal.harness.faults.selector import Selector
+from cutheal.harness.faults.selector import Direction, Selector
 from cutheal.harness.link.proxy.active_rule import DROPPING_KINDS
 from cutheal.harness.link.proxy.commands import Flapping, LinkRule
 from cutheal.harness.network.protocols.http1 import encode_response
 
 __tracebackhide__ = True  # a wrong argument is shown at the test's own line
-
-Direction = Literal["requests", "replies", "both"]
 
 EVERY_REQUEST = Selector(times=None)
 
@@ -40,6 +37,11 @@ _LOSING_KINDS = (CutKind.LOSE_REQUESTS, CutKind.LOSE_REPLIES)
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
+def default_direction(cut: Cut, selector: Selector | None) -> Direction | None:
+    """Return the direction of a cut that names none: for single requests, their replies."""
+    return "replies" if selector is not None and cut.kind in _DIRECTED_KINDS else None
+
+
 def cut_rule(cut: Cut, selector: Selector | None, direction: Direction | None, *, reset: bool) -> LinkRule:
     """Return the rule for `ServerLink.cut`."""
     if reset and cut.kind not in _LOSING_KINDS:
@@ -49,7 +51,7 @@ def cut_rule(cut: Cut, selector: Selector | None, direction: Direction | None, *
             f"{cut} acts on whole connections and cannot select requests; use lose_requests, lose_replies or "
             "reset with matching=, times= and after="
         )
-    effects = _effects(cut, direction, is_for_request=selector is not None)
+    effects = _effects(cut, direction)
     if reset:
         effects = frozenset(Effect(EffectKind.RESET, effect.stream) for effect in effects)
         # Wait for a request, so that the greeting of a server that speaks first is not taken for a reply.
@@ -81,12 +83,10 @@ def flap_rule(cut: Cut, down_s: float, up_s: float) -> LinkRule:
     for name, seconds in (("down_s", down_s), ("up_s", up_s)):
         if not FLAP_MIN_S <= seconds < math.inf:
             raise ValueError(f"{name}: expected at least {FLAP_MIN_S} seconds, got {seconds!r}")
-    return LinkRule(
-        cut=cut, effects=_effects(cut, None, is_for_request=False), flapping=Flapping(down_s, up_s)
-    )
+    return LinkRule(cut=cut, effects=_effects(cut, None), flapping=Flapping(down_s, up_s))
 
 
-def _effects(cut: Cut, direction: Direction | None, *, is_for_request: bool) -> Effects:
+def _effects(cut: Cut, direction: Direction | None) -> Effects:
     if cut.kind in PACKET_KINDS:
         raise ValueError(
             f"{cut} needs namespace mode (netns=True); on a link, use slow, lose_requests or lose_replies"
@@ -100,9 +100,7 @@ def _effects(cut: Cut, direction: Direction | None, *, is_for_request: bool) -> 
     if cut.kind in DROPPING_KINDS:
         return NO_EFFECTS
     effect = effect_of(cut)
-    if direction is None and is_for_request and cut.kind in _DIRECTED_KINDS:
-        direction = "replies"
-    elif direction is None and cut.kind is CutKind.HOLD:
+    if direction is None and cut.kind is CutKind.HOLD:
         direction = "both"
     if direction is None:
         return frozenset({effect})

@@ -4,7 +4,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
-from cutheal.harness.faults.schedule import Fault, Kill, Partition, Schedule, SchedulePlan
+from cutheal.harness.faults.catalog import KillNode, PartitionNodes
+from cutheal.harness.faults.schedule import Schedule, SchedulePlan
+from cutheal.harness.faults.scheduled import scheduled
 
 MAX_NODES = 5
 """Five nodes have 52 set partitions and 311 schedules. Six would have 1420 schedules."""
@@ -83,9 +85,9 @@ def _shape(sides: Sequence[Side], victim: str | None) -> Shape:
 def _schedule(plan: SchedulePlan, sides: tuple[Side, ...], victim: str | None) -> Schedule:
     """Return a schedule in which the victim is killed and restarted while the partition is active."""
     tenth_s = plan.for_s / 10
-    faults: list[Fault] = []
+    faults = []
     if len(sides) > 1:
-        faults.append(Partition(sides=sides, at_s=tenth_s, for_s=7 * tenth_s))
+        faults.append(scheduled(PartitionNodes(sides=sides), at_s=tenth_s, for_s=7 * tenth_s))
     if victim is not None:
-        faults.append(Kill(node=victim, at_s=3 * tenth_s, for_s=3 * tenth_s))
+        faults.append(scheduled(KillNode(node=victim), at_s=3 * tenth_s, for_s=3 * tenth_s))
     return Schedule(nodes=plan.nodes, faults=tuple(faults), for_s=plan.for_s)

@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 from itertools import chain, pairwise
 
 from cutheal.harness.faults.restarts import delays_restart
-from cutheal.harness.faults.schedule import Fault, Schedule
-from cutheal.harness.faults.scheduled import never_started
+from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.faults.scheduled import ScheduledFault, never_started
 from cutheal.harness.search.delta_debugging import candidate_subsets
 
 MAX_ROUNDS_PER_PHASE = 50
@@ -84,7 +84,7 @@ class FaultScript:
 
     """
 
-    faults: tuple[Fault, ...]
+    faults: tuple[ScheduledFault, ...]
     nodes: tuple[str, ...] = ()
     group: tuple[str, ...] = ()
     events: tuple[int, ...]
@@ -264,7 +264,7 @@ def script_from_schedule(
     )
 
 
-def _timed_events(faults: Sequence[Fault]) -> list[tuple[float, int]]:
+def _timed_events(faults: Sequence[ScheduledFault]) -> list[tuple[float, int]]:
     """Return the time and index of each fault twice, for its start and its end, in playing order.
 
     As in the nemesis, a restart comes after the end of the faults that would make it fail.
@@ -278,7 +278,8 @@ def _timed_events(faults: Sequence[Fault]) -> list[tuple[float, int]]:
 
     def end(index: int) -> None:
         active.remove(index)
-        while blockers := [other for other in active if delays_restart(faults[other], faults[index])]:
+        outage = faults[index].fault
+        while blockers := [other for other in active if delays_restart(faults[other].fault, outage)]:
             end(blockers[0])
         add(faults[index].end_s, index)
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.generator import FaultGenerator
-from cutheal.harness.faults.schedule import Fault, Schedule
+from cutheal.harness.faults.schedule import Schedule
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -44,7 +44,7 @@ def schedules(
 
     def build(steps: list[tuple[str, int, int, int]]) -> Schedule:
         at_s = 0.0
-        generated: list[Fault] = []
+        generated = []
         for kind, gap_s, extra_s, seed in steps:
             at_s += gap_s
             if at_s + dwell_s + extra_s <= for_s:

@@ -12,9 +12,8 @@ from itertools import product
 from typing import NamedTuple, TypeVar, cast
 
 from cutheal._compat.signatures import CHECK_METHODS
-from cutheal.harness.faults import schedule
-from cutheal.harness.faults.fault_calls import source_for
-from cutheal.harness.faults.restarts import Outage
+from cutheal.harness.faults.catalog import AddNode, AtLogLine, LosePower, UpgradeNode
+from cutheal.harness.faults.model import Fault, NodeFault
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
 from cutheal.harness.search.failure_signature import CRASH_ERRORS, FailureSignature
 from cutheal.harness.search.fault_script import FaultScript, WorkloadSize
@@ -34,9 +33,6 @@ Tree = TypeVar("Tree", bound=ast.AST)
 
 READY_WITHIN_S = 200
 """How long a generated test waits for restarted nodes, in scaled seconds."""
-
-_HealableFault = schedule.Partition | schedule.OneWay | schedule.Disk | schedule.Clock | schedule.OnLog
-"""The faults whose call returns a context manager with a `heal` method."""
 
 
 class NemesisRewriter:
@@ -114,7 +110,7 @@ class NemesisRewriter:
     def _replacement(self, script: FaultScript) -> list[ast.stmt]:
         """Return the statements that replace the nemesis block."""
         statements = nest_cuts(list(self._steps(script)))
-        if any(_restarts_a_node(script.faults[index]) for index in script.events):
+        if any(_restarts_a_node(script.faults[index].fault) for index in script.events):
             # The nemesis does not wait for the nodes to agree either. That they never do may be the bug.
             wait = f"{self._cluster_name}.wait_ready(within_s={READY_WITHIN_S}, converged=False)"
             statements += parse_statements(wait)
@@ -137,23 +133,23 @@ class NemesisRewriter:
         yield CodeStep(self._phase_statements(script, 0))
         for position, index in enumerate(script.events):
             if index in script.events[:position]:
-                yield self._end_step(roles.end(index, script.faults[index]), index, roles)
+                yield self._end_step(roles.end(index, script.faults[index].fault), index, roles)
             else:
                 assignments, fault = roles.start(index, script.faults[index])
                 yield CodeStep(assignments)
                 yield self._start_step(fault, index, roles)
             yield CodeStep(self._phase_statements(script, position + 1))
 
-    def _start_step(self, fault: schedule.Fault, index: int, roles: RoleSteps) -> CodeStep:
+    def _start_step(self, fault: Fault, index: int, roles: RoleSteps) -> CodeStep:
         source = roles.finish(_start_source(fault, self._cluster_name, index), fault)
-        if isinstance(fault, _HealableFault):
+        if fault.ends_with is None:
             return CodeStep(cut=index, call=source)
         return CodeStep(parse_statements(source))
 
-    def _end_step(self, fault: schedule.Fault, index: int, roles: RoleSteps) -> CodeStep:
-        if isinstance(fault, _HealableFault):
+    def _end_step(self, fault: Fault, index: int, roles: RoleSteps) -> CodeStep:
+        if fault.ends_with is None:
             return CodeStep(cut=index)
-        if isinstance(fault, schedule.Upgrade):
+        if isinstance(fault, UpgradeNode):
             if not self._upgrade_keywords:
                 raise CannotRewrite("the nemesis block does not name its new program with `upgrade_to=`")
             program = ast.unparse(self._upgrade_keywords[0].value)
@@ -256,33 +252,25 @@ def _find_loop(block: ast.With, item: ast.withitem) -> ast.For | None:
     return loops[0] if loops else None
 
 
-def _restarts_a_node(fault: schedule.Fault) -> bool:
-    return isinstance(fault, Outage) or (isinstance(fault, schedule.OnLog) and fault.action == "kill")
+def _restarts_a_node(fault: Fault) -> bool:
+    return fault.ends_with_restart() or (isinstance(fault, AtLogLine) and fault.action == "kill")
 
 
-def _start_source(fault: schedule.Fault, cluster: str, index: int) -> str:
+def _start_source(fault: Fault, cluster: str, index: int) -> str:
     """Return the source code that injects a fault."""
-    call = source_for(fault, cluster)
-    match fault:
-        case schedule.Join():
-            return f"joined_{index} = {call}"
-        case schedule.Rot():
-            return f"{call}\n{cluster}[{fault.node!r}].disk.flip_bits({fault.files!r}, seed={fault.seed})"
-        case _:
-            return call
+    source = fault.source(cluster)
+    return f"joined_{index} = {source}" if isinstance(fault, AddNode) else source
 
 
-def _end_source(fault: Outage | schedule.Pause | schedule.Join, cluster: str, index: int) -> str:
+def _end_source(fault: Fault, cluster: str, index: int) -> str:
     """Return the source code that ends a fault which has no `heal` method."""
     match fault:
-        case schedule.AllPower():
+        case LosePower(node=""):
             return f"for node in {cluster}.nodes:\n    node.restart()"
-        case schedule.Join():
-            return f"{cluster}.remove_node(joined_{index})"
-        case schedule.Pause():
-            return f"{cluster}[{fault.node!r}].resume()"
+        case NodeFault():
+            return fault.end_call.text(cluster)
         case _:
-            return f"{cluster}[{fault.node!r}].restart()"
+            return f"{cluster}.{fault.ends_with}(joined_{index})"
 
 
 def _clients_name(function: ast.FunctionDef) -> str | None:

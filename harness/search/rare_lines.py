@@ -15,8 +15,9 @@ from msgspec.structs import replace
 
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import with_optional_triggers
+from cutheal.harness.faults.catalog import AtLogLine, CorruptFiles, LogAction
 from cutheal.harness.faults.schedule import MIXES, Schedule, SchedulePlan
-from cutheal.harness.faults.scheduled import LogAction, OnLog, Rot
+from cutheal.harness.faults.scheduled import never_started, scheduled
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 
 ON_LOG = "on-log"
@@ -116,17 +117,16 @@ class RareLineSearch:
         action = self._random.choice(_actions(plan))
         is_short = action == "kill" and self._random.choice((True, False))
         lasts_s = plan.dwell_s * (SHORT_KILL_FRACTION if is_short else self._random.uniform(1, 2))
-        trigger = OnLog(
-            at_s=0,
-            for_s=schedule.for_s,
+        fault = AtLogLine(
             pattern=phrase.text,
             action=action,
             after=self._random.randrange(run.rare_phrases[phrase.text]),
             lasts_s=max(0.1, round(lasts_s, 1)),
         )
+        trigger = scheduled(fault, at_s=0, for_s=schedule.for_s)
         # The phrase may be due to the last trigger that started in that run. Older ones would only pile up.
-        started = [fault for fault in schedule.faults if isinstance(fault, OnLog) and not fault.optional]
-        timed = [fault for fault in schedule.faults if not isinstance(fault, OnLog)]
+        timed = [entry for entry in schedule.faults if entry.fault_type is not AtLogLine]
+        started = [entry for entry in schedule.faults if entry not in timed and not never_started(entry)]
         schedules = list(run.played)
         schedules[block] = replace(schedule, faults=(*started[-1:], trigger, *timed), seed=None)
         return with_optional_triggers(schedules)
@@ -140,7 +140,9 @@ def _open_blocks(run: RunReport) -> list[int]:
     return [
         block
         for block, (schedule, plan) in enumerate(zip(run.played, run.plans, strict=True))
-        if _actions(plan) and not plan.quorum and not any(isinstance(fault, Rot) for fault in schedule.faults)
+        if _actions(plan)
+        and not plan.quorum
+        and all(entry.fault_type is not CorruptFiles for entry in schedule.faults)
     ]
 
 

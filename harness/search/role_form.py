@@ -9,9 +9,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import asdict, replace
 
-from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, ROLES, FaultStart, roles_of, with_targets
+from cutheal.harness.faults.catalog import PartitionNodes, UpgradeNode
+from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, ROLES, FaultStart, roles_of
 from cutheal.harness.faults.schedule import Schedule, uses_roles
-from cutheal.harness.faults.scheduled import Fault, Partition, Upgrade
+from cutheal.harness.faults.scheduled import ScheduledFault
 
 
 def role_form(schedule: Schedule, starts: Sequence[FaultStart]) -> Schedule:
@@ -48,33 +49,39 @@ def with_actual_times(schedule: Schedule, starts: Sequence[FaultStart]) -> Sched
         return schedule
 
 
-def _with_roles(fault: Fault, schedule: Schedule, start: FaultStart | None) -> Fault:
-    if start is None or start.leader is None or isinstance(fault, Upgrade) or roles_of(fault, schedule.nodes):
-        return fault
+def _with_roles(entry: ScheduledFault, schedule: Schedule, start: FaultStart | None) -> ScheduledFault:
+    fault = entry.fault
+    if (
+        start is None
+        or start.leader is None
+        or isinstance(fault, UpgradeNode)
+        or roles_of(fault, schedule.nodes)
+    ):
+        return entry
     leader = start.leader
-    if not isinstance(fault, Partition) and _hits_every_node(fault, schedule):
-        return fault
-    others = _largest_group(fault, schedule.nodes, leader) if isinstance(fault, Partition) else []
-    singled_out = fault.nodes.intersection(start.group or schedule.nodes) - set(others)
+    if not isinstance(fault, PartitionNodes) and _hits_every_node(entry, schedule):
+        return entry
+    others = _largest_group(fault, schedule.nodes, leader) if isinstance(fault, PartitionNodes) else []
+    singled_out = entry.nodes.intersection(start.group or schedule.nodes) - set(others)
     if len(singled_out - {leader}) > 1:
-        return fault
+        return entry
     roles: dict[str, tuple[str, ...]] = {
         node: (LEADER if node == leader else FOLLOWER,) for node in singled_out
     }
     for position, node in enumerate(others):
         roles[node] = () if position else (OTHERS,)
-    return with_targets(fault, roles)
+    return entry.with_targets(roles)
 
 
-def _hits_every_node(fault: Fault, schedule: Schedule) -> bool:
+def _hits_every_node(entry: ScheduledFault, schedule: Schedule) -> bool:
     """Return whether a fault and those of its kind that start with it treat all nodes alike."""
-    together = [other for other in schedule.faults if (other.kind, other.at_s) == (fault.kind, fault.at_s)]
+    together = [other for other in schedule.faults if (other.kind, other.at_s) == (entry.kind, entry.at_s)]
     return len(together) >= len(schedule.nodes)
 
 
-def _largest_group(partition: Partition, nodes: Sequence[str], leader: str) -> list[str]:
+def _largest_group(partition: PartitionNodes, nodes: Sequence[str], leader: str) -> list[str]:
     """Return the nodes that `others` can stand for: the most that are on the same sides."""
-    if partition.nodes != set(nodes):
+    if set(partition.targets) != set(nodes):
         return []
     groups: dict[tuple[bool, ...], list[str]] = defaultdict(list)
     for node in nodes:

@@ -4,8 +4,10 @@ import ast
 from collections.abc import Collection, Sequence
 from itertools import chain, count
 
-from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, roles_of, with_targets
-from cutheal.harness.faults.scheduled import Fault, Partition
+from cutheal.harness.faults.catalog import PartitionNodes
+from cutheal.harness.faults.model import Fault
+from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, roles_of
+from cutheal.harness.faults.scheduled import ScheduledFault
 from cutheal.harness.search.node_variables import VARIABLE_MARKER, substitute_variables
 from cutheal.harness.search.syntax_trees import parse_expression, parse_statements
 
@@ -35,13 +37,14 @@ class RoleSteps:
         self._last_leader: tuple[float, str] | None = None
         """The start of the fault for which the leader was last looked up, and the variable that holds it."""
 
-    def start(self, index: int, fault: Fault) -> tuple[list[ast.stmt], Fault]:
+    def start(self, index: int, entry: ScheduledFault) -> tuple[list[ast.stmt], Fault]:
         """Return the assignments that come before a fault, and the fault with marked variables as targets."""
+        fault = entry.fault
         roles = roles_of(fault, self._nodes)
         lines: list[str] = []
         variables: dict[str, str] = {}
         if LEADER in roles or FOLLOWER in roles:
-            leader = self._leader_variable(fault, lines)
+            leader = self._leader_variable(entry.at_s, lines)
             if LEADER in roles:
                 variables[LEADER] = leader
             if FOLLOWER in roles:
@@ -58,20 +61,20 @@ class RoleSteps:
     def finish(self, source: str, fault: Fault) -> str:
         """Return the source of a marked fault's call with real variables, and with `others` spelled out."""
         statements = ast.parse(source)
-        if isinstance(fault, Partition) and OTHERS in roles_of(fault, self._nodes):
+        if isinstance(fault, PartitionNodes) and OTHERS in roles_of(fault, self._nodes):
             self._spell_out_others(statements, fault)
         for statement in statements.body:
             if isinstance(statement, ast.Expr):
                 statement.value = substitute_variables(statement.value)
         return ast.unparse(statements)
 
-    def _leader_variable(self, fault: Fault, lines: list[str]) -> str:
+    def _leader_variable(self, at_s: float, lines: list[str]) -> str:
         """As in the nemesis, faults that start together see the same leader."""
-        if self._last_leader is None or self._last_leader[0] != fault.at_s:
+        if self._last_leader is None or self._last_leader[0] != at_s:
             variable = self._unused(LEADER)
             among = f", among={self._group}" if self._group else ""
             lines.append(f"{variable} = {self._cluster}.wait_leader(within_s={LEADER_WITHIN_S}{among})")
-            self._last_leader = (fault.at_s, variable)
+            self._last_leader = (at_s, variable)
         return self._last_leader[1]
 
     def _follower_source(self, leader: str) -> str:
@@ -87,7 +90,7 @@ class RoleSteps:
             condition = f"node.name in {self._group} and {condition}"
         return f"[node for node in {self._cluster}.nodes if {condition}][0]"
 
-    def _spell_out_others(self, statements: ast.Module, partition: Partition) -> None:
+    def _spell_out_others(self, statements: ast.Module, partition: PartitionNodes) -> None:
         """Rewrite a call of `partition` in place. Cutting one node off from the others becomes `isolate`."""
         call = next(node for node in ast.walk(statements) if isinstance(node, ast.Call))
         named = [name for name in dict.fromkeys(chain(*partition.sides)) if name != OTHERS]
@@ -111,4 +114,4 @@ class RoleSteps:
 
 
 def _marked(fault: Fault, variables: dict[str, str]) -> Fault:
-    return with_targets(fault, {role: (VARIABLE_MARKER + name,) for role, name in variables.items()})
+    return fault.with_targets({role: (VARIABLE_MARKER + name,) for role, name in variables.items()})

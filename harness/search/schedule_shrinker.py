@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.roles import ROLES
-from cutheal.harness.faults.schedule import AllPower, Fault, Join, OneWay, OnLog, Partition, Schedule
+from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.faults.scheduled import ScheduledFault
 from cutheal.harness.search.delta_debugging import candidate_subsets
 from cutheal.harness.search.fault_script import FaultScript
 from cutheal.harness.search.shrink_oracle import Candidate
@@ -69,17 +70,10 @@ def _on_node_subsets(script: FaultScript, nodes: tuple[str, ...], node_count: in
             yield dataclasses.replace(script, faults=tuple(faults), node_count=node_count)
 
 
-def _rename_nodes(fault: Fault, new_names: dict[str, str]) -> Fault | None:
+def _rename_nodes(entry: ScheduledFault, new_names: dict[str, str]) -> ScheduledFault | None:
     """Return a fault in terms of the remaining nodes, or None if it needs a node that was removed."""
-    match fault:
-        case Partition():
-            sides = [tuple(new_names[node] for node in side if node in new_names) for side in fault.sides]
-            return replace(fault, sides=tuple(sides)) if all(sides) else None
-        case OneWay():
-            if fault.source not in new_names or fault.target not in new_names:
-                return None
-            return replace(fault, source=new_names[fault.source], target=new_names[fault.target])
-        case AllPower() | Join() | OnLog():
-            return fault
-        case _:
-            return replace(fault, node=new_names[fault.node]) if fault.node in new_names else None
+    assignment = {name: (new_names[name],) if name in new_names else () for name in entry.nodes}
+    try:
+        return entry.with_targets(assignment)
+    except ValueError:  # Only a side of a partition can do without one of its nodes.
+        return None

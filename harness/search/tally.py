@@ -7,8 +7,8 @@ from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import LEADER, roles_of
-from cutheal.harness.faults.schedule import Fault, Schedule
-from cutheal.harness.faults.scheduled import never_started
+from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.faults.scheduled import ScheduledFault, never_started
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import SetAside
 
@@ -74,7 +74,7 @@ class Tally:
         return f"{pluralize(self.runs, 'schedule')} {speed}: {faults or 'no fault'}{set_aside}"
 
 
-def _kind_of(fault: Fault, schedule: Schedule) -> str:
+def _kind_of(entry: ScheduledFault, schedule: Schedule) -> str:
     """Return a fault's kind, which is one such as `kill-leader` if the fault names the leader."""
-    is_aimed = LEADER in roles_of(fault, schedule.nodes)
-    return AIMED_AT_LEADER.get(fault.kind, fault.kind) if is_aimed else fault.kind
+    is_aimed = LEADER in roles_of(entry.fault, schedule.nodes)
+    return AIMED_AT_LEADER.get(entry.kind, entry.kind) if is_aimed else entry.kind

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, Command, WireProtocol
 from cutheal.harness.sweep.interception.records import Stack
-from cutheal.harness.sweep.results import CallSite, Fault, Frame, Server, SweepFault
+from cutheal.harness.sweep.results import CallSite, Fault, Frame, Server
 
 SITE_DEPTH = 2
 """The number of project frames in a call site. With one, all callers of a shared helper would be one site."""

@@ -1,9 +1,10 @@
 """The faults that are tried once for each client, because they concern its timeouts and its pool."""
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.experiments import CONFIRMATIONS, Evidence, SiteExperiments
 from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.results import AdviceKind, SweepFault
+from cutheal.harness.sweep.results import AdviceKind
 from cutheal.harness.sweep.runs import Run
 
 

@@ -1,11 +1,11 @@
 """The faults of whole connections: closing the idle ones, and ending the silence of a half-open one."""
 
 from cutheal.clock import monotonic_ns
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
+from cutheal.harness.sweep.interception.records import ClientReaction, Request
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Run
 
 PATIENCE_REAL_S = 10.0
@@ -76,6 +76,6 @@ class ConnectionFaults:
 
     def _withheld(self) -> Request | None:
         faulted = self._run.faulted
-        if faulted is None or faulted.record.fault is not RequestFault.HALF_OPEN or self._is_released:
+        if faulted is None or faulted.record.fault is not SweepFault.HALF_OPEN or self._is_released:
             return None
         return faulted.record

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass, field, replace
 
+from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
@@ -13,7 +14,7 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY, BODY_SCOPE
 from cutheal.harness.sweep.plan import Candidate
 from cutheal.harness.sweep.repetition import CONTROLS_KEPT, ForkedOperation, NotRepeatable, RepeatedTest
-from cutheal.harness.sweep.results import ERROR_STATUSES, AdviceKind, FindingKind, SweepFault
+from cutheal.harness.sweep.results import AdviceKind, FindingKind
 from cutheal.harness.sweep.runs import Run, SentRequest
 from cutheal.harness.sweep.site_finder import NO_GUARDS
 

@@ -9,6 +9,7 @@ from typing import TypeVar
 from rich.console import Console
 
 from cutheal.clock import monotonic
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.call_sites import Project
 from cutheal.harness.sweep.checks.blind_spots import blind_spots
 from cutheal.harness.sweep.checks.suspects import Suspect
@@ -19,14 +20,7 @@ from cutheal.harness.sweep.findings import FindingList, FindingWriter
 from cutheal.harness.sweep.plan import Candidate, Occasion, Plan, PlannedSite
 from cutheal.harness.sweep.progress import show_progress
 from cutheal.harness.sweep.repetition import ForkedOperation, NotRepeatable, RepeatedTest, RunHistory
-from cutheal.harness.sweep.results import (
-    Advice,
-    BlindSpot,
-    OperationResult,
-    SiteResult,
-    SiteStatus,
-    SweepFault,
-)
+from cutheal.harness.sweep.results import Advice, BlindSpot, OperationResult, SiteResult, SiteStatus
 from cutheal.harness.sweep.runs import Run
 from cutheal.harness.sweep.screening import Screened, screen
 from cutheal.harness.sweep.settings import SweepSettings

@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from cutheal._compat.sweep_keys import released_keys_after_commit, released_place_keys
+from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.call_sites import Owner, Project, fault_at, project_callers, server_of, stable_key
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import selector_for_mark
 from cutheal.harness.sweep.messages import BODY, Phase
 from cutheal.harness.sweep.results import (
-    ERROR_STATUSES,
     Advice,
     AdviceKind,
     CallSite,
@@ -23,7 +23,6 @@ from cutheal.harness.sweep.results import (
     Frame,
     RequestOutcome,
     RequestRecord,
-    SweepFault,
     SweepFinding,
 )
 from cutheal.harness.sweep.runs import Run, SentRequest
@@ -266,7 +265,7 @@ def _mark(suspect: Suspect) -> str:
         "request": selector.request_label,
         "endpoint": selector.app_route,
     }
-    arguments = [f'"{selector.kind}"']
+    arguments = [selector.kind.spelling]
     arguments += [
         f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in keywords.items() if value
     ]

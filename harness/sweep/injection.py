@@ -7,6 +7,7 @@ meet them too.
 import math
 from collections import defaultdict
 
+from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.call_sites import is_called_by_test
 from cutheal.harness.sweep.checks.pacing import has_pauses
@@ -14,7 +15,6 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import ERROR_STATUSES, SweepFault
 from cutheal.harness.sweep.runs import Run, SentRequest
 
 OUTAGE_REAL_S = 1.0

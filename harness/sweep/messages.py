@@ -11,9 +11,9 @@ from typing import Generic, Literal, TypeVar
 
 import msgspec
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.effects.changes import Change
-from cutheal.harness.sweep.results import SweepFault
 
 WORKER_VARIABLE = "CUTHEAL_SWEEP_WORKER"
 """The environment variable that makes pytest a worker. It holds a `WorkerSetup` as JSON."""

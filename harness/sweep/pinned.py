@@ -5,13 +5,13 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY, Watch
 from cutheal.harness.sweep.repetition import keeps_failing, repeat_fault
-from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Run
 from cutheal.harness.sweep.worker_process import RunOptions, Worker
 

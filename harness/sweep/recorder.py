@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from cutheal.clock import monotonic, monotonic_ns
+from cutheal.harness.faults.sweep_faults import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, WireProtocol
 from cutheal.harness.network.protocols.exchange import Exchange
 from cutheal.harness.sweep import messages
@@ -16,9 +17,8 @@ from cutheal.harness.sweep.effects.key_value_stores import KeyWatch, RedisComman
 from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.injection import Injection
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.interception.records import ConnectionRecord, Request, RequestFault
+from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
 from cutheal.harness.sweep.messages import BODY, Phase
-from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.sweep.runs import KeyState, Operation, Run, SentRequest
 from cutheal.harness.sweep.site_finder import SiteFinder
 
@@ -217,14 +217,13 @@ class Recorder:
             if request and request.site and request.record.found_connection_closed and self._selector:
                 self.run.faulted = self.run.faulted or request
 
-    def _choose_fault(self, record: Request) -> RequestFault | None:
+    def _choose_fault(self, record: Request) -> SweepFault | None:
         with self._lock:
             request = self._add(record)
             if request is None:
                 return None
             self._watch_keys(request)
-            fault = self._injection.fault_for(request)
-            return RequestFault(fault) if fault else None
+            return self._injection.fault_for(request)
 
     def _refuses(self, record: Request) -> bool:
         with self._lock:
@@ -234,7 +233,7 @@ class Recorder:
             if attempt.site is None:
                 return False
             if self._injection.refuses(attempt):
-                record.fault, record.is_delivered = RequestFault.LOSE_REQUEST, False
+                record.fault, record.is_delivered = SweepFault.LOSE_REQUEST, False
             self.run.connects.append(attempt)
             if attempt is self.run.faulted:
                 self._append(attempt)
@@ -246,7 +245,7 @@ class Recorder:
         if request is None or not can_fault or self.run.fault not in IN_PROCESS_FAULTS:
             return None
         if fault := self._injection.fault_for(request):
-            record.fault, record.is_delivered = RequestFault(fault), fault is SweepFault.LOSE_REPLY
+            record.fault, record.is_delivered = fault, fault is SweepFault.LOSE_REPLY
         return fault
 
     def _record_of(self, call: messages.CallStarted) -> Request:

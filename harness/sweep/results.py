@@ -7,33 +7,7 @@ from enum import StrEnum
 
 import msgspec
 
-
-class SweepFault(StrEnum):
-    """What happens to the one request that a run targets. Fault IDs and marks contain these values."""
-
-    LOSE_REQUEST = "lose_request"
-    """The request never reaches the server, and the client gets a reset."""
-    LOSE_REPLY = "lose_reply"
-    """The server executes the request, and the client gets a reset instead of the reply."""
-    HALF_OPEN = "half_open"
-    """The server executes the request, and the connection stays silent. New connections work."""
-    LATE_REPLY = "late_reply"
-    """The reply arrives only after the client has stopped waiting for it."""
-    DEAD_CONNECTION = "dead_connection"
-    """The server has closed the pooled connections while they were idle."""
-    REFUSE = "refuse"
-    """A short outage begins: the project's connections to the server are reset, and new ones are refused."""
-    REFUSE_ONCE = "refuse_once"
-    """One attempt to connect is refused."""
-    RESPOND_503 = "respond_503"
-    """The request and its repeats get Service Unavailable for a short time, and never reach the server."""
-    RESPOND_429 = "respond_429"
-    """Likewise, but they get Too Many Requests, with a `Retry-After` header."""
-
-
-ERROR_STATUSES = (SweepFault.RESPOND_503, SweepFault.RESPOND_429)
-IN_PROCESS_FAULTS = (SweepFault.LOSE_REQUEST, SweepFault.LOSE_REPLY, *ERROR_STATUSES)
-"""The faults that can also be injected inside the process."""
+from cutheal.harness.faults.sweep_faults import SweepFault
 
 
 class FindingKind(StrEnum):

@@ -8,6 +8,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Literal
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, CommandEffect, WireProtocol
 from cutheal.harness.sweep.call_sites import Location, Owner, is_background_stack
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
@@ -21,7 +22,7 @@ from cutheal.harness.sweep.messages import (
     PytestOutcome,
     Response,
 )
-from cutheal.harness.sweep.results import CallSite, SweepFault
+from cutheal.harness.sweep.results import CallSite
 
 SAFE_METHODS = ("GET ", "HEAD ", "OPTIONS ")
 _COMMIT_VERBS = ("COMMIT", "EXEC")

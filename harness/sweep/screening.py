@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks.responses import reports_success
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.effects.comparison import compare
@@ -21,7 +22,6 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.messages import BODY
 from cutheal.harness.sweep.plan import Occasion, PlannedSite
 from cutheal.harness.sweep.repetition import ForkedOperation
-from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Run
 
 

@@ -23,6 +23,7 @@ import msgspec
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
+from cutheal.harness.faults.sweep_faults import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.sweep import messages
@@ -33,7 +34,6 @@ from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.progress import Activity
 from cutheal.harness.sweep.recorder import Recorder, Recording
-from cutheal.harness.sweep.results import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.sweep.runs import Run
 
 FIXTURE_LIMIT_REAL_S = 600.0

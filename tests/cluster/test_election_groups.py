@@ -20,7 +20,7 @@ from cutheal.harness.cluster.leaders.election_groups import Voter, election_grou
 from cutheal.harness.cluster.leaders.roles import CommandRoles
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS, RunRequest
-from cutheal.harness.faults.commands import KillNode
+from cutheal.harness.faults.catalog import KillNode
 from cutheal.harness.faults.schedule import Fault, Kill, Pause
 from cutheal.harness.interactive.queries import describe_leader
 from cutheal.harness.interactive.session_roles import SessionRoles

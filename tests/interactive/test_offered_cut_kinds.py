@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from cutheal.harness.faults.commands import CutOneWay, Isolate, PartitionNodes
+from cutheal.harness.faults.catalog import CutOneWay, Isolate, PartitionNodes
 from cutheal.harness.interactive.command_json import parse_json_command
 from cutheal.harness.interactive.prompt_syntax import help_text, parse_line
 from cutheal.harness.report.page import live_page

@@ -12,15 +12,10 @@ from importlib.util import find_spec
 
 import pytest
 
-from cutheal.harness.faults.commands import (
-    Heal,
-    Isolate,
-    LosePower,
-    PartitionNodes,
-    Restart,
-    SetClock,
-)
-from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS, ConsoleCommand, MalformedCommand
+from cutheal.harness.faults.catalog import Isolate, LosePower, PartitionNodes, SetClock
+from cutheal.harness.faults.commands import Heal, Restart
+from cutheal.harness.faults.operation import ClusterCommand
+from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS, MalformedCommand
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.prompt_syntax import command_help, parse_line
 from cutheal.harness.machine.processes.waiting import wait_for
@@ -47,7 +42,7 @@ SIDES = (("web",), ("db", "worker"))
         ('ask db psql -c "select 1"', AskNode(node="db", command=("psql", "-c", "select 1"))),
     ],
 )  # fmt: skip
-def test_a_typed_line_is_parsed_into_its_command(line: str, command: ConsoleCommand) -> None:
+def test_a_typed_line_is_parsed_into_its_command(line: str, command: ClusterCommand) -> None:
     assert parse_line(line) == command
 
 

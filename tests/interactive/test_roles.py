@@ -8,7 +8,8 @@ from textwrap import dedent
 import pytest
 
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
-from cutheal.harness.faults.commands import Heal, KillNode, PartitionNodes, Restart
+from cutheal.harness.faults.catalog import KillNode, PartitionNodes
+from cutheal.harness.faults.commands import Heal, Restart
 from cutheal.harness.interactive.expected_responses import without_election_results
 from cutheal.harness.interactive.generated_test import GeneratedTest
 from cutheal.harness.interactive.node_requests import AskNode, NodeResponse

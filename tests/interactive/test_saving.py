@@ -10,14 +10,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from cutheal.harness.faults.commands import (
-    ClusterCommand,
-    Heal,
-    Isolate,
-    KillNode,
-    PartitionNodes,
-    Restart,
-)
+from cutheal.harness.faults.catalog import Isolate, KillNode, PartitionNodes
+from cutheal.harness.faults.commands import Heal, Restart
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.expected_responses import asserted_part, generalize_responses
 from cutheal.harness.interactive.generated_test import GeneratedTest
 from cutheal.harness.interactive.node_requests import AskNode, NodeResponse

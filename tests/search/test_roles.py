@@ -25,14 +25,9 @@ from cutheal.harness.cluster.leaders.roles import CommandRoles, RoleNotResolved
 from cutheal.harness.cluster.nemesis import fault_targets
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.reuse.reset import ClusterReset
-from cutheal.harness.faults.commands import (
-    ClusterCommand,
-    KillNode,
-    PartitionNodes,
-    PauseNode,
-    Restart,
-    Resume,
-)
+from cutheal.harness.faults.catalog import KillNode, PartitionNodes, PauseNode
+from cutheal.harness.faults.commands import Restart, Resume
+from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.faults.schedule import Fault, Kill, Partition, Pause
 from cutheal.harness.machine.processes import Mark
 from tests.search.examples.elected import LOGS_ITS_ROLE, NAMES_THE_LEADER, REPORTS_ITS_ROLE

@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.call_sites import Owner, Project, call_site, fault_at, parse_fault_id
 from cutheal.harness.sweep.in_process import django_orm
-from cutheal.harness.sweep.results import CallSite, Server, SweepFault
+from cutheal.harness.sweep.results import CallSite, Server
 
 REDIS = Server("Redis", "127.0.0.1:6379")
 SOURCE = "def reserve():\n    store.incr(key)\n    store.incr(key)\n"

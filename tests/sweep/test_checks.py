@@ -2,12 +2,12 @@
 
 import pytest
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.network.protocols.sql import sql_commands
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
 from cutheal.harness.sweep.messages import Phase, Response
-from cutheal.harness.sweep.results import SweepFault
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 

@@ -9,9 +9,10 @@ import msgspec
 
 from cutheal.excerpt import pluralize
 from cutheal.harness.cluster.reuse.age import ClusterAge
+from cutheal.harness.faults.catalog import AtLogLine, KillNode
 from cutheal.harness.faults.generator import AIMED_AT_LEADER
 from cutheal.harness.faults.roles import FaultStart, describe_assignment
-from cutheal.harness.faults.schedule import Kill, OnLog, Schedule
+from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_search import FailureSearch
 from cutheal.harness.search.run_protocol import RunReport
@@ -93,7 +94,7 @@ def _added_kinds_played(run: RunReport) -> list[str]:
     """
     played: set[str] = set()
     for schedule, plan in zip(run.played, run.plans, strict=True):
-        kills = [fault for fault in schedule.faults if isinstance(fault, Kill)]
+        kills = [entry for entry in schedule.faults if entry.fault_type is KillNode]
         kills_by_time = Counter(kill.at_s for kill in kills)
         if len(plan.nodes) > 1 and len(plan.nodes) in kills_by_time.values():
             played.add("all-kill")
@@ -130,19 +131,20 @@ def fault_lines(schedules: Sequence[Schedule], starts: Sequence[Sequence[FaultSt
         block_starts = starts[block] if block < len(starts) else ()  # Earlier releases recorded none.
         resolved = {start.index: start for start in block_starts if start.roles}
         triggered = {start.index: start for start in block_starts if start.node}
-        for index, fault in enumerate(schedule.faults):
-            if isinstance(fault, OnLog):
+        for index, entry in enumerate(schedule.faults):
+            fault = entry.fault
+            if isinstance(fault, AtLogLine):
                 if index in triggered:
-                    yield _triggered_line(fault, triggered[index])
+                    yield _triggered_line(fault, triggered[index], entry.end_s)
                 continue
             start = resolved.get(index)
-            at_s = fault.at_s if start is None else start.at_s
+            at_s = entry.at_s if start is None else start.at_s
             nodes = "" if start is None else f", where {describe_assignment(start.roles)}"
-            yield f"  {at_s:5.1f} s to {at_s + fault.for_s:.1f} s: {fault}{nodes}"
+            yield f"  {at_s:5.1f} s to {at_s + entry.for_s:.1f} s: {fault}{nodes}"
 
 
-def _triggered_line(fault: OnLog, start: FaultStart) -> str:
-    end_s = fault.end_s if fault.lasts_s is None else min(fault.end_s, start.at_s + fault.lasts_s)
+def _triggered_line(fault: AtLogLine, start: FaultStart, latest_end_s: float) -> str:
+    end_s = latest_end_s if fault.lasts_s is None else min(latest_end_s, start.at_s + fault.lasts_s)
     description = f"{fault.action} {start.node} when it logged {fault.pattern!r}"
     return f"  {start.at_s:5.1f} s to {end_s:.1f} s: {description}"
 

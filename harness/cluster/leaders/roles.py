@@ -2,21 +2,12 @@
 
 from collections.abc import Collection, Sequence
 
-from msgspec import Struct
-
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader, LeaderSurvey
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.faults.commands import KillNode, LosePower, PauseNode, Restart, Resume, Terminate
-from cutheal.harness.faults.roles import (
-    FOLLOWER,
-    LEADER,
-    OTHERS,
-    Targeted,
-    check_roles,
-    roles_of,
-    targets_of,
-    with_targets,
-)
+from cutheal.harness.faults.commands import Restart, Resume, Terminate
+from cutheal.harness.faults.model import Fault
+from cutheal.harness.faults.operation import ClusterCommand, Command
+from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, check_roles, roles_of
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 
@@ -31,7 +22,7 @@ class RoleNotResolved(FaultNotApplied):
 
 
 def assign_roles(
-    targeted: Struct, nodes: Sequence[str], survey: LeaderSurvey, avoided: Collection[str] = ()
+    targeted: ClusterCommand, nodes: Sequence[str], survey: LeaderSurvey, avoided: Collection[str] = ()
 ) -> dict[str, tuple[str, ...]]:
     """Return the nodes for the roles that a fault or a command names.
 
@@ -45,7 +36,7 @@ def assign_roles(
         RoleNotResolved: No node has one of the roles at present.
     """
     roles = roles_of(targeted, nodes)
-    named = set(targets_of(targeted)) - set(roles)
+    named = set(targeted.targets) - set(roles)
     assignment: dict[str, tuple[str, ...]] = {}
     if LEADER in roles or FOLLOWER in roles:
         if survey.leader is None:
@@ -79,7 +70,7 @@ class CommandRoles:
         self._stopped: list[tuple[str, str]] = []
         """The role and the name of each node that a command has stopped by its role, oldest first."""
 
-    def resolve(self, command: Targeted) -> tuple[Targeted, dict[str, tuple[str, ...]]]:
+    def resolve(self, command: Command) -> tuple[Command, dict[str, tuple[str, ...]]]:
         """Return a command with names in place of its roles, and the nodes that each role stood for.
 
         Raises:
@@ -98,9 +89,9 @@ class CommandRoles:
         if assignment is None:
             survey = LeaderSurvey() if roles == [OTHERS] else self._wait_for_leader()
             assignment = assign_roles(command, nodes, survey)
-        if isinstance(command, KillNode | Terminate | PauseNode | LosePower):
+        if isinstance(command, Terminate) or (isinstance(command, Fault) and command.leaves_node):
             self._stopped.append((roles[0], assignment[roles[0]][0]))
-        return with_targets(command, assignment), assignment
+        return command.with_targets(assignment), assignment
 
     def _wait_for_leader(self) -> LeaderSurvey:
         try:
@@ -108,7 +99,7 @@ class CommandRoles:
         except AmbiguousLeader as error:
             raise RoleNotResolved.because(f"{error.problem}; name the node, which `leader` shows") from None
 
-    def _stopped_earlier(self, command: Struct, role: str) -> dict[str, tuple[str, ...]] | None:
+    def _stopped_earlier(self, command: ClusterCommand, role: str) -> dict[str, tuple[str, ...]] | None:
         """Return the node that a restart or a resume undoes the stop of, if there is one."""
         if not isinstance(command, Restart | Resume):
             return None

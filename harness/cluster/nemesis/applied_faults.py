@@ -9,34 +9,29 @@ from dataclasses import dataclass
 from itertools import pairwise, permutations
 from typing import TypedDict
 
-from msgspec import UNSET
-
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.faults.active import ActiveCut, ClockFault
-from cutheal.harness.faults.cut import Cut
-from cutheal.harness.faults.schedule import (
-    Clock,
-    Disk,
-    Fault,
-    Kill,
-    OneWay,
-    Partition,
-    Pause,
-    Power,
-    Schedule,
-    Upgrade,
+from cutheal.harness.faults.active import ActiveCut
+from cutheal.harness.faults.catalog import (
+    CutOneWay,
+    KillNode,
+    LosePower,
+    PartitionNodes,
+    PauseNode,
+    UpgradeNode,
 )
-from cutheal.harness.faults.scheduled import SelectedRequests
+from cutheal.harness.faults.cut import Cut
+from cutheal.harness.faults.model import Fault, NodeFault, SelectedRequests
+from cutheal.harness.faults.schedule import Schedule
+from cutheal.harness.faults.scheduled import ScheduledFault, scheduled
 from cutheal.harness.faults.selector import Selector, Times
 from cutheal.harness.faults.topology import Edge
-from cutheal.harness.machine.disks.disk_control import DiskFault
 from cutheal.harness.machine.processes.process import ProcessState
 
-_FAULT_BY_CONDITION: dict[ProcessState, type[Kill | Pause]] = {
-    ProcessState.KILLED: Kill,
-    ProcessState.TERMINATED: Kill,
-    ProcessState.PAUSED: Pause,
+_FAULT_BY_CONDITION: dict[ProcessState, type[NodeFault]] = {
+    ProcessState.KILLED: KillNode,
+    ProcessState.TERMINATED: KillNode,
+    ProcessState.PAUSED: PauseNode,
 }
 """A crash is not listed here, because it is not a fault that we injected."""
 
@@ -80,48 +75,42 @@ def applied_schedule(cluster: ClusterParts, since: float, seed: int | None = Non
     )
 
 
-def _healable_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[Fault]:
+def _healable_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[ScheduledFault]:
     for fault in cluster.faults.injected:
         interval = timeline.interval(fault.active_since, fault.ended)
-        match fault:
-            case DiskFault():
-                yield Disk(node=fault.node, trouble=fault.kind, ms=fault.ms, **interval)
-            case ClockFault():
-                yield Clock(node=fault.node, wrong=fault.text, **interval)
-            case ActiveCut():
-                yield from _network_faults(fault, interval)
-            case _:  # `_process_faults` derives the others from the nodes' conditions.
-                pass
+        if isinstance(fault, ActiveCut):
+            yield from (scheduled(cut, **interval) for cut in _network_faults(fault))
+        elif fault.value is not None:  # `_process_faults` derives the others from the nodes' conditions.
+            yield scheduled(fault.value, **interval)
 
 
-def _process_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[Fault]:
+def _process_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[ScheduledFault]:
     for node in cluster.nodes:
         power_seeds = iter(node.state.power_seeds)
         for (start, condition), (end, _) in pairwise([*node.conditions, (timeline.now, None)]):
             interval = timeline.interval(start, end)
             if condition is ProcessState.POWERED_OFF:
-                yield Power(node=node.name, seed=next(power_seeds), **interval)
+                yield scheduled(LosePower(node=node.name, seed=next(power_seeds)), **interval)
             elif any(start <= time <= end for time in node.state.upgrade_times):
-                yield Upgrade(node=node.name, **interval)
+                yield scheduled(UpgradeNode(node=node.name), **interval)
             elif condition in _FAULT_BY_CONDITION:
-                yield _FAULT_BY_CONDITION[condition](node=node.name, **interval)
+                yield scheduled(_FAULT_BY_CONDITION[condition](node=node.name), **interval)
 
 
-def _network_faults(fault: ActiveCut, interval: _Interval) -> Iterator[Fault]:
+def _network_faults(fault: ActiveCut) -> Iterator[Fault]:
     """Yield the partition that cuts exactly these edges or, if there is none, one fault for each edge."""
     edges, cut = fault.edges, fault.cut
-    requests = UNSET if fault.selector is None else _selected_requests(fault.selector)
+    requests = None if fault.selector is None else _selected_requests(fault.selector)
     cut_text = str(Cut(cut.kind, cut.amounts))  # A schedule has a separate field for the port.
-    port = UNSET if cut.port is None else cut.port
     sides = _sides(edges)
     between_sides = {
         (source, target) for side, other in permutations(sides, 2) for source in side for target in other
     }
     if len(sides) > 1 and between_sides == set(edges):
-        yield Partition(sides=tuple(sides), cut=cut_text, port=port, requests=requests, **interval)
+        yield PartitionNodes(sides=tuple(sides), cut=cut_text, port=cut.port, requests=requests)
         return
     for source, target in edges:
-        yield OneWay(source=source, target=target, cut=cut_text, port=port, requests=requests, **interval)
+        yield CutOneWay(source=source, target=target, cut=cut_text, port=cut.port, requests=requests)
 
 
 def _selected_requests(selector: Selector) -> SelectedRequests:

@@ -12,9 +12,12 @@ from cutheal.harness.cluster.nemesis.rolling_upgrade import plan_upgrades
 from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults import schedule as schedules
-from cutheal.harness.faults.generator import AIMED_AT_LEADER
+from cutheal.harness.faults.catalog import AtLogLine, SetClock
+from cutheal.harness.faults.generator import AIMED_AT_LEADER, fault_type_of
+from cutheal.harness.faults.model import NetworkFault, NodeFault
 from cutheal.harness.faults.roles import OTHERS, roles_of
-from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
+from cutheal.harness.faults.schedule import Schedule, SchedulePlan
+from cutheal.harness.faults.scheduled import ScheduledFault
 from cutheal.harness.faults.topology import EndpointOrName
 from cutheal.harness.machine.clocks.skew import CAN_SET_CLOCKS
 from cutheal.harness.machine.processes.process import ProcessState
@@ -23,24 +26,6 @@ from cutheal.harness.programs.system import program_of
 from cutheal.harness.programs.upgrade import NewProgram
 
 __tracebackhide__ = True  # pytest shows an error at the test's own line, unless --full-trace is given.
-
-_RESTARTABLE = (Capability.KILL, Capability.RESTART)
-
-NODE_CAPABILITIES: dict[str, tuple[Capability, ...]] = {
-    "pause": (Capability.PAUSE,),
-    "clock": (Capability.PAUSE,),
-    "disk": (),
-    "kill": _RESTARTABLE,
-    "all-kill": _RESTARTABLE,
-    "kill-often": _RESTARTABLE,
-    "power": _RESTARTABLE,
-    "all-power": _RESTARTABLE,
-    "rot": _RESTARTABLE,
-    "upgrade": (),  # `plan_upgrades` checks each node
-    "kill-leader": _RESTARTABLE,
-    "pause-leader": (Capability.PAUSE,),
-}
-"""For each fault kind that targets individual nodes, the capabilities that the node's program needs."""
 
 
 class NemesisFactory:
@@ -129,7 +114,7 @@ class NemesisFactory:
             schedule = plan.generate(self._seed if seed is None else seed)
         for kind in sorted({_kind_to_check(fault) for fault in schedule.faults} - set(explicit_kinds)):
             self._exempt_nodes(kind, targets)  # This raises if no node supports the kind.
-        if any(set(roles_of(fault, schedule.nodes)) - {OTHERS} for fault in schedule.faults):
+        if any(set(roles_of(entry.fault, schedule.nodes)) - {OTHERS} for entry in schedule.faults):
             self._leader_finder.require("cluster.nemesis()")
         return Nemesis(self._cluster, schedule, plan, new_programs)
 
@@ -169,13 +154,14 @@ class NemesisFactory:
 
     def _default_kinds(self, targets: tuple[str, ...], *, quorum: bool | None) -> tuple[str, ...]:
         """Return the default kinds that the program supports, plus any that a search adds."""
-        required = NODE_CAPABILITIES | {"partition": (Capability.DIAL_MAP,)}
         program = self._cluster.deployment.spec.program
         capabilities = program.capabilities
         if targets:
             shared = frozenset.intersection(*(program_of(program, name).capabilities for name in targets))
             capabilities |= shared
-        kinds = tuple(kind for kind in schedules.DEFAULT_FAULTS if capabilities.issuperset(required[kind]))
+        kinds = tuple(
+            kind for kind in schedules.DEFAULT_FAULTS if capabilities.issuperset(_capabilities_for(kind))
+        )
         if BLOCKS.request.add_restarts and "kill" in kinds:
             restarts = schedules.MIXES["restarts"]
             BLOCKS.added_kinds = tuple(kind for kind in restarts if not (quorum and kind == "all-kill"))
@@ -229,18 +215,20 @@ class NemesisFactory:
         call = f"cluster.nemesis(faults=[{kind!r}])"
         if kind in schedules.MIXES["leader"]:
             self._leader_finder.require(call)
-        if kind not in NODE_CAPABILITIES:
-            require(program, Capability.GROWTH if kind == "join" else Capability.DIAL_MAP, call)
+        fault_type = fault_type_of(kind)
+        if not issubclass(fault_type, NodeFault):
+            for capability in _capabilities_for(kind):
+                require(program, capability, call)
             return []
-        if kind == "clock" and not CAN_SET_CLOCKS:
+        if fault_type is SetClock and not CAN_SET_CLOCKS:
             raise Unsupported("clock skew requires Linux on x86-64", call=call)
         errors: dict[str, Unsupported] = {}
         nodes = [node for node in self._cluster.nodes if not targets or node.name in targets]
         for node in nodes:
             try:
-                for capability in NODE_CAPABILITIES[kind]:
+                for capability in _capabilities_for(kind):
                     require(program_of(program, node.name), capability, call)
-                if kind in schedules.MIXES["storage"]:
+                if fault_type.needs_disk:
                     node.disk  # noqa: B018 - the property raises if the node has no disk
             except Unsupported as error:
                 errors[node.name] = error
@@ -249,8 +237,16 @@ class NemesisFactory:
         return list(errors)
 
 
-def _kind_to_check(fault: Fault) -> str:
+def _capabilities_for(kind: str) -> list[Capability]:
+    """Return what a program must allow for a kind of fault to start and to end."""
+    fault_type = fault_type_of(kind)
+    to_start = [] if fault_type.needs is None else [Capability(fault_type.needs)]
+    return [*to_start, Capability.RESTART] if fault_type.ends_with_restart() else to_start
+
+
+def _kind_to_check(entry: ScheduledFault) -> str:
     """Return the kind whose requirements apply to a fault. All network faults have the same ones."""
-    if isinstance(fault, schedules.OnLog):
+    fault = entry.fault
+    if isinstance(fault, AtLogLine):
         return "partition" if fault.action == "isolate" else fault.action
-    return "partition" if isinstance(fault, schedules.Partition | schedules.OneWay) else fault.kind
+    return "partition" if isinstance(fault, NetworkFault) else entry.kind

@@ -12,9 +12,9 @@ from dataclasses import replace
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader, LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import RoleNotResolved, assign_roles
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.faults.roles import OTHERS, FaultStart, roles_of, with_targets
+from cutheal.harness.faults.model import Fault
+from cutheal.harness.faults.roles import OTHERS, FaultStart, roles_of
 from cutheal.harness.faults.schedule import Schedule, uses_roles
-from cutheal.harness.faults.scheduled import AllPower, Clock, Disk, ExclusiveFault, Fault
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -51,7 +51,8 @@ class FaultTargets:
         self._aimed_at = [name for name in schedule.nodes if name not in spared]
         self._has_roles = uses_roles(schedule)
         self._vacant_since_s: dict[int, float] = {}
-        self._last_start: tuple[Fault, LeaderSurvey] | None = None
+        self._last_start: tuple[float, LeaderSurvey] | None = None
+        """The planned time of the fault that started last, and the roles that it saw."""
         self._waiting: dict[int, LeaderSurvey] = {}
         """The faults that could not start when they were due, each with the roles that it last saw."""
 
@@ -66,25 +67,25 @@ class FaultTargets:
         Raises:
             RoleNotResolved: A role has been vacant for too long.
         """
-        fault = self._schedule.faults[index]
+        entry = self._schedule.faults[index]
         if self._is_behind_another(index):
             return None
         survey = self._survey_for(index)
-        avoided = {*self._spared, *(name for other in active for name in _singled_out(other))}
+        avoided = {*self._spared, *(name for other in active for name in other.singled_out)}
         try:
-            assignment = assign_roles(fault, self._schedule.nodes, survey, avoided)
+            assignment = assign_roles(entry.fault, self._schedule.nodes, survey, avoided)
             self._require_targets(assignment)
-            resolved = with_targets(fault, assignment)
+            resolved = entry.with_targets(assignment).fault
         except (RoleNotResolved, ValueError) as error:
             self._waiting[index] = survey
             self._check_deadline(index, str(error), now_s, is_fault_free=not active)
             return None
         # The generator keeps the faults of named nodes apart, but it cannot know where a role lands.
-        if self._has_roles and any(_conflict(resolved, other) for other in active):
+        if self._has_roles and any(resolved.conflicts_with(other, self._schedule.nodes) for other in active):
             self._waiting[index] = survey
             return None
         self._waiting.pop(index, None)
-        self._last_start = (fault, survey)
+        self._last_start = (entry.at_s, survey)
         return FaultStart(
             index=index, at_s=round(now_s, 1), roles=assignment, leader=survey.leader, group=survey.group
         )
@@ -108,22 +109,23 @@ class FaultTargets:
         faults = self._schedule.faults
         leaderless = [other for other, survey in self._waiting.items() if survey.leader is None]
         is_behind = any(other < index and faults[other].at_s == faults[index].at_s for other in leaderless)
-        return is_behind and bool(roles_of(faults[index], self._schedule.nodes))
+        return is_behind and bool(roles_of(faults[index].fault, self._schedule.nodes))
 
     def _survey_for(self, index: int) -> LeaderSurvey:
         """Find the leader. Faults that start together see the same one, even if one of them kills it."""
-        fault = self._schedule.faults[index]
-        if index not in self._waiting and self._last_start and self._last_start[0].at_s == fault.at_s:
+        entry = self._schedule.faults[index]
+        roles = roles_of(entry.fault, self._schedule.nodes)
+        if index not in self._waiting and self._last_start and self._last_start[0] == entry.at_s:
             survey = self._last_start[1]
             running = {node.name for node in self._cluster.nodes if node.is_running}
-            if survey.leader is not None or not roles_of(fault, self._schedule.nodes):
+            if survey.leader is not None or not roles:
                 return replace(survey, followers=tuple(name for name in survey.followers if name in running))
         if not self._finder.is_supported:
             return LeaderSurvey()
         try:
             return self._finder.survey(self._finder.only_group(self._aimed_at), from_test_thread=False)
         except AmbiguousLeader as error:
-            if set(roles_of(fault, self._schedule.nodes)) - {OTHERS}:
+            if set(roles) - {OTHERS}:
                 raise _ambiguity(error) from None
             return LeaderSurvey()
 
@@ -145,17 +147,3 @@ class FaultTargets:
 
 def _ambiguity(error: AmbiguousLeader) -> FaultNotApplied:
     return RoleNotResolved.because(f"{error.problem}; choose one with cluster.nemesis(nodes=...)")
-
-
-def _singled_out(fault: Fault) -> Collection[str]:
-    """Return the nodes that a fault affects most: its targets, or the smallest side of a partition."""
-    sides: tuple[tuple[str, ...], ...] = getattr(fault, "sides", ())
-    return min(sides, key=len) if sides else fault.nodes
-
-
-def _conflict(fault: Fault, other: Fault) -> bool:
-    """Return whether two faults cannot be active together."""
-    needs_process = ExclusiveFault | Clock | AllPower
-    if isinstance(fault, needs_process) and isinstance(other, needs_process):
-        return isinstance(fault, AllPower) or isinstance(other, AllPower) or fault.nodes == other.nodes
-    return isinstance(fault, Disk) and isinstance(other, Disk) and fault.node == other.node

@@ -27,13 +27,19 @@ from cutheal.harness.cluster.nemesis.rolling_upgrade import begin_upgrade
 from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, RunRequest
 from cutheal.harness.cluster.nemesis.scheduled_triggers import ScheduledTriggers
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.faults import schedule as schedules
 from cutheal.harness.faults.active import mark_block_exit
-from cutheal.harness.faults.fault_calls import call_for
-from cutheal.harness.faults.restarts import Outage, delays_restart
-from cutheal.harness.faults.roles import FaultStart, with_targets
-from cutheal.harness.faults.schedule import Fault, Schedule, SchedulePlan
-from cutheal.harness.faults.scheduled import TimedFault
+from cutheal.harness.faults.catalog import (
+    AddNode,
+    AtLogLine,
+    CorruptFiles,
+    InjectDiskFault,
+    LosePower,
+    UpgradeNode,
+)
+from cutheal.harness.faults.model import Fault, NodeFault
+from cutheal.harness.faults.restarts import delays_restart
+from cutheal.harness.faults.roles import FaultStart
+from cutheal.harness.faults.schedule import Schedule, SchedulePlan
 from cutheal.harness.machine.processes import ProcessDied
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Program, Unsupported
@@ -93,7 +99,7 @@ class NemesisBlocks:
         return [
             block.problem
             for block in self.entered
-            if block.problem and not isinstance(block._injecting, schedules.Join | None)  # noqa: SLF001
+            if block.problem and not isinstance(block._injecting, AddNode | None)  # noqa: SLF001
         ]
 
     def new_log_texts(self) -> Iterator[str]:
@@ -112,6 +118,7 @@ READY_POLL_REAL_S = 0.05
 
 class _PlayingFault(Struct, frozen=True):
     fault: Fault
+    planned_end_s: float
     ends_at_s: float
     end: Callable[[], object]
 
@@ -234,23 +241,24 @@ class Nemesis(ThreadedAsyncContext):
             return self._next_poll_s()
         fault = self._resolved(start)
         is_reserved = self._triggers.reserve(index, fault)
-        if not is_reserved or (isinstance(fault, schedules.Disk) and self._is_starting(fault.node)):
+        if not is_reserved or (isinstance(fault, InjectDiskFault) and self._is_starting(fault.node)):
             return self._next_poll_s()
-        if isinstance(fault, schedules.Upgrade) and not self._can_upgrade():
+        if isinstance(fault, UpgradeNode) and not self._can_upgrade():
             return self._next_poll_s()
         self._postponed.remove(index)
         self._starts.append(start)
         self._injecting = fault
         try:
-            if isinstance(fault, schedules.OnLog):
+            if isinstance(fault, AtLogLine):
                 watched = self.plan.targets or self.schedule.nodes
                 end: Callable[[], object] = self._triggers.arm(index, fault, watched)
             else:
                 end = self._inject(fault)
         except (KeyError, ValueError) as error:  # The node does not exist, or is in the wrong state.
             raise Unsupported(f"{fault}: {error.args[0]}") from error
-        ends_at_s = self._now_s() + fault.for_s
-        self._active[index] = _PlayingFault(fault, ends_at_s, end)
+        entry = self.schedule.faults[index]
+        ends_at_s = self._now_s() + entry.for_s
+        self._active[index] = _PlayingFault(fault, entry.end_s, ends_at_s, end)
         self._injecting = None
         return ends_at_s
 
@@ -261,14 +269,14 @@ class Nemesis(ThreadedAsyncContext):
         if ends_s := [other.ends_at_s for other in others if delays_restart(other.fault, active.fault)]:
             self._active[index] = replace(active, ends_at_s=max(ends_s))
             return max(ends_s)
-        if isinstance(active.fault, Outage | schedules.Pause):
+        if active.fault.leaves_node:
             self._triggers.release(index)  # The node's very first line may be the one that is awaited.
         self._active.pop(index).end()
         self._triggers.release(index)
         has_other_faults = self._triggers.has_any or not self._cluster.deployment.links.no_faults_active()
-        if isinstance(active.fault, Outage) and has_other_faults:
+        if active.fault.ends_with_restart() and has_other_faults:
             # Under other faults, `restart` returns without waiting for the node to be ready.
-            self._mark_starting(active.fault.nodes or self.schedule.nodes)
+            self._mark_starting(active.fault.affected_nodes(self.schedule.nodes))
         return None
 
     def _mark_starting(self, names: Iterable[str]) -> None:
@@ -282,7 +290,7 @@ class Nemesis(ThreadedAsyncContext):
         faults = self.schedule.faults
         fault = faults[index]
         self._postponed.add(index)
-        overdue = [active for active in self._active.values() if active.fault.end_s <= fault.at_s]
+        overdue = [active for active in self._active.values() if active.planned_end_s <= fault.at_s]
         if overdue:
             return max(active.ends_at_s for active in overdue)
         predecessors = (faults[other] for other in self._postponed if faults[other].at_s < fault.at_s)
@@ -294,11 +302,11 @@ class Nemesis(ThreadedAsyncContext):
 
     def _resolved(self, start: FaultStart) -> Fault:
         """Return a fault that has started, with names in place of its roles."""
-        return with_targets(self.schedule.faults[start.index], start.roles)
+        return self.schedule.faults[start.index].fault.with_targets(start.roles)
 
     def _can_upgrade(self) -> bool:
         """Return whether the previous upgrade is over, and all restarted nodes are ready again."""
-        if any(isinstance(active.fault, schedules.Upgrade) for active in self._active.values()):
+        if any(isinstance(active.fault, UpgradeNode) for active in self._active.values()):
             return False
         return not any(map(self._is_starting, list(self._starting)))
 
@@ -323,28 +331,26 @@ class Nemesis(ThreadedAsyncContext):
             for active in reversed(remaining):
                 stack.callback(active.end)
 
-    def _inject(self, fault: TimedFault) -> Callable[[], object]:  # noqa: PLR0911 - one for each kind
+    def _inject(self, fault: Fault) -> Callable[[], object]:
         """Inject a fault, and return the function that ends it."""
-        if isinstance(fault, schedules.Upgrade):
+        if isinstance(fault, UpgradeNode):
             if fault.node not in self._new_programs:
                 raise ValueError(f"cluster.nemesis() has no new program for {fault.node}; pass upgrade_to=")
             return begin_upgrade(self._node(fault.node), self._new_programs[fault.node])
-        result = self._cluster.perform(call_for(fault))
+        result = self._cluster.perform(fault.call)
         match fault:
-            case schedules.AllPower():
+            case LosePower(node=""):
                 return partial(self._restart, result)
-            case schedules.Join():
+            case AddNode():
                 return partial(self._cluster.deployment.remove_node, result)
-            case schedules.Partition() | schedules.OneWay() | schedules.Disk() | schedules.Clock():
-                result.is_scheduled = True
-                return cast("Callable[[], None]", result.heal)
-            case schedules.Rot():  # The command has killed the node, so its files can be corrupted.
+            case CorruptFiles():  # The call has killed the node, so its files can be corrupted.
                 self._node(fault.node).disk.try_flip_bit(fault.files, fault.seed)
                 return partial(_restart_corrupted, self._node(fault.node))
-            case schedules.Pause():
-                return self._node(fault.node).resume
-            case schedules.Kill() | schedules.Power():
-                return self._node(fault.node).restart
+            case NodeFault() if fault.ends_with:
+                return partial(self._cluster.perform, fault.end_call)
+            case _:
+                result.is_scheduled = True
+                return cast("Callable[[], None]", result.heal)
 
     def _restart(self, names: Iterable[str]) -> None:
         for name in names:
@@ -372,10 +378,8 @@ class Nemesis(ThreadedAsyncContext):
         """Wait until restarted nodes are ready, so that the test does not run into a booting node."""
         killed = set(self._triggers.killed)
         for fault in map(self._resolved, self._starts):
-            if isinstance(fault, schedules.AllPower):
-                killed.update(node.name for node in self._cluster.nodes)
-            elif isinstance(fault, schedules.Kill | schedules.Power | schedules.Rot | schedules.Upgrade):
-                killed.add(fault.node)
+            if fault.ends_with_restart():
+                killed.update(fault.affected_nodes([node.name for node in self._cluster.nodes]))
         for name in sorted(killed):
             self._cluster.waits.wait_until(
                 self._node(name).view, lambda view: bool(view.ready), within_s=self._ready_within_s
@@ -395,7 +399,7 @@ class Nemesis(ThreadedAsyncContext):
 
 def _restart_rank(fault: Fault) -> tuple[bool, bool]:
     """Sort the faults so that each comes after those that would delay its restart."""
-    return isinstance(fault, Outage), isinstance(fault, schedules.Rot)
+    return fault.ends_with_restart(), isinstance(fault, CorruptFiles)
 
 
 def _restart_corrupted(node: "Node") -> None:

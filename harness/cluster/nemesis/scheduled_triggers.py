@@ -14,13 +14,14 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.cluster.triggers.actions import CutAction, KillAction, PauseAction
+from cutheal.harness.cluster.triggers.actions import EVENT_NODE, FaultAction
 from cutheal.harness.cluster.triggers.armed_fault import Action, ArmedFault
 from cutheal.harness.cluster.triggers.log_watch import LogWatch
+from cutheal.harness.faults.catalog import AtLogLine
 from cutheal.harness.faults.events import Event, compile_log_pattern
+from cutheal.harness.faults.model import Fault
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Schedule
-from cutheal.harness.faults.scheduled import AllPower, Fault, OneWay, OnLog, Partition
 from cutheal.harness.machine.processes.process import ProcessState
 
 if TYPE_CHECKING:
@@ -68,9 +69,7 @@ class ScheduledTriggers:
 
     def reserve(self, index: int, fault: Fault) -> bool:
         """Keep triggers off the nodes of a timed fault. Return False if the fault has to wait for one."""
-        if isinstance(fault, Partition | OneWay):
-            return True
-        names = {node.name for node in self._cluster.nodes} if isinstance(fault, AllPower) else fault.nodes
+        names = set(fault.affected_nodes([node.name for node in self._cluster.nodes]))
         with self._lock:
             if self._claimed & names:
                 return False
@@ -82,7 +81,7 @@ class ScheduledTriggers:
         with self._lock:
             self._reserved.pop(index, None)
 
-    def arm(self, index: int, fault: OnLog, nodes: Sequence[str]) -> Callable[[], None]:
+    def arm(self, index: int, fault: AtLogLine, nodes: Sequence[str]) -> Callable[[], None]:
         """Start to watch the logs of these nodes, and return the function that ends the fault."""
         cluster = self._cluster
         logs = {node.name: node.log for node in cluster.nodes if node.name in nodes}
@@ -101,7 +100,7 @@ class ScheduledTriggers:
         faults = list(schedule.faults)
         for index, triggered in self._faults.items():
             if triggered.has_started:
-                faults[index] = replace(faults[index], optional=False)
+                faults[index] = faults[index].with_fault(replace(faults[index].fault, optional=False))
         return replace(schedule, faults=tuple(faults))
 
     def as_started(self, start: FaultStart, block_started: float) -> FaultStart:
@@ -119,12 +118,13 @@ class ScheduledTriggers:
                 log.seek(mark.offset_bytes)
                 yield log.read(NEW_LOG_BYTES_MAX).decode(errors="replace")
 
-    def _action(self, fault: OnLog) -> Action:
-        if fault.action == "isolate":
-            return CutAction(self._cluster.faults.isolate, is_scheduled=True)
-        if fault.action == "pause":
-            return _ClaimingAction(PauseAction(self._cluster, None), self._claim, self._unclaim)
-        return _ClaimingAction(KillAction(self._cluster, None), self._claim, self._unclaim_restarted)
+    def _action(self, trigger: AtLogLine) -> Action:
+        fault = trigger.fault_at(EVENT_NODE)
+        action = FaultAction(self._cluster, fault, is_scheduled=True)
+        if not fault.leaves_node:
+            return action
+        unclaim = self._unclaim_restarted if fault.ends_with_restart() else self._unclaim
+        return _ClaimingAction(action, self._claim, unclaim)
 
     def _claim(self, name: str) -> bool:
         nodes = [node for node in self._cluster.nodes if node.name == name]

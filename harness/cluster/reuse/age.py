@@ -11,8 +11,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from cutheal.excerpt import pluralize
+from cutheal.harness.faults.catalog import AtLogLine
 from cutheal.harness.faults.schedule import Schedule
-from cutheal.harness.faults.scheduled import OnLog
+from cutheal.harness.faults.scheduled import ScheduledFault
 
 
 class EarlierRun(Struct, frozen=True, kw_only=True):
@@ -62,13 +63,9 @@ AGING = Aging()
 
 def with_optional_triggers(schedules: Iterable[Schedule]) -> tuple[Schedule, ...]:
     """Return the schedules such that it is no error if the line of an `on-log` fault does not come."""
-    return tuple(
-        replace(
-            schedule,
-            faults=tuple(
-                replace(fault, optional=True) if isinstance(fault, OnLog) else fault
-                for fault in schedule.faults
-            ),
-        )
-        for schedule in schedules
-    )
+    return tuple(replace(schedule, faults=tuple(map(_optional, schedule.faults))) for schedule in schedules)
+
+
+def _optional(entry: ScheduledFault) -> ScheduledFault:
+    fault = entry.fault
+    return entry.with_fault(replace(fault, optional=True)) if isinstance(fault, AtLogLine) else entry

@@ -1,73 +1,61 @@
-"""What a trigger can do when its event happens: kill a node, pause it, or cut the network."""
+"""How a trigger starts its fault when the event happens, and how it ends the fault."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import ClassVar
 
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.faults.active import ActiveCut
+from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.events import Event
+from cutheal.harness.faults.model import Fault, NodeFault
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
-from cutheal.harness.programs.protocol import Capability
+
+EVENT_NODE = "a node"
+"""As the target of a trigger's fault, this stands for the node at which the event happens."""
 
 
-class _BaseAction:
-    def accepts(self, event: Event) -> bool:  # noqa: ARG002 - required by the protocol
-        """Accept every event."""
-        return True
+class FaultAction:
+    """Starts a fault at an event. At the end it heals, resumes or restarts, unless the test has done so."""
 
-    def await_recovery(self) -> None:
-        """Do nothing, because no node was restarted."""
-
-
-class _ProcessAction(_BaseAction):
-    """An action on the given node or, with None, on the node at which the event happens."""
-
-    _needs: ClassVar[Capability]
-
-    def __init__(self, cluster: ClusterParts, node: Node | None) -> None:
+    def __init__(self, cluster: ClusterParts, fault: Fault, *, is_scheduled: bool = False) -> None:
         self._cluster = cluster
-        self._node = node
+        self._fault = fault
+        self._is_scheduled = is_scheduled
+        self._active: ActiveFault | None = None
+        self._node: Node | None = None
+        self._was_restarted = False
 
     def accepts(self, event: Event) -> bool:
-        """Wait for the next event if this one would hit a node whose program does not allow the action."""
-        hit = (
-            [self._node] if self._node else [node for node in self._cluster.nodes if node.name == event.node]
-        )
-        return all(self._needs in node.program.capabilities for node in hit)
-
-    @contextmanager
-    def _target(self, event: Event, verb: str, *allowed: ProcessState) -> Iterator[Node]:
-        """Yield the node, and keep other triggers off it. One event can set off several of them at once."""
-        self._node = self._node or {node.name: node for node in self._cluster.nodes}.get(event.node)
-        if self._node is None:
-            raise FaultNotApplied.because(f"cannot {verb} {event.node} {event.cause}: it is not a node")
-        with self._node.state.triggering:
-            if self._node.state.settled_condition() not in allowed:
-                raise FaultNotApplied.because(
-                    f"cannot {verb} {self._node.name} {event.cause}: it was already {self._node.condition}"
-                )
-            yield self._node
-
-
-class KillAction(_ProcessAction):
-    """Kills a node, and restarts it at the end unless the test has done so."""
-
-    _needs = Capability.KILL
-    _was_restarted = False
+        """Wait for the next event if this one would hit a node whose program does not allow the fault."""
+        fault = self._fault_at(event)
+        node = self._find(fault.node) if isinstance(fault, NodeFault) else None
+        return node is None or fault.needs is None or fault.needs in node.program.capabilities
 
     def start(self, event: Event) -> None:
-        """Kill the node."""
-        with self._target(event, "kill", ProcessState.RUNNING, ProcessState.PAUSED) as node:
-            node.kill()
+        """Inject the fault."""
+        self._fault = fault = self._fault_at(event)
+        if isinstance(fault, NodeFault):
+            with self._holding_node(fault, event):
+                result = self._cluster.perform(fault.call)
+        else:
+            result = self._cluster.perform(fault.call)
+        if isinstance(result, ActiveFault):
+            self._active = result
+            result.is_scheduled = self._is_scheduled
 
     def end(self) -> None:
-        """Restart the node, without waiting for it."""
-        if self._node is not None and self._node.condition is ProcessState.KILLED:
-            self._node.injector.start_again()
-            self._was_restarted = True
+        """End the fault, without waiting for a restarted node."""
+        fault, node = self._fault, self._node
+        if self._active is not None:
+            self._active.heal()
+        elif isinstance(fault, NodeFault) and node is not None and node.condition == fault.leaves_node:
+            if fault.ends_with_restart():
+                node.injector.start_again()
+                self._was_restarted = True
+            else:
+                self._cluster.perform(fault.end_call)
 
     def await_recovery(self) -> None:
         """Wait for the node as `restart` does. Under another trigger, leave that to a later call."""
@@ -77,37 +65,22 @@ class KillAction(_ProcessAction):
         if self._node.is_running:
             self._node.lifecycle.await_restart()
 
+    def _fault_at(self, event: Event) -> Fault:
+        return self._fault.with_targets({EVENT_NODE: (event.node,)})
 
-class PauseAction(_ProcessAction):
-    """Pauses a node, and resumes it at the end unless the test has done so."""
+    def _find(self, name: str) -> Node | None:
+        return next((node for node in self._cluster.nodes if node.name == name), None)
 
-    _needs = Capability.PAUSE
-
-    def start(self, event: Event) -> None:
-        """Pause the node."""
-        with self._target(event, "pause", ProcessState.RUNNING) as node:
-            node.pause()
-
-    def end(self) -> None:
-        """Resume the node."""
-        if self._node is not None and self._node.condition is ProcessState.PAUSED:
-            self._node.resume()
-
-
-class CutAction(_BaseAction):
-    """Injects the cut that a function makes for the event's node, and heals it at the end."""
-
-    def __init__(self, inject: Callable[[str], ActiveCut], *, is_scheduled: bool = False) -> None:
-        self._inject = inject
-        self._is_scheduled = is_scheduled
-        self._cut: ActiveCut | None = None
-
-    def start(self, event: Event) -> None:
-        """Cut the network."""
-        self._cut = self._inject(event.node)
-        self._cut.is_scheduled = self._is_scheduled
-
-    def end(self) -> None:
-        """Heal the cut."""
-        if self._cut is not None:
-            self._cut.heal()
+    @contextmanager
+    def _holding_node(self, fault: NodeFault, event: Event) -> Iterator[None]:
+        """Keep other triggers off the node. One event can set off several of them at once."""
+        self._node = node = self._find(fault.node)
+        if node is None:
+            raise FaultNotApplied.because(f"cannot {fault} {event.cause}: it is not a node")
+        allowed = UP if fault.ends_with_restart() else (ProcessState.RUNNING,)
+        with node.state.triggering:
+            if node.state.settled_condition() not in allowed:
+                raise FaultNotApplied.because(
+                    f"cannot {fault} {event.cause}: it was already {node.condition}"
+                )
+            yield

@@ -14,15 +14,17 @@ from cutheal.harness.cluster.cut_scope import CutScope, require_switch
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
-from cutheal.harness.cluster.triggers.actions import CutAction, KillAction, PauseAction
-from cutheal.harness.cluster.triggers.armed_fault import Action, ArmedFault
+from cutheal.harness.cluster.triggers.actions import EVENT_NODE, FaultAction
+from cutheal.harness.cluster.triggers.armed_fault import ArmedFault
 from cutheal.harness.cluster.triggers.log_watch import LogWatch
 from cutheal.harness.cluster.triggers.triggered_fault import TriggeredFault
+from cutheal.harness.faults.catalog import CutOneWay, Isolate, KillNode, PartitionNodes, PauseNode
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.events import EventWatch, compile_log_pattern, describe_log_event
+from cutheal.harness.faults.model import Fault, NetworkFault, NodeFault
 from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.selector import make_selector
-from cutheal.harness.faults.topology import groups, one_way
+from cutheal.harness.faults.topology import one_way
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.namespaces.message_watch import MessageWatch
 from cutheal.harness.network.namespaces.selective_cuts import make_watch
@@ -79,9 +81,7 @@ class Trigger:
             with cluster.on_log("sending snapshot", node=s1).kill(s3) as fault:
                 fault.wait(within_s=60)
         """
-        target = self._process_target(node, "kill", Capability.KILL)
-        description = self._describe("kill", target.name if target else None)
-        return self._arm(description, KillAction(self._cluster, target), for_s)
+        return self._arm_node_fault(KillNode(node=self._node_name(node)), for_s)
 
     def pause(self, node: Node | str | None = None, *, for_s: float | None = None) -> TriggeredFault:
         """Pause a node at the event, and resume it when the fault ends.
@@ -90,9 +90,7 @@ class Trigger:
             with cluster.on_log("became leader").pause(for_s=10):
                 cluster.run_for(60)
         """
-        target = self._process_target(node, "pause", Capability.PAUSE)
-        description = self._describe("pause", target.name if target else None)
-        return self._arm(description, PauseAction(self._cluster, target), for_s)
+        return self._arm_node_fault(PauseNode(node=self._node_name(node)), for_s)
 
     def isolate(
         self, node: Endpoint | None = None, cut: Cut | str = Cut.BLACKHOLE, *, for_s: float | None = None
@@ -104,10 +102,8 @@ class Trigger:
                 cluster.run_for(60)
         """
         self._mark_used()
-        name = None if node is None else self._endpoint_name(node)
-        kind = self._parse_cut(cut)
-        action = CutAction(lambda event_node: self._cluster.faults.isolate(name or event_node, kind))
-        return self._arm(self._describe("isolate", name, f" ({kind})"), action, for_s)
+        name = EVENT_NODE if node is None else self._endpoint_name(node)
+        return self._arm_cut(Isolate(node=name), cut, for_s)
 
     def partition(
         self, *sides: Collection[Endpoint], cut: Cut | str = Cut.BLACKHOLE, for_s: float | None = None
@@ -119,12 +115,9 @@ class Trigger:
                 cluster.run_for(60)
         """
         self._mark_used()
-        groups(*sides)  # This rejects a side that is not a list, before a string is split into letters.
-        names = [[self._endpoint_name(endpoint) for endpoint in side] for side in sides]
-        label = " | ".join("{" + ", ".join(side) + "}" for side in names)
-        kind = self._parse_cut(cut)
-        action = CutAction(lambda _: self._cluster.faults.partition(*names, cut=kind))
-        return self._arm(f"partition {label} ({kind}) {self._event}", action, for_s)
+        names = self._cluster.faults.names_of_sides(sides)
+        known_names = tuple(tuple(map(self._endpoint_name, side)) for side in names)
+        return self._arm_cut(PartitionNodes(sides=known_names), cut, for_s)
 
     def cut(
         self,
@@ -143,41 +136,44 @@ class Trigger:
         self._mark_used()
         source_name, target_name = self._endpoint_name(source), self._endpoint_name(target)
         one_way([source_name], [target_name])  # This rejects a cut from an endpoint to itself.
-        kind = self._parse_cut(cut)
-        action = CutAction(lambda _: self._cluster.faults.cut(source_name, target_name, kind))
-        return self._arm(f"cut {source_name} -> {target_name} ({kind}) {self._event}", action, for_s)
+        return self._arm_cut(CutOneWay(source=source_name, target=target_name), cut, for_s)
 
     def _mark_used(self) -> None:
         self._cluster.faults.untested.pop(self, None)
 
-    def _process_target(self, node: Node | str | None, verb: str, capability: Capability) -> Node | None:
-        """Return the node that a call names. Raise Unsupported if it can only hit nodes that forbid it."""
+    def _node_name(self, node: Node | str | None) -> str:
         self._mark_used()
-        call = f"{verb} {self._event}"
-        self._deployment.require(call)
-        target = None if node is None else self._deployment.node(node)
-        name = target.name if target else self._event_node
-        programs = [other.program for other in self._cluster.nodes if name in (None, other.name)]
-        if programs and not any(capability in program.capabilities for program in programs):
-            require(programs[0], capability, call)
-        return target
+        return EVENT_NODE if node is None else self._deployment.node(node).name
 
     def _endpoint_name(self, endpoint: Endpoint) -> str:
         return _endpoint_name(self._cluster, endpoint)
 
-    def _parse_cut(self, cut: Cut | str) -> Cut:
+    def _arm_node_fault(self, fault: NodeFault, for_s: float | None) -> TriggeredFault:
+        """Arm a fault. Raise Unsupported if it can only hit nodes that forbid it."""
+        call = f"{fault.name} {self._event}"
+        self._deployment.require(call)
+        name = self._event_node if fault.node == EVENT_NODE else fault.node
+        programs = [node.program for node in self._cluster.nodes if name in (None, node.name)]
+        if fault.needs and programs and not any(fault.needs in program.capabilities for program in programs):
+            require(programs[0], Capability(fault.needs), call)
+        return self._arm(fault, for_s)
+
+    def _arm_cut(self, shape: NetworkFault, cut: Cut | str, for_s: float | None) -> TriggeredFault:
         self._deployment.require(f"a cut {self._event}", Capability.DIAL_MAP)
-        return Cut.parse(cut)
+        kind = Cut.parse(cut)
+        return self._arm(structs.replace(shape, cut=str(replace(kind, port=None)), port=kind.port), for_s)
 
-    def _describe(self, verb: str, name: str | None, detail: str = "") -> str:
-        if target := name or self._event_node:
-            return f"{verb} {target}{detail} {self._event}"
-        return f"{verb} a node{detail} {self._event.replace('a node', 'it', 1)}"
+    def _describe(self, fault: Fault) -> str:
+        if self._event_node is not None:
+            fault = fault.with_targets({EVENT_NODE: (self._event_node,)})
+        event = self._event.replace(EVENT_NODE, "it", 1) if EVENT_NODE in fault.targets else self._event
+        return f"{fault} {event}"
 
-    def _arm(self, description: str, action: Action, for_s: float | None) -> TriggeredFault:
+    def _arm(self, fault: Fault, for_s: float | None) -> TriggeredFault:
         if for_s is not None:
             self._deployment.timeouts.real_s(for_s, "for_s")  # This rejects an invalid duration.
-        armed = ArmedFault(self._cluster, description, self._open_watch, action, for_s)
+        action = FaultAction(self._cluster, fault)
+        armed = ArmedFault(self._cluster, self._describe(fault), self._open_watch, action, for_s)
         self._all_armed.append(armed)
         return TriggeredFault(self._cluster, armed, self._all_armed)
 

@@ -10,6 +10,7 @@ from cutheal._compat.disks import OldDiskNames
 from cutheal.excerpt import pluralize
 from cutheal.harness.faults import active as fault
 from cutheal.harness.faults.active import ActiveFault, FaultCallback, record_instant_fault
+from cutheal.harness.faults.catalog import InjectDiskFault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.parameters import DiskFaultKind
 from cutheal.harness.machine.control_channel import CommandClient
@@ -85,10 +86,8 @@ class DiskFault(ActiveFault):
         self._id: int | None = self._inject()
         """The number by which the disk's process knows the fault, or None while it is suspended."""
         self._earlier_calls = 0
-        states = {"full": "is full", "slow": f"is {ms:g} ms slower", "fsync": "fails to sync"}
-        delay = f"{ms:g} ms" if kind == "slow" else None
-        facts = FaultFacts(FaultKind.DISK, nodes=(node,), state=kind, detail=delay)
-        super().__init__(f"the disk of {node} {states[kind]}", self._end, facts=facts)
+        value = InjectDiskFault(node=node, trouble=kind, ms=ms)
+        super().__init__(f"the {value}", self._end, value=value)
 
     @property
     def calls(self) -> int:

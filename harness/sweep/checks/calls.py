@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from cutheal.harness.faults.sweep_faults import ERROR_STATUSES
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.call_sites import Location, project_callers
 from cutheal.harness.sweep.checks.effects import is_log, is_session_write, without_schema
@@ -19,7 +20,7 @@ from cutheal.harness.sweep.effects.comparison import Comparison, compare, descri
 from cutheal.harness.sweep.effects.return_values import features_of
 from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import ERROR_STATUSES, FindingKind
+from cutheal.harness.sweep.results import FindingKind
 from cutheal.harness.sweep.runs import Call, Run, SentRequest
 
 _TAKES_FROM_QUEUE = re.compile(r"^B?[LRZ]M?(POP|MOVE)|^XREADGROUP$")

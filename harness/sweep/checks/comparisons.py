@@ -2,9 +2,10 @@
 
 from collections.abc import Collection, Sequence
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import calls, effects, pacing, recovery, retries
 from cutheal.harness.sweep.checks.suspects import Suspect
-from cutheal.harness.sweep.results import FindingKind, SweepFault
+from cutheal.harness.sweep.results import FindingKind
 from cutheal.harness.sweep.runs import Run
 
 

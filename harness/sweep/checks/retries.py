@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from cutheal.excerpt import pluralize
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, WireProtocol
 from cutheal.harness.sweep.call_sites import Location, statement_of
 from cutheal.harness.sweep.checks.suspects import (
@@ -14,7 +15,7 @@ from cutheal.harness.sweep.checks.suspects import (
     shared_frame,
 )
 from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.results import FindingKind, SweepFault
+from cutheal.harness.sweep.results import FindingKind
 from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 RESTART_WINDOW = 50

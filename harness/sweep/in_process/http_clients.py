@@ -17,6 +17,7 @@ from types import ModuleType
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Reply, WireProtocol
 from cutheal.harness.network.protocols.exchange import new_hasher
 from cutheal.harness.network.protocols.http1 import http_command
@@ -24,7 +25,6 @@ from cutheal.harness.sweep.in_process import client_responses
 from cutheal.harness.sweep.in_process.calling import Method, Perform, after_init, as_awaitable, run_blocking
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter
 from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES, ErrorResponse
-from cutheal.harness.sweep.results import SweepFault
 
 __tracebackhide__ = True
 

@@ -10,11 +10,11 @@ from itertools import count
 from typing import NamedTuple
 
 from cutheal.clock import monotonic_ns
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.call_sites import Owner, Project, project_callers
 from cutheal.harness.sweep.interception.hooks import capture_stack, set_scope
-from cutheal.harness.sweep.results import SweepFault
 
 PREVIEW_CHARS_MAX = 200
 BUFFERED_EVENTS_MAX = 1000

@@ -6,6 +6,7 @@ from functools import lru_cache
 from itertools import count
 from typing import Any, NamedTuple, TypeVar
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, CommandEffect, Reply, WireProtocol
 from cutheal.harness.network.protocols.exchange import new_hasher
 from cutheal.harness.network.protocols.sql import SQL_BYTES_KEPT, sql_commands, with_parameters
@@ -15,7 +16,6 @@ from cutheal.harness.sweep.in_process.databases import Databases, Source
 from cutheal.harness.sweep.in_process.drivers import Driver
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter
 from cutheal.harness.sweep.in_process.side_connections import sqlite_file_source
-from cutheal.harness.sweep.results import SweepFault
 
 __tracebackhide__ = True
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from random import Random
 
 from cutheal.clock import monotonic_ns
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.link.proxy.closing import LingeringClose
 from cutheal.harness.link.proxy.commands import Message
 from cutheal.harness.link.proxy.pipe import End
@@ -25,13 +26,7 @@ from cutheal.harness.network.protocols.conversation import Conversation
 from cutheal.harness.network.protocols.exchange import Exchange
 from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES, ErrorResponse
 from cutheal.harness.sweep.interception.journal_reader import JournalReader
-from cutheal.harness.sweep.interception.records import (
-    ConnectChooser,
-    ConnectionRecord,
-    FaultChooser,
-    Request,
-    RequestFault,
-)
+from cutheal.harness.sweep.interception.records import ConnectChooser, ConnectionRecord, FaultChooser, Request
 from cutheal.harness.sweep.interception.redirector import Redirection
 from cutheal.harness.sweep.interception.reply_fault import ReplyFault, reply_s_max
 from cutheal.harness.sweep.interception.senders import AnnouncedSends, Send
@@ -303,7 +298,7 @@ class ProxiedConnection:
         elif self._state.chooser is not None:
             self._update_record()
             fault = self._state.chooser(request)
-            if fault is RequestFault.LOSE_REQUEST:
+            if fault is SweepFault.LOSE_REQUEST:
                 request.fault, request.is_delivered = fault, False
                 self.reset_client()
             elif fault is not None and fault in ERROR_RESPONSES:
@@ -322,7 +317,7 @@ class ProxiedConnection:
             LingeringClose(self._state.loop, side.socket, self._state.lingering)
 
     def _reply_fault_for(self, request: Request) -> ReplyFault:
-        if request.fault is RequestFault.LATE_REPLY:
+        if request.fault is SweepFault.LATE_REPLY:
             delay_s, on_due = self._state.late_reply_s, self._release_reply
         else:
             delay_s = reply_s_max(request.protocol, follows_handshake=self._follows_handshake)
@@ -374,6 +369,6 @@ class ProxiedConnection:
         while unanswered and not unanswered[0].exchange.owed_replies:
             pending = unanswered.popleft()
             pending.request.reply = pending.exchange.reply
-            is_lost = self._is_faulted(pending) and pending.request.fault is RequestFault.LOSE_REPLY
+            is_lost = self._is_faulted(pending) and pending.request.fault is SweepFault.LOSE_REPLY
             if is_lost and self._can_see_end_of_reply():
                 self.reset_client()

@@ -38,7 +38,7 @@ class Interceptor:
 
     Example:
         with Interceptor() as interceptor:
-            interceptor.arm(lambda request: RequestFault.LOSE_REPLY if request.label == "INCR" else None)
+            interceptor.arm(lambda request: SweepFault.LOSE_REPLY if request.label == "INCR" else None)
             interceptor.start(["redis-cli", "incr", "visits"]).wait()
             requests = interceptor.take_requests()
     """

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, CommandEffect, Reply, WireProtocol
 
 
@@ -23,22 +24,6 @@ Stack = tuple[StackFrame, ...]
 """Frames from the innermost outward, up to pytest's own. The stack of an asyncio task, or of a job in a
 thread pool, continues with the frames that created it.
 """
-
-
-class RequestFault(StrEnum):
-    """What the proxy does to one request."""
-
-    LOSE_REQUEST = "lose_request"
-    """The server never receives the request, and the client gets a reset."""
-    LOSE_REPLY = "lose_reply"
-    """The server executes the request, and the client gets a reset instead of the reply."""
-    HALF_OPEN = "half_open"
-    """The server executes the request, and the connection is silent from then on."""
-    LATE_REPLY = "late_reply"
-    """The reply is held until the client sends another request on this connection, or a delay has passed."""
-    RESPOND_503 = "respond_503"
-    RESPOND_429 = "respond_429"
-    """The HTTP server never receives the request, and the client gets this status."""
 
 
 class ClientReaction(StrEnum):
@@ -125,7 +110,7 @@ class Request:
     digest: bytes = b""
     size_bytes: int = 0
     expects_reply: bool = False
-    fault: RequestFault | None = None
+    fault: SweepFault | None = None
     is_delivered: bool = True
     found_connection_closed: bool = False
     reply: Reply | None = None
@@ -134,7 +119,7 @@ class Request:
     busy_ns: int = 0
 
 
-FaultChooser = Callable[[Request], RequestFault | None]
+FaultChooser = Callable[[Request], SweepFault | None]
 """Called in the proxy's thread with each request, before any of it is forwarded. All connections wait."""
 
 CONNECT_LABEL = "connect"

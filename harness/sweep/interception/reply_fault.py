@@ -3,10 +3,11 @@
 from collections.abc import Callable
 
 from cutheal.harness.faults.effects import Effect, EffectKind
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.link.proxy.relay import Relay
 from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
-from cutheal.harness.sweep.interception.records import ClientReaction, Request, RequestFault
+from cutheal.harness.sweep.interception.records import ClientReaction, Request
 
 _REPLY_S_MAX = 10.0
 _REPLY_S_MAX_BY_PROTOCOL = {
@@ -52,16 +53,16 @@ class ReplyFault:
     @property
     def loses_reply(self) -> bool:
         """Whether the client is to get a reset as soon as the reply is complete."""
-        return self.request.fault is RequestFault.LOSE_REPLY
+        return self.request.fault is SweepFault.LOSE_REPLY
 
     def start(self) -> None:
         """Keep the server's bytes from the client from now on."""
         if self._has_started:
             return
         self._has_started = True
-        kind = EffectKind.HELD if self.request.fault is RequestFault.LATE_REPLY else EffectKind.LOST
+        kind = EffectKind.HELD if self.request.fault is SweepFault.LATE_REPLY else EffectKind.LOST
         self._relay.server.pipe.set_effects({kind: Effect(kind)})
-        if self.request.fault is not RequestFault.HALF_OPEN:
+        if self.request.fault is not SweepFault.HALF_OPEN:
             self._schedule()
 
     def cancel(self) -> None:
@@ -80,7 +81,7 @@ class ReplyFault:
         if next_request.effect is CommandEffect.GOODBYE:
             self.note_close()
         self.request.reaction = self.request.reaction or ClientReaction.SENT_AGAIN
-        if self.request.fault is RequestFault.HALF_OPEN:
+        if self.request.fault is SweepFault.HALF_OPEN:
             next_request.is_delivered = False
         else:
             self._on_due()

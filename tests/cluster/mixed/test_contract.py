@@ -21,6 +21,7 @@ from cutheal import Cluster, ConditionNotMet, Node, NodeDied, Schedule, Unsuppor
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.triggers.triggers import Trigger
 from cutheal.harness.faults import scheduled
+from cutheal.harness.faults.catalog import LogAction
 from cutheal.harness.faults.cut import CutKind, kinds_between_nodes
 from cutheal.harness.faults.generator import FAULTS, MIXES
 from cutheal.harness.faults.parameters import DiskFaultKind
@@ -61,7 +62,7 @@ class Healed(Exception):
 
 
 @contextmanager
-def playing(cluster: Cluster, *faults: scheduled.Fault, **keywords: object) -> Iterator[None]:
+def playing(cluster: Cluster, *faults: scheduled.ScheduledFault, **keywords: object) -> Iterator[None]:
     """Keep scheduled faults active for the duration of a block."""
     schedule = Schedule(nodes=NAMES, faults=faults, for_s=0)
     with suppress(Healed), cluster.nemesis(schedule=schedule, **keywords) as nemesis:
@@ -330,8 +331,8 @@ def test_a_log_line_triggers_each_action(mixed: Cluster, action: str) -> None:
 
 
 @covers("on-log")
-@pytest.mark.parametrize("action", get_args(scheduled.LogAction))
-def test_a_scheduled_log_line_triggers_each_action(mixed: Cluster, action: scheduled.LogAction) -> None:
+@pytest.mark.parametrize("action", get_args(LogAction))
+def test_a_scheduled_log_line_triggers_each_action(mixed: Cluster, action: LogAction) -> None:
     with playing(mixed, scheduled.OnLog(pattern="DB saved", action=action, **UNTIL_HEALED)):
         make_the_cache_log(mixed)
         mixed.wait_until(lambda: BLOCKS.starts[0][0].node, "cache", within_s=WITHIN_S)
@@ -424,7 +425,7 @@ NOT_FAULTS = {
 
 
 def test_the_contract_is_complete() -> None:
-    required = {fault.__struct_config__.tag for fault in get_args(scheduled.Fault)}
+    required = set(scheduled.STORED_FORMS)
     required |= {f"cut {kind}" for kind in CutKind} | {f"role {role}" for role in ROLES}
     required |= {f"disk {kind}" for kind in get_args(DiskFaultKind)}
     for owner in (Cluster, Node, DiskControl, Trigger):

@@ -6,10 +6,11 @@ import textwrap
 from itertools import count
 from pathlib import Path
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.machine.processes.waiting import START_REAL_S
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.interception.records import FaultChooser, Request, RequestFault
+from cutheal.harness.sweep.interception.records import FaultChooser, Request
 
 PRELUDE = """\
 import os, socket, sys
@@ -55,7 +56,7 @@ def finish(process: subprocess.Popen[str]) -> list[str]:
     return output.splitlines()
 
 
-def once(fault: RequestFault, label: str) -> FaultChooser:
+def once(fault: SweepFault, label: str) -> FaultChooser:
     """Return a chooser that faults the first request with this label."""
     faults = [fault]
     return lambda request: faults.pop() if faults and request.label == label else None

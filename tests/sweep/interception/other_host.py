@@ -9,8 +9,8 @@ import json
 import subprocess
 import sys
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.interception.records import RequestFault
 from tests.doubles.bound import bound
 
 OWN_HOST, OTHER_HOST = "10.77.0.1", "10.77.0.2"
@@ -38,7 +38,7 @@ except OSError as error:
 def outcome(host: str, named_servers: list[str], prefix: tuple[str, ...] = ()) -> list[str | None]:
     """Return what a client saw while every request was to be lost, and why it was not proxied."""
     with Interceptor(named_servers) as interceptor:
-        interceptor.arm(lambda _request: RequestFault.LOSE_REQUEST)
+        interceptor.arm(lambda _request: SweepFault.LOSE_REQUEST)
         command = [*prefix, sys.executable, "-S", "-c", CLIENT, host]
         output, _ = interceptor.start(command, stdout=subprocess.PIPE, text=True).communicate()
         (server,) = interceptor.servers()

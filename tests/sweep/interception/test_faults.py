@@ -4,9 +4,10 @@ import ssl
 
 import pytest
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.interception.records import BlockedWait, ClientReaction, RequestFault
+from cutheal.harness.sweep.interception.records import BlockedWait, ClientReaction
 from tests.sweep.interception.clients import Clients, finish, once
 from tests.sweep.interception.servers import http_server
 
@@ -49,7 +50,7 @@ def faulted_request(interceptor):
 
 
 @pytest.mark.parametrize(
-    ("fault", "stored"), [(RequestFault.LOSE_REQUEST, None), (RequestFault.LOSE_REPLY, b"1")]
+    ("fault", "stored"), [(SweepFault.LOSE_REQUEST, None), (SweepFault.LOSE_REPLY, b"1")]
 )
 def test_lost_request_is_not_executed_and_lost_reply_is(clients, redis_port, redis_client, fault, stored):
     clients.interceptor.arm(once(fault, "INCR"))
@@ -60,7 +61,7 @@ def test_lost_request_is_not_executed_and_lost_reply_is(clients, redis_port, red
 
 
 @pytest.mark.parametrize(
-    ("fault", "stored"), [(RequestFault.LOSE_REQUEST, None), (RequestFault.LOSE_REPLY, b"30000")]
+    ("fault", "stored"), [(SweepFault.LOSE_REQUEST, None), (SweepFault.LOSE_REPLY, b"30000")]
 )
 def test_large_pipeline_is_faulted_as_a_whole(clients, redis_port, redis_client, fault, stored):
     clients.interceptor.arm(once(fault, "MULTI+INCR+EXEC"))
@@ -70,7 +71,7 @@ def test_large_pipeline_is_faulted_as_a_whole(clients, redis_port, redis_client,
 
 
 def test_only_the_chosen_request_is_lost_when_several_arrive_together(clients, redis_port, redis_client):
-    clients.interceptor.arm(once(RequestFault.LOSE_REQUEST, "PING"))
+    clients.interceptor.arm(once(SweepFault.LOSE_REQUEST, "PING"))
     source = """
         client = socket.create_connection(("127.0.0.1", PORT))
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
@@ -87,7 +88,7 @@ def test_only_the_chosen_request_is_lost_when_several_arrive_together(clients, r
 
 
 @pytest.mark.parametrize("headers", [{}, {"Expect": "100-continue"}])
-@pytest.mark.parametrize(("fault", "copies"), [(RequestFault.LOSE_REQUEST, 1), (RequestFault.LOSE_REPLY, 2)])
+@pytest.mark.parametrize(("fault", "copies"), [(SweepFault.LOSE_REQUEST, 1), (SweepFault.LOSE_REPLY, 2)])
 def test_http_retry_duplicates_a_post_only_after_a_lost_reply(clients, api, fault, copies, headers):
     clients.interceptor.arm(once(fault, "POST /orders"))
     lines = clients.run(POST_WITH_ONE_RETRY, PORT=api.server_port, CA=None, HEADERS=headers)
@@ -95,7 +96,7 @@ def test_http_retry_duplicates_a_post_only_after_a_lost_reply(clients, api, faul
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-@pytest.mark.parametrize(("fault", "copies"), [(RequestFault.LOSE_REQUEST, 1), (RequestFault.LOSE_REPLY, 2)])
+@pytest.mark.parametrize(("fault", "copies"), [(SweepFault.LOSE_REQUEST, 1), (SweepFault.LOSE_REPLY, 2)])
 def test_tls_is_faulted_by_turn_after_its_handshake(clients, fault, copies, version):
     clients.interceptor.arm(once(fault, "TLS"))
     with http_server(version) as api:
@@ -125,7 +126,7 @@ def test_tls_is_faulted_by_turn_after_its_handshake(clients, fault, copies, vers
 )
 def test_half_open_connection_shows_how_the_client_waits(clients, echo_address, waiting, expected):
     interceptor = clients.interceptor
-    interceptor.arm(once(RequestFault.HALF_OPEN, "bytes"))
+    interceptor.arm(once(SweepFault.HALF_OPEN, "bytes"))
     source = f"""
         import contextlib, functools, select
         from struct import pack
@@ -152,7 +153,7 @@ def test_half_open_connection_shows_how_the_client_waits(clients, echo_address, 
     [("client.close()", ClientReaction.CLOSED), ("client.sendall(INCR)", ClientReaction.SENT_AGAIN)],
 )
 def test_half_open_connection_stays_silent_and_new_ones_work(clients, redis_port, next_step, reaction):
-    clients.interceptor.arm(once(RequestFault.HALF_OPEN, "INCR"))
+    clients.interceptor.arm(once(SweepFault.HALF_OPEN, "INCR"))
     source = f"""
         client = socket.create_connection(("127.0.0.1", PORT))
         client.sendall(INCR)
@@ -181,7 +182,7 @@ def test_late_reply_reaches_the_next_request_on_the_connection(tmp_path, redis_p
         print(replies.readline() + replies.readline(), end="")
     """
     with Interceptor(late_reply_s=600) as interceptor:
-        interceptor.arm(once(RequestFault.LATE_REPLY, "INCR"))
+        interceptor.arm(once(SweepFault.LATE_REPLY, "INCR"))
         process = Clients(interceptor, tmp_path).start(source, PORT=redis_port, INCR=INCR, PING=PING)
         request = faulted_request(interceptor)
         print(file=process.stdin, flush=True)
@@ -191,10 +192,10 @@ def test_late_reply_reaches_the_next_request_on_the_connection(tmp_path, redis_p
 
 def test_late_reply_arrives_by_itself_after_the_delay(tmp_path, redis_port):
     with Interceptor(late_reply_s=0.05) as interceptor:
-        interceptor.arm(once(RequestFault.LATE_REPLY, "INCR"))
+        interceptor.arm(once(SweepFault.LATE_REPLY, "INCR"))
         lines = Clients(interceptor, tmp_path).run(SEND_AND_REPORT, PORT=redis_port, REQUEST=INCR)
         (request,) = interceptor.take_requests()
-    assert (lines, request.fault, request.reaction) == ([repr(b":1\r\n")], RequestFault.LATE_REPLY, None)
+    assert (lines, request.fault, request.reaction) == ([repr(b":1\r\n")], SweepFault.LATE_REPLY, None)
 
 
 def test_request_on_a_closed_idle_connection_is_recorded_and_not_executed(clients, redis_port, redis_client):
@@ -224,7 +225,7 @@ def test_request_on_a_closed_idle_connection_is_recorded_and_not_executed(client
 
 
 def test_disarmed_interceptor_faults_nothing(clients, redis_port):
-    clients.interceptor.arm(lambda _request: RequestFault.LOSE_REQUEST)
+    clients.interceptor.arm(lambda _request: SweepFault.LOSE_REQUEST)
     clients.interceptor.disarm()
     assert clients.run(SEND_AND_REPORT, PORT=redis_port, REQUEST=INCR) == [repr(b":1\r\n")]
 
@@ -236,7 +237,7 @@ def test_chooser_that_raises_does_not_block_the_client(clients, redis_port, caps
 
 
 def test_reply_that_never_ends_is_lost_too(clients):
-    clients.interceptor.arm(once(RequestFault.LOSE_REPLY, "GET /events"))
+    clients.interceptor.arm(once(SweepFault.LOSE_REPLY, "GET /events"))
     source = """
         server = socket.create_server(("127.0.0.1", 0))
         client = socket.create_connection(server.getsockname())

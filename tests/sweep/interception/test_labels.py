@@ -4,10 +4,10 @@ import tracemalloc
 
 import pytest
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.effects.key_value_stores import RedisCommands
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.interception.records import RequestFault
 from tests.doubles.mysql_server import MISSING, mariadb_server, running_mariadb
 from tests.sweep.interception.clients import Clients, once
 
@@ -154,7 +154,7 @@ def test_lost_commit_is_rolled_back_and_lost_commit_reply_is_not(clients, postgr
             except psycopg.OperationalError:
                 print(observer.execute("SELECT count(*) FROM orders").fetchone()[0])
     """
-    for fault, rows in ((RequestFault.LOSE_REQUEST, "0"), (RequestFault.LOSE_REPLY, "1")):
+    for fault, rows in ((SweepFault.LOSE_REQUEST, "0"), (SweepFault.LOSE_REPLY, "1")):
         clients.interceptor.arm(once(fault, "COMMIT"))
         assert clients.run(source, URL=postgresql_url) == [rows]
 

@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 from rich.console import Console
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
 from cutheal.harness.sweep.results import (
     Advice,
@@ -21,7 +22,6 @@ from cutheal.harness.sweep.results import (
     ServerTraffic,
     SiteResult,
     SiteStatus,
-    SweepFault,
     SweepFinding,
     SweepResult,
 )

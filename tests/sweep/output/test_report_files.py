@@ -12,17 +12,11 @@ from xml.etree import ElementTree as ET
 import msgspec
 import pytest
 
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.output.accepted import add_accepted
 from cutheal.harness.sweep.output.files import UnwritableFile, write_file
 from cutheal.harness.sweep.output.publish import OutputOptions, check_output_options
-from cutheal.harness.sweep.results import (
-    AdviceKind,
-    FindingKind,
-    RequestOutcome,
-    SiteStatus,
-    SweepFault,
-    SweepResult,
-)
+from cutheal.harness.sweep.results import AdviceKind, FindingKind, RequestOutcome, SiteStatus, SweepResult
 from tests.pages import ROOT
 from tests.sweep.output.samples import UNTRUSTED, finding, full_sweep, published, sweep
 
