@@ -15,7 +15,7 @@ from urllib.parse import SplitResult, parse_qs, quote, unquote, urlsplit
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.cut import PORT_MAX
 from cutheal.harness.faults.node_links import address_text
-from cutheal.harness.link.proxy.commands import SocketAddress
+from cutheal.harness.network.forwarding.relay import SocketAddress
 
 __tracebackhide__ = True  # pytest would print the arguments of these functions, and with them the password
 

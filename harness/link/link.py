@@ -16,8 +16,8 @@ from cutheal.harness.link import rules
 from cutheal.harness.link.address import POSTGRESQL_SOCKET_PREFIX, ServerAddress, format_address
 from cutheal.harness.link.injector import FaultInjector, LinkFault
 from cutheal.harness.link.link_matrix import matrix_of
-from cutheal.harness.link.proxy.commands import SocketAddress
 from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.verification.matrix import Matrix
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too

@@ -23,10 +23,11 @@ from cutheal.harness.link.injector import FaultInjector, LinkFault
 from cutheal.harness.link.link import ServerLink
 from cutheal.harness.link.proxy import commands
 from cutheal.harness.link.proxy.active_rule import DROPPING_KINDS
-from cutheal.harness.link.proxy.commands import Message, SocketAddress
+from cutheal.harness.link.proxy.commands import Message
 from cutheal.harness.link.proxy_process import ProxyProcess
 from cutheal.harness.link.shared_link import SharedLink
 from cutheal.harness.machine.processes.ports import PortTaken
+from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 

@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cutheal.harness.link.address import format_address
-from cutheal.harness.link.proxy.commands import AddRule, Command, LinkRule, Listen, SocketAddress
+from cutheal.harness.link.proxy.commands import AddRule, Command, LinkRule, Listen
+from cutheal.harness.network.forwarding.relay import SocketAddress
 
 Execute = Callable[[Command], Any]
 

@@ -9,7 +9,7 @@ import pytest
 
 from cutheal import FaultNotApplied
 from cutheal.harness.link.proxy.held_request import CONTINUE
-from cutheal.harness.link.proxy.pipe import DELAY_BUFFER_BYTES
+from cutheal.harness.network.forwarding.pipe import DELAY_BUFFER_BYTES
 from tests.doubles.mysql_server import MISSING, mariadb_server, running_mariadb
 from tests.link.ends import DEADLINE_S, assert_reset, assert_silent, passes, receive
 from tests.sweep.servers import running_postgresql, running_redis

@@ -4,8 +4,8 @@ from dataclasses import dataclass, field
 
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
-from cutheal.harness.link.proxy.closing import LingeringClose
 from cutheal.harness.link.proxy.commands import LinkRule, Message, RuleCounts
+from cutheal.harness.network.forwarding.closing import LingeringClose
 
 LISTED_REQUESTS_MAX = 20
 

@@ -9,8 +9,8 @@ from enum import StrEnum
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effects
 from cutheal.harness.faults.selector import Selector
+from cutheal.harness.network.forwarding.relay import SocketAddress
 
-SocketAddress = tuple[str, int] | str
 """An IP address with a port, or the path of a Unix socket."""
 
 

@@ -10,15 +10,15 @@ from cutheal.clock import monotonic_ns
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, EffectKind, Effects, Stream, combine_effects, on_stream
 from cutheal.harness.link.proxy.active_rule import ActiveRule
-from cutheal.harness.link.proxy.closing import LingeringClose
-from cutheal.harness.link.proxy.commands import Fate, Message, SocketAddress
+from cutheal.harness.link.proxy.commands import Fate, Message
 from cutheal.harness.link.proxy.held_request import CONTINUE, HeldRequest
 from cutheal.harness.link.proxy.packet_drop import PacketSilence, Silence
-from cutheal.harness.link.proxy.pipe import End, Pipe
-from cutheal.harness.link.proxy.relay import Relay, Side
 from cutheal.harness.link.proxy.request_matcher import RequestMatcher
 from cutheal.harness.link.proxy.transcript import HEAD_BYTES, Transcript
 from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.network.forwarding.closing import LingeringClose
+from cutheal.harness.network.forwarding.pipe import End, Pipe
+from cutheal.harness.network.forwarding.relay import Relay, Side, SocketAddress
 
 VANISHED_PEER_POLL_S = 0.02
 """How often a connection whose other end is gone is checked for a packet that deserves a reset."""

@@ -5,7 +5,7 @@ A server runs its handler as soon as it has the headers, and many handlers never
 
 import re
 
-from cutheal.harness.link.proxy.pipe import DELAY_BUFFER_BYTES
+from cutheal.harness.network.forwarding.pipe import DELAY_BUFFER_BYTES
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 

@@ -5,10 +5,9 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from cutheal.harness.link.proxy.commands import SocketAddress
 from cutheal.harness.link.proxy.packet_drop import dropped_packets, set_dropping
-from cutheal.harness.link.proxy.relay import family_of
 from cutheal.harness.machine.event_loop import EventLoop, Listener
+from cutheal.harness.network.forwarding.relay import SocketAddress, family_of
 
 BACKLOG = 4096
 

@@ -11,11 +11,12 @@ from functools import partial
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import NO_EFFECTS, Effect, EffectKind, Stream, combine_effects
 from cutheal.harness.link.proxy.active_rule import DROPPING_KINDS, ActiveRule
-from cutheal.harness.link.proxy.commands import LinkRule, Message, RuleCounts, SocketAddress
+from cutheal.harness.link.proxy.commands import LinkRule, Message, RuleCounts
 from cutheal.harness.link.proxy.connection import Connection, LinkState
 from cutheal.harness.link.proxy.listeners import Listeners
 from cutheal.harness.link.proxy.refusals import RefusalWatch
 from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.network.forwarding.relay import SocketAddress
 
 _REQUESTS_RESET = Effect(EffectKind.RESET, Stream.UPSTREAM)
 

@@ -14,13 +14,13 @@ from random import Random
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.link.proxy.closing import LingeringClose
 from cutheal.harness.link.proxy.commands import Message
-from cutheal.harness.link.proxy.pipe import End
-from cutheal.harness.link.proxy.relay import Relay, Side
 from cutheal.harness.link.proxy.transcript import HEAD_BYTES
 from cutheal.harness.machine.event_loop import CHUNK_BYTES, READ, EventLoop
+from cutheal.harness.network.forwarding.closing import LingeringClose
+from cutheal.harness.network.forwarding.pipe import End
 from cutheal.harness.network.forwarding.preview import preview
+from cutheal.harness.network.forwarding.relay import Relay, Side
 from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, CommandEffect, Reply, WireProtocol
 from cutheal.harness.network.protocols.conversation import Conversation
 from cutheal.harness.network.protocols.exchange import Exchange

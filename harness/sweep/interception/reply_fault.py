@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 from cutheal.harness.faults.effects import Effect, EffectKind
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.link.proxy.relay import Relay
 from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.network.forwarding.relay import Relay
 from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
 from cutheal.harness.sweep.interception.records import ClientReaction, Request
 

@@ -13,10 +13,12 @@ from contextlib import suppress
 from functools import partial
 from random import Random
 
-from cutheal.harness.link.proxy.closing import reset
-from cutheal.harness.link.proxy.commands import SocketAddress
-from cutheal.harness.link.proxy.pipe import End, Pipe
 from cutheal.harness.machine.event_loop import READ, WRITE, EventLoop
+from cutheal.harness.network.forwarding.closing import reset
+from cutheal.harness.network.forwarding.pipe import End, Pipe
+
+SocketAddress = tuple[str, int] | str
+"""A host and a port, or the path of a Unix socket."""
 
 ERROR = select.POLLERR
 
