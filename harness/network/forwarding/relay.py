@@ -64,7 +64,7 @@ class Relay:
     Args:
         loop: the proxy's event loop.
         client: the accepted socket.
-        server: where to connect to, or a socket that is connected already.
+        server: where to connect to, or a socket. If that is not connected yet, start with `connect_to`.
         random: draws the jitter of delays.
         on_data: called with the sending side for all bytes before they are forwarded. It may change the
             pipes' effects, or stop the relay. If it returns True, the bytes are its own to `forward`.
@@ -103,6 +103,12 @@ class Relay:
         if not (self.server.is_connected or self.is_connecting or self.server.final_end):
             self._connect()
         self._advance()
+
+    def connect_to(self, address: SocketAddress) -> None:
+        """Like `run`, but first connect the socket that was given as the server."""
+        self._server_address = address
+        self.server.is_connected = False
+        self.run()
 
     def stop(self) -> None:
         """Neither read nor write until `run` is called. The sockets stay open."""
