@@ -20,7 +20,7 @@ from cutheal.harness.faults.catalog import AddNode
 from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.recorded_session import ExecutedCommand
-from cutheal.harness.search.node_variables import VARIABLE_MARKER
+from cutheal.harness.search.node_variables import leader_assignment, nodes_where, variables_in, with_variables
 from cutheal.harness.search.syntax_trees import parse_statements
 
 
@@ -62,8 +62,7 @@ class _RoleVariables:
         if entry.roles.leader not in (None, self._leaders.get(entry.roles.group)):
             assignments = self._assign_after_election(entry.roles)
         self._record_treatment(entry.command)
-        markers = {node: (VARIABLE_MARKER + variable,) for node, variable in self._variables.items()}
-        return RoleStep(assignments, entry.command.with_targets(markers))
+        return RoleStep(assignments, with_variables(entry.command, self._variables))
 
     def _assign_after_election(self, roles: LeaderSurvey) -> list[ast.stmt]:
         leader = roles.leader
@@ -76,14 +75,14 @@ class _RoleVariables:
         # A deposed leader may still claim to lead, so the wait must leave it out.
         deposed = self._leaders.get(roles.group)
         candidates = [node for node in group if node != deposed]
-        among = f", among={self._list_source(candidates)}" if deposed or roles.group else ""
+        among = self._list_source(candidates) if deposed or roles.group else None
         number = next(self._leader_numbers)
         leader_variable = "leader" if number == 1 else f"leader_{number}"
-        source = f"{leader_variable} = cluster.wait_leader(within_s={COMMAND_LEADER_WITHIN_S:g}{among})"
+        source = leader_assignment(leader_variable, "cluster", COMMAND_LEADER_WITHIN_S, among)
 
         followers = {node: f"follower_{next(self._follower_numbers)}" for node in peers if node != leader}
         if followers:
-            remainder = f"[node for node in {peers_source} if node is not {leader_variable}]"
+            remainder = nodes_where(peers_source, f"node is not {leader_variable}")
             source += f"\n[{', '.join(followers.values())}] = {remainder}"
         self._variables |= {leader: leader_variable, **followers}
         self._treatments[leader].append(leader_variable)
@@ -92,9 +91,7 @@ class _RoleVariables:
 
     def _record_treatment(self, command: ClusterCommand) -> None:
         if isinstance(command, AddNode):
-            self._initial_nodes = (
-                set()
-            )  # `cluster.nodes` now has a node whose name the command does not give.
+            self._initial_nodes = set()  # `cluster.nodes` now has a node that the command does not name.
         if isinstance(command, AskNode):
             return
         command_number = next(self._command_numbers)
@@ -112,11 +109,7 @@ def _without_unused_assignments(steps: Sequence[RoleStep]) -> list[RoleStep]:
     live: set[str] = set()
     pruned = []
     for step in reversed(steps):
-        live.update(
-            target.removeprefix(VARIABLE_MARKER)
-            for target in step.command.targets
-            if VARIABLE_MARKER in target
-        )
+        live.update(variables_in(step.command))
         needed: list[ast.stmt] = []
         for assignment in reversed(step.assignments):
             names = [node for node in ast.walk(assignment) if isinstance(node, ast.Name)]

@@ -8,7 +8,12 @@ from cutheal.harness.faults.catalog import PartitionNodes
 from cutheal.harness.faults.model import Fault
 from cutheal.harness.faults.roles import FOLLOWER, LEADER, OTHERS, roles_of
 from cutheal.harness.faults.scheduled import ScheduledFault
-from cutheal.harness.search.node_variables import VARIABLE_MARKER, substitute_variables
+from cutheal.harness.search.node_variables import (
+    leader_assignment,
+    nodes_where,
+    substitute_variables,
+    with_variables,
+)
 from cutheal.harness.search.syntax_trees import parse_expression, parse_statements
 
 LEADER_WITHIN_S = 60
@@ -51,12 +56,12 @@ class RoleSteps:
                 variables[FOLLOWER] = self._unused(FOLLOWER)
                 lines.append(f"{variables[FOLLOWER]} = {self._follower_source(leader)}")
         self._held[index] = variables
-        return parse_statements("\n".join(lines)), _marked(fault, variables)
+        return parse_statements("\n".join(lines)), with_variables(fault, variables)
 
     def end(self, index: int, fault: Fault) -> Fault:
         """Return a fault with the same marked variables as at its start, and release them."""
         self._last_leader = None
-        return _marked(fault, self._held.pop(index))
+        return with_variables(fault, self._held.pop(index))
 
     def finish(self, source: str, fault: Fault) -> str:
         """Return the source of a marked fault's call with real variables, and with `others` spelled out."""
@@ -72,8 +77,8 @@ class RoleSteps:
         """As in the nemesis, faults that start together see the same leader."""
         if self._last_leader is None or self._last_leader[0] != at_s:
             variable = self._unused(LEADER)
-            among = f", among={self._group}" if self._group else ""
-            lines.append(f"{variable} = {self._cluster}.wait_leader(within_s={LEADER_WITHIN_S}{among})")
+            among = repr(self._group) if self._group else None
+            lines.append(leader_assignment(variable, self._cluster, LEADER_WITHIN_S, among))
             self._last_leader = (at_s, variable)
         return self._last_leader[1]
 
@@ -88,7 +93,7 @@ class RoleSteps:
             condition = f"node is not {leader} and node.is_running"
         if self._group:
             condition = f"node.name in {self._group} and {condition}"
-        return f"[node for node in {self._cluster}.nodes if {condition}][0]"
+        return nodes_where(f"{self._cluster}.nodes", condition) + "[0]"
 
     def _spell_out_others(self, statements: ast.Module, partition: PartitionNodes) -> None:
         """Rewrite a call of `partition` in place. Cutting one node off from the others becomes `isolate`."""
@@ -99,7 +104,7 @@ class RoleSteps:
             call.args = [ast.Constant(named[0])]
             return
         excluded = ", ".join(f"{self._cluster}[{name!r}]" for name in named)
-        others = f"[node for node in {self._cluster}.nodes if node not in [{excluded}]]"
+        others = nodes_where(f"{self._cluster}.nodes", f"node not in [{excluded}]")
         for position, side in enumerate(partition.sides):
             if OTHERS in side:
                 rest = [name for name in side if name != OTHERS]
@@ -111,7 +116,3 @@ class RoleSteps:
     def _unused(self, role: str) -> str:
         names = chain([role], (f"{role}_{number}" for number in count(2)))
         return next(name for name in names if name not in {*self._taken, *self._held_variables()})
-
-
-def _marked(fault: Fault, variables: dict[str, str]) -> Fault:
-    return fault.with_targets({role: (VARIABLE_MARKER + name,) for role, name in variables.items()})
