@@ -239,7 +239,7 @@ def _log_rows(bundle: Bundle, timeline: Timeline, omitted: list[str]) -> list[Ro
 
 
 def _log_text(line: LoggedLine, nodes: Sequence[NodeRecord]) -> str:
-    """Return the text of a line. For nodecore, drop the fields that have their own columns."""
+    """Return the text of a line. If it is structured, drop the fields that have their own columns."""
     text = line.text[:MAX_TEXT_LENGTH]
     if "event" not in line.fields:
         return text

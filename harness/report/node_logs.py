@@ -1,8 +1,8 @@
 """Reads the logs of nodes, gives each line a time, and reconstructs the messages between nodes.
 
-nodecore starts each line with its CLOCK_MONOTONIC time. For other programs the time of day is parsed, and a
-line without one gets the time at which it appeared in the file. nodecore logs its messages at the debug
-level. The messages of other programs are captured by the proxies at their advertised addresses.
+A *structured* log, such as nodecore's, starts each line with `monotonic=` and continues in logfmt. It can
+hold the node's messages too. In other logs the time of day is parsed, and a line without one gets the time at
+which it appeared in the file. The messages of those programs are captured at their advertised addresses.
 """
 
 import json
@@ -24,7 +24,7 @@ TAIL_BYTES = 16_000_000
 """How much of the end of a log is read."""
 
 MAX_LINES = 20_000
-"""How many lines are kept of a log that is not nodecore's."""
+"""How many lines are kept of a log that is not structured."""
 
 MAX_MESSAGES_MIB = 256
 """The size limit for a file of captured messages."""
@@ -33,7 +33,7 @@ _NS_PER_S = 1_000_000_000
 ARRIVAL_DELAY_NS = _NS_PER_S // 20
 """How long after a line was written cutheal may first notice it."""
 
-_NODECORE_LINE = re.compile(r"monotonic=(\d{1,18}(?:\.\d*)?)(?:\s|$)")
+_STRUCTURED_LINE = re.compile(r"monotonic=(\d{1,18}(?:\.\d*)?)(?:\s|$)")
 _LOGFMT_FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
 _LEVEL = re.compile(r"\b(debug|info|warn(?:ing)?|error|fatal|critical)\b", re.IGNORECASE)
 _LEVEL_SEARCH_LENGTH = 200
@@ -49,7 +49,7 @@ class LoggedLine:
     level: str
     text: str
     fields: Mapping[str, str]
-    """The name=value pairs of a line of nodecore. Empty for other programs."""
+    """The name=value pairs of a structured line. Empty for other lines."""
     is_continuation: bool = False
     """Whether the line continues the previous one, as the lines of a stack trace do."""
 
@@ -88,8 +88,8 @@ def read_log(
         begin_ns: When the node started.
     """
     skipped_bytes, raw_lines = _read_tail(path)
-    is_nodecore = any(raw.startswith(b"monotonic=") for raw in raw_lines[:MAX_LINES])
-    if not is_nodecore:  # Only nodecore's older lines are needed, for its messages.
+    is_structured = any(raw.startswith(b"monotonic=") for raw in raw_lines[:MAX_LINES])
+    if not is_structured:  # Older lines are needed only for the messages in them.
         skipped_bytes += sum(map(len, raw_lines[:-MAX_LINES]))
         raw_lines = raw_lines[-MAX_LINES:]
     sampled_sizes = [size for _, size in arrivals]
@@ -105,7 +105,7 @@ def read_log(
         is_continuation = False
         if logged_ns is None:
             time_ns = max(time_ns, arrived_ns)
-            is_continuation = previous_was_untimed if is_nodecore else text[:1] in ("", " ", "\t")
+            is_continuation = previous_was_untimed if is_structured else text[:1] in ("", " ", "\t")
         elif times.is_whole_second(logged_ns) and 0 < arrived_ns - logged_ns < _NS_PER_S + ARRIVAL_DELAY_NS:
             time_ns = arrived_ns  # That is more precise than a timestamp without a fraction.
         else:
@@ -142,8 +142,8 @@ def _read_tail(path: Path) -> tuple[int, list[bytes]]:
 
 
 def _parse_line(text: str, times: LogTimes) -> tuple[int | None, dict[str, str]]:
-    """Return the timestamp of a line if it has one, and its fields if nodecore wrote it."""
-    if match := _NODECORE_LINE.match(text):
+    """Return the timestamp of a line if it has one, and its fields if it is structured."""
+    if match := _STRUCTURED_LINE.match(text):
         return round(float(match[1]) * _NS_PER_S), dict(_LOGFMT_FIELD.findall(text))
     return times.monotonic_ns(text), {}
 
@@ -158,7 +158,7 @@ def _guess_level(text: str) -> str:
 
 
 def messages(lines: Iterable[LoggedLine], names: Mapping[str, str]) -> list[SeenMessage]:
-    """Reconstruct requests and responses from nodecore's logs. `names` maps addresses to node names."""
+    """Reconstruct requests and responses from structured logs. `names` maps addresses to node names."""
     call_lines = [line for line in lines if line.fields.get("event") in _CALL_EVENTS]
     reconstructed: list[SeenMessage] = []
     pending: dict[str, SeenMessage] = {}

@@ -48,10 +48,6 @@ class TargetNotAnswering(CuthealError):
     """
 
 
-def _nodecore_probing(_endpoint: str) -> Probing:
-    return PROBE_PATH
-
-
 class Targets:
     """The targets of one cluster's links, by upstream address.
 
@@ -65,7 +61,7 @@ class Targets:
 
     def __init__(
         self,
-        probing: Callable[[str], Probing] = _nodecore_probing,
+        probing: Callable[[str], Probing] = lambda _endpoint: PROBE_PATH,
         secret: str = "",
         start_real_s: float = 0.0,
     ) -> None:
