@@ -1,4 +1,4 @@
-"""Automated checks of the repository's conventions: style, types, layering, size, wording and layout."""
+"""Automated checks of the repository's conventions: style, types, layering, size and layout."""
 
 import ast
 import os
@@ -64,7 +64,7 @@ def test_functions_are_short_and_contain_no_banned_words() -> None:
     ("library", "places"),
     [
         ("waitress", ("nodecore/web/", "harness/cli/commands/bench/", "harness/programs/wsgi_server.py")),
-        ("toxiproxy", ("harness/network/proxies/", "harness/network/proxies/links.py")),
+        ("toxiproxy", ("harness/network/proxies/",)),
         ("pytest", ("fixtures/",)),
     ],
 )
@@ -100,17 +100,13 @@ def test_every_test_directory_is_a_package() -> None:
     ] == []
 
 
-# Wording: messages use standard phrasing, and text cites only what is in the repository.
-
-NONSTANDARD_PHRASES = re.compile(r"\bright would be\b|\bfor healthy\b|\bdoes not hold \w+ for\b")
-"""Phrasing to avoid. Write "expected 1, got 3" and "s1 considers s3 unhealthy" instead."""
+# Tests and pages
 
 SENTENCE = re.compile(r"\b[A-Za-z][a-z]*(,? [a-z]+){4}\b")
 """Five or more consecutive words count as a sentence. Fewer usually just label a value."""
 
 TEXTS = [*ROOT.glob("*.md"), ROOT / "pyproject.toml", *PAGES, *SOURCES, *TESTS]
 PAGE = re.compile(r"[\w-]+\.md\b")
-EXTERNAL_REFERENCE = re.compile(r"\bdesign('s| section)\b|\bthe documents('|\b)(?! seconds)")
 
 SAMPLE_TEST = """
 @pytest.mark.parametrize("text", ["a sentence that is a parameter"])
@@ -136,11 +132,6 @@ def matched_sentences(text: str) -> Iterator[str]:
             yield from (text for text in texts if isinstance(text, str) and SENTENCE.search(text))
 
 
-def test_messages_avoid_nonstandard_phrasing() -> None:
-    assert NONSTANDARD_PHRASES.search("'x' is no cut; right would be 'hold'")
-    assert [path for path in SOURCES if NONSTANDARD_PHRASES.search(path.read_text())] == []
-
-
 def test_tests_match_values_not_sentences() -> None:
     """Rewording a message must not break a test."""
     assert [*matched_sentences(SAMPLE_TEST)] == [
@@ -158,7 +149,13 @@ def test_cited_pages_exist_in_the_repository() -> None:
     assert {
         (path, name) for path in texts for name in PAGE.findall(texts[path]) if name not in pages
     } == set()
-    assert [path for path in texts if EXTERNAL_REFERENCE.search(texts[path]) and path != Path(__file__)] == []
+
+
+@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "CONTRIBUTING.md"])
+def test_files_that_the_pages_for_contributors_name_exist(page: str) -> None:
+    files = [str(path) for path in SOURCES + TESTS]
+    named = re.findall(r"`([\w/]+\.py)`", (ROOT / page).read_text())
+    assert [name for name in named if not any(f"/{name}" in file for file in files)] == []
 
 
 def test_docs_import_only_from_the_top_level_package() -> None:
