@@ -33,7 +33,7 @@ def test_survives(exclusive):
     assert filters() != os.environ["FILTERS_OF_PARENT"]
     assert stock.correct_lock("a")
 
-@pytest.mark.sweep_fault("lose_reply", at="shop/stock.py::buggy_lock")
+@pytest.mark.sweep_fault("lose_replies", reset=True, at="shop/stock.py::buggy_lock")
 def test_fails_its_assertion():
     assert stock.buggy_lock("a")
 
@@ -46,7 +46,7 @@ def test_writes_twice():
 def test_known_bug():
     stock.buggy_count_view("a")
 
-@pytest.mark.sweep_fault("lose_request", occurrence=3)
+@pytest.mark.sweep_fault("reset", occurrence=3)
 def test_expects_the_error():
     with pytest.raises(redis.ConnectionError):
         stock.correct_count_without_retry("a")

@@ -110,10 +110,26 @@ def test_a_held_request_arrives_at_the_heal_with_what_follows_it(shared, mark):
 
 
 def test_a_retransmission_does_not_overtake_a_slow_request(shared):
-    with connect(shared) as client, shared.cut("app", "s1", "slow(600)", matching="INCR"):
+    with (
+        connect(shared) as client,
+        shared.cut("app", "s1", "slow(600)", matching="INCR", direction="requests"),
+    ):
         started = time.monotonic()
         assert request(client, "INCR") == OK
         assert time.monotonic() - started >= 0.6
+
+
+@pytest.mark.parametrize(
+    ("kind", "keywords"),
+    [
+        ("hold", {"times": 1, "direction": "replies"}),
+        ("hold", {"direction": "requests"}),
+        ("reset", {"times": 1, "direction": "requests"}),
+    ],
+)
+def test_a_direction_that_would_be_ignored_is_rejected(shared, kind, keywords):
+    with pytest.raises(ValueError, match="direction"):
+        shared.cut("app", "s1", kind, **keywords)
 
 
 @pytest.mark.parametrize("padding", [0, 1468, 5000], ids=["whole", "across fragments", "in a later fragment"])
