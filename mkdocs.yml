@@ -115,6 +115,7 @@ nav:
       - reference/cli.md
       - reference/control-api.md
       - reference/file-formats.md
+      - reference/search.md
       - reference/disk-model.md
       - reference/proxies.md
       - reference/limits.md
@@ -125,4 +126,5 @@ nav:
       - nodecore/protocol.md
   - Help:
       - troubleshooting.md
+      - stability.md
       - upgrading.md

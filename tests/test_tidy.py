@@ -16,7 +16,7 @@ SUBPACKAGES = ("nodecore", "harness", "fixtures")
 PACKAGES = ("cutheal", *SUBPACKAGES)
 SOURCES = sorted(path for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
 TESTS = sorted(path for directory in ("tests", "examples") for path in (ROOT / directory).rglob("*.py"))
-MANUAL = {"README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"}
+MANUAL = {"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"}
 FILES = MANUAL | {"pyproject.toml", "LICENSE", "tox.ini", "mkdocs.yml"}
 MYPY = "mypy --cache-dir=/dev/null" if "CI" in os.environ else "mypy"
 """CI discards its clone, and writing the cache takes a quarter of mypy's time."""

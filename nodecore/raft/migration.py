@@ -1,4 +1,4 @@
-"""Converts the data directories of the releases that used PySyncObj (181a878, cab698f and 13e696d).
+"""Converts the data directories of the releases that used PySyncObj (0.5 and 0.6).
 
 Each file is replaced atomically, and `raft.members` is deleted last, so an interrupted conversion continues
 at the next start.
@@ -153,7 +153,7 @@ def _decode_journal(data: bytes, path: Path) -> list[_OldEntry]:
 
 
 def _decode_v1_records(data: bytes, end_offset: int) -> tuple[list[_OldEntry], int]:
-    """Decode the records of 181a878: a length, the index, the term, the command, and the length again."""
+    """Decode the oldest records: a length, the index, the term, the command, and the length again."""
     entries: list[_OldEntry] = []
     offset = _JOURNAL_HEADER.size
     while offset < end_offset:

@@ -140,7 +140,7 @@ def _recover_entries(journal: Journal, snapshot: Snapshot) -> list[LogEntry]:
     """Return the entries that belong to the snapshot's log, and delete all others from the journal.
 
     A member that installs a leader's snapshot saves it first and clears the journal afterward, so a crash can
-    leave obsolete entries behind. Release 11c6a6d9 went on to append after them, which left a gap in the
+    leave obsolete entries behind. Release 0.7 went on to append after them, which left a gap in the
     journal with acknowledged entries behind it.
     """
     stored = journal.read_entries()

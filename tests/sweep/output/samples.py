@@ -62,7 +62,7 @@ def finding(function: str, line: int = 60, kind: FindingKind = FindingKind.UNSAF
         test=TEST,
         explanation=(f"the reply was lost, and {function} sent the request again",),
         reproduce=f"pytest {TEST} --cutheal-fault={fault.id}",
-        mark=f'@pytest.mark.sweep_fault("lose_replies", reset=True, at="shop/stock.py::{function}", request="EXEC")',
+        mark=f'@pytest.mark.sweep_fault("reset", at="shop/stock.py::{function}", request="EXEC")',
         failure="AssertionError at tests/test_stock.py:9",
         requests=(
             RequestRecord(-1.5, 1, REDIS, "WATCH", site.frames[0]),
