@@ -235,7 +235,7 @@ class CorruptFiles(NodeFault, frozen=True, kw_only=True, tag="rot"):
     def call(self) -> MethodCall:
         return KillNode(node=self.node).call
 
-    def source(self, cluster: str) -> str:
+    def start_code(self, cluster: str) -> str:
         flip = MethodCall("disk.flip_bits", (self.files,), {"seed": self.seed}, self.node)
         return f"{self.call.text(cluster)}\n{flip.text(cluster)}"
 
@@ -286,7 +286,7 @@ class AtLogLine(Fault, frozen=True, kw_only=True, tag="on_log"):
     def call(self) -> MethodCall:
         return MethodCall(self.name, (self.pattern,), {"after": self.after} if self.after else {})
 
-    def source(self, cluster: str) -> str:
+    def start_code(self, cluster: str) -> str:
         action = MethodCall(self.action, (), {} if self.lasts_s is None else {"for_s": self.lasts_s})
         return action.text(self.call.text(cluster))
 

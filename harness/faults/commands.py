@@ -33,10 +33,14 @@ class Heal(ClusterCommand, frozen=True, kw_only=True, tag="heal"):
     fault: int = 0
 
 
-_FAULT_COMMANDS = [fault_type for fault_type in FAULT_TYPES if fault_type.is_command]
+_IN_ORDER_OF_HELP: list[type[ClusterCommand]] = [
+    *(fault_type for fault_type in FAULT_TYPES if fault_type.is_command),
+    RemoveNode,
+    Terminate,
+    Resume,
+    Restart,
+    Heal,
+]
 
-COMMAND_TYPES: dict[str, type[ClusterCommand]] = {
-    str(command_type.__struct_config__.tag): command_type
-    for command_type in (*_FAULT_COMMANDS, RemoveNode, Terminate, Resume, Restart, Heal)
-}
+COMMAND_TYPES = {str(command_type.__struct_config__.tag): command_type for command_type in _IN_ORDER_OF_HELP}
 """The class of each command, by its name."""

@@ -64,7 +64,7 @@ class Fault(ClusterCommand, frozen=True, kw_only=True):
     def check(self) -> None:
         """Raise ValueError now if an argument is one that its call would reject."""
 
-    def source(self, cluster: str) -> str:
+    def start_code(self, cluster: str) -> str:
         """Return the Python code that starts it, given the name of the cluster's variable."""
         return self.call.text(cluster)
 

@@ -258,7 +258,7 @@ def _restarts_a_node(fault: Fault) -> bool:
 
 def _start_source(fault: Fault, cluster: str, index: int) -> str:
     """Return the source code that injects a fault."""
-    source = fault.source(cluster)
+    source = fault.start_code(cluster)
     return f"joined_{index} = {source}" if isinstance(fault, AddNode) else source
 
 

@@ -8,11 +8,10 @@ from msgspec import Struct
 
 from cutheal._compat.disks import OldDiskNames
 from cutheal.excerpt import pluralize
-from cutheal.harness.faults import active as fault
 from cutheal.harness.faults.active import ActiveFault, FaultCallback, record_instant_fault
 from cutheal.harness.faults.catalog import InjectDiskFault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.faults.parameters import DiskFaultKind
+from cutheal.harness.faults.parameters import SLOW_MAX_MS, DiskFaultKind, require_integer
 from cutheal.harness.machine.control_channel import CommandClient
 from cutheal.harness.machine.disks.file_content import FileLoss
 
@@ -163,8 +162,8 @@ class DiskControl(OldDiskNames):
                 ...
         """
         ms = float(ms)
-        if not 0 < ms <= fault.SLOW_MAX_MS:
-            raise ValueError(f"ms: expected more than 0 and up to {fault.SLOW_MAX_MS}, got {ms:g}")
+        if not 0 < ms <= SLOW_MAX_MS:
+            raise ValueError(f"ms: expected more than 0 and up to {SLOW_MAX_MS}, got {ms:g}")
         slow_fault = self._inject("slow", ms)
         self._slow_faults.append(slow_fault)
         return slow_fault
@@ -193,8 +192,8 @@ class DiskControl(OldDiskNames):
             node.kill()
             node.disk.flip_bits("**/*.blk")
         """
-        fault.require_integer("count", count, 1)
-        fault.require_integer("seed", seed)
+        require_integer("count", count, 1)
+        require_integer("seed", seed)
         positions = self._change_files("flip_bits", pattern=pattern, count=count, seed=seed)
         where = _describe_positions(positions)
         facts = FaultFacts(FaultKind.CORRUPTION, nodes=(self._node,), detail=where)
@@ -232,7 +231,7 @@ class DiskControl(OldDiskNames):
             node.kill()
             node.disk.truncate("wal/*.log", size_bytes=100)
         """
-        fault.require_integer("size_bytes", size_bytes, 0)
+        require_integer("size_bytes", size_bytes, 0)
         positions = self._change_files("truncate", pattern=pattern, size=size_bytes)
         where = _describe_positions(positions)
         facts = FaultFacts(FaultKind.TRUNCATION, nodes=(self._node,), detail=where, loses_data=True)
@@ -260,7 +259,7 @@ class DiskControl(OldDiskNames):
     def begin_to_lose_power(self) -> None:
         """Block all syncs, so that nothing more becomes durable while the node is being killed."""
         if self._sync_blocker_id is None:
-            response = self._control.request(do="inject", kind=BLOCK_SYNCS, slow_ms=fault.SLOW_MAX_MS)
+            response = self._control.request(do="inject", kind=BLOCK_SYNCS, slow_ms=SLOW_MAX_MS)
             self._sync_blocker_id = int(response["number"])
 
     def lose_power(self, seed: int | None = None) -> LostPower:
