@@ -203,7 +203,7 @@ def test_a_slow_restart_reports_its_progress(cluster_factory, monkeypatch):
     script = f"[ ! -e begun ] || exec {elsewhere}; touch begun; exec {server}"
     program = ExternalProgram(Command(["sh", "-c", script], netns=True, port=8000))
     s1 = cluster_factory(program=program, nodes=1, time_scale=0.05).nodes[0]
-    monkeypatch.setattr("cutheal.harness.cluster.nodes.node.boot_timeout_s", lambda *_: 40)
+    monkeypatch.setattr("cutheal.harness.cluster.nodes.lifecycle.boot_timeout_s", lambda *_: 40)
     with pytest.raises(WaitTimeout, match="boot_real_s="):
         s1.restart()
     assert "s1 listens on port 4369, but not yet on 8000" in messages[-1]

@@ -16,8 +16,9 @@ def test_a_pause_followed_by_a_kill_does_not_overlap_after_rounding(
 ) -> None:
     moments = [0.0, begin_s, begin_s + paused_s, begin_s + paused_s + killed_s]
     conditions = list(zip(moments, ["running", "paused", "killed", "running"], strict=True))
-    node = SimpleNamespace(name="s1", conditions=conditions, _power_seeds=[], _upgrade_times=[])
-    cluster = SimpleNamespace(faults=[], nodes=[node], time_scale=0.05)
+    state = SimpleNamespace(power_seeds=[], upgrade_times=[])
+    node = SimpleNamespace(name="s1", conditions=conditions, state=state)
+    cluster = SimpleNamespace(faults=SimpleNamespace(injected=[]), nodes=[node], time_scale=0.05)
     assert [type(fault) for fault in applied_schedule(cluster, since=0.0).faults] == [Pause, Kill]
 
 

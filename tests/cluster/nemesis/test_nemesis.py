@@ -1,5 +1,6 @@
 """The nemesis injects and heals scheduled faults on a real cluster."""
 
+import dataclasses
 from collections import Counter
 
 import pytest
@@ -160,7 +161,8 @@ def test_an_unsupported_fault_kind_is_rejected_or_left_out_of_the_defaults(
     with pytest.raises(Unsupported, match="disk=True"):
         cluster.nemesis(faults=["power"])
     immortal = ForeignProgram(Wsgi(never_started), lacks=[Capability.KILL])
-    monkeypatch.setattr(cluster, "program", immortal)
+    deployment = cluster.parts.deployment
+    monkeypatch.setattr(deployment, "spec", dataclasses.replace(deployment.spec, program=immortal))
     with pytest.raises(Unsupported):
         cluster.nemesis(faults=["kill"])
     for seed in range(3):

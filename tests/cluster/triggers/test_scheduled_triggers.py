@@ -7,6 +7,7 @@ import pytest
 from cutheal import FaultNotApplied, Schedule
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.nemesis.scheduled_triggers import ScheduledTriggers
+from cutheal.harness.faults.catalog import AtLogLine, KillNode
 from cutheal.harness.faults.schedule import Kill, OneWay, OnLog
 from cutheal.harness.interactive.command_json import MalformedCommand, parse_json_command
 from tests.cluster.triggers.traffic import connect, request, tell
@@ -19,16 +20,16 @@ def schedule_of(*faults):
 
 def test_a_node_is_held_by_a_timed_fault_or_by_a_trigger_but_never_by_both(shared):
     s1, s2 = shared.nodes
-    triggers = ScheduledTriggers(shared, spared=(), on_restart=print)
-    assert triggers.reserve(1, Kill(at_s=0, for_s=1, node="s1"))
-    end = triggers.arm(0, OnLog(at_s=0, for_s=60, pattern="elected", action="pause"), ["s1", "s2"])
+    triggers = ScheduledTriggers(shared.parts, spared=(), on_restart=print)
+    assert triggers.reserve(1, KillNode(node="s1"))
+    end = triggers.arm(0, AtLogLine(pattern="elected", action="pause"), ["s1", "s2"])
     tell(s1, "elected")
     tell(s1, "forward s2 elected")
     shared.wait_until(lambda: s2.condition, "paused", within_s=60)
     assert s1.is_running
-    assert not triggers.reserve(2, Kill(at_s=0, for_s=1, node="s2"))
+    assert not triggers.reserve(2, KillNode(node="s2"))
     end()
-    assert triggers.reserve(2, Kill(at_s=0, for_s=1, node="s2"))
+    assert triggers.reserve(2, KillNode(node="s2"))
 
 
 def test_an_optional_fault_that_started_is_recorded_as_mandatory_with_its_node(shared):
