@@ -22,7 +22,7 @@ from cutheal.harness.machine.deterministic import kernel
 from cutheal.harness.machine.processes import linux
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
+ROOT = HERE.parents[2]
 QEMU = "qemu-system-x86_64"
 TIMEOUT_S = 1800
 NOBODY = 65534

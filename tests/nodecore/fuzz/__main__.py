@@ -17,7 +17,7 @@ from cutheal.harness.cli.commands.output import ExitCode, parse_arguments
 
 TARGETS = ("applications", "link_api", "link_data", "documented")
 HERE = Path(__file__).parent
-ROOT = HERE.parent.parent
+ROOT = HERE.parents[2]
 NOT_INSTALLED = "documented: schemathesis is missing; install it with pip install 'cutheal[fuzz]'"
 
 
