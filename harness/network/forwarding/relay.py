@@ -108,7 +108,11 @@ class Relay:
         """Like `run`, but first connect the socket that was given as the server."""
         self._server_address = address
         self.server.is_connected = False
-        self.run()
+        self._is_running = True
+        self._connect()
+        if self.server.is_connected:  # On loopback it usually is, which saves an iteration of the loop.
+            self._receive(self.client, self.server)
+        self._advance()
 
     def stop(self) -> None:
         """Neither read nor write until `run` is called. The sockets stay open."""
