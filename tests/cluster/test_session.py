@@ -158,8 +158,9 @@ def test_failure_to_restore_one_cluster_does_not_block_the_others(
 
 def test_stalls_are_measured_only_while_a_cluster_is_open(session: Session) -> None:
     def is_seen_to_stall() -> bool:
-        before = session.stalled_s_since(0)
         with session._canary._lock:
+            # A real stall that is in progress must not count, because the next line erases it.
+            before = sum(stall.late_real_s for stall in session._canary._stalls)
             session._canary._due_at = monotonic() - 5  # as if it had not run since
         return session.stalled_s_since(0) - before >= 5
 
