@@ -115,7 +115,8 @@ exec postgres -F -D data -h '*' -k ''
 
 def program(argv, *, port=0, user=None, **options):
     files = {"jobs.py": JOBS, "web.py": WEB}
-    command = Command(argv, netns=True, port=port, files=files, env={"PATH": PATH}, user=user)
+    env = {"PATH": PATH, "TMPDIR": "{data_dir}"}  # A killed worker cannot remove its temporary files.
+    command = Command(argv, netns=True, port=port, files=files, env=env, user=user)
     return ExternalProgram(command, boot_real_s=120, timeout_s=20, **options)
 
 
