@@ -196,13 +196,14 @@ def test_invariant_tsc_is_hidden_only_in_accelerated_time(cluster_factory, speed
 
 PRINT_RTO_US = """
 import socket, struct, sys
-with socket.create_connection(("test", int(sys.argv[1]))) as server:
-    print(struct.unpack("8xI", server.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 12))[0])
+connections = [socket.create_connection(("test", int(sys.argv[1]))) for _ in range(20)]
+infos = [connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 12) for connection in connections]
+print(min(struct.unpack("8xI", info)[0] for info in infos))
 """
 
 
 def test_tcp_retransmission_timeout_is_scaled(cluster_factory):
-    """The minimum in Linux is normally 200 ms."""
+    """The minimum in Linux is normally 200 ms. A slow handshake raises the timeout, so the lowest counts."""
     cluster = cluster_factory(program=NODES["command"], nodes=1, speed=10)
     with socket.create_server(("127.0.0.1", 0)) as server:
         command = [*PYTHON, PRINT_RTO_US, str(server.getsockname()[1])]
