@@ -27,6 +27,9 @@ SHORT_PROBE_TIMEOUT_S = 1.0
 SILENCE_WINDOW_MIN_S = 0.010
 SILENCE_WINDOW_FACTOR = 5.0
 
+WINDOW_AFTER_LEAK_S = 1.0
+"""How much longer to wait once a reply has passed a cut, so that the error names every link that leaks."""
+
 TIMED_CONCURRENCY = 2
 """The number of probes in flight while replies are timed. More would queue up and inflate the window."""
 
@@ -218,9 +221,14 @@ def _dispatch_until(selector: BaseSelector, deadline: float, is_done: Callable[[
 
 
 def _watch_silence(selector: BaseSelector, silent: Collection[ProbeExchange], window_s: float) -> None:
+    def all_ended() -> bool:
+        return all(exchange.outcome is not None for exchange in silent)
+
     deadline = max((exchange.sent_at for exchange in silent), default=0.0) + window_s
-    _dispatch_until(selector, deadline, lambda: all(exchange.outcome is not None for exchange in silent))
+    _dispatch_until(selector, deadline, all_ended)
     _dispatch(selector, 0.0, set())
+    if any(exchange.outcome is StepOutcome.OK for exchange in silent):
+        _dispatch_until(selector, monotonic() + WINDOW_AFTER_LEAK_S, all_ended)
 
 
 def _register(selector: BaseSelector, exchange: ProbeExchange, events: int) -> None:
