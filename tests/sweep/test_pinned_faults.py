@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cutheal.fixtures.sweep.pinned_faults import EXPECT_THE_ERROR
 from tests.sweep.sample_project import PytestRun, SampleProject
 
 pytestmark = pytest.mark.takes_long
@@ -126,6 +127,27 @@ def test_a_finding_can_be_repeated_debugged_and_pinned_until_it_is_fixed(shop: S
     retry = 'ConnectionError:\n        return bool(store.set(name, "locked", nx=True))'
     shop.edit("shop/stock.py", retry, "ConnectionError:\n        return store.get(name) == b'locked'")
     assert shop.pytest(test).exit_code == 0
+
+
+UNPREPARED_TESTS = """
+import pytest
+from shop import stock
+
+@pytest.mark.sweep_fault("reset")
+def test_correct_code():
+    stock.correct_count_without_retry("a")
+
+@pytest.mark.sweep_fault("lose_replies", reset=True)
+def test_unsafe_retry():
+    assert stock.buggy_lock("a")
+"""
+
+
+def test_only_a_test_that_fails_over_a_lost_request_is_told_to_expect_the_error(shop: SampleProject) -> None:
+    shop.write(PINNED, UNPREPARED_TESTS)
+    correct_code, unsafe_retry = shop.pytest(PINNED).output.split("_ test_unsafe_retry _")
+    assert EXPECT_THE_ERROR in correct_code
+    assert EXPECT_THE_ERROR not in unsafe_retry
 
 
 def test_a_fault_id_that_the_test_does_not_reach_fails_it(shop: SampleProject) -> None:

@@ -96,9 +96,11 @@ def describe_excess(comparison: Comparison) -> str:
 
 
 def _describe_count(change: Change, count: int, *, has_happened: bool) -> str:
-    negation = "" if has_happened else "not "
     if change.action is Action.SEND:
-        return f"{change.target} was {negation}sent" + (f" {count:,} times" if count > 1 else "")
+        # A request that got an error response was sent too, so "not sent" would be wrong.
+        outcome = "was sent" if has_happened else "did not take effect"
+        return f"{change.target} {outcome}" + (f" {count:,} times" if count > 1 else "")
+    negation = "" if has_happened else "not "
     verb = f"{'was' if count == 1 else 'were'} {negation}"
     is_insert = change.action is Action.INSERT
     if change.store is Store.SQL:
