@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <sched.h>
@@ -218,6 +219,59 @@ static void patch_while_threads_run(void) {
     }
 }
 
+// The tracer installs the payload right after exec, so signals are sent at many moments in that period.
+// They are 0 to 2.4 ms after it, and closest together at the start.
+enum { MOMENTS = 50 };
+
+// Starts `cat` on sockets[1], and returns at one of the moments after its exec.
+static int start_cat(int moment) {
+    int closed_by_exec[2];
+    char byte;
+    assert(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, sockets) == 0);
+    assert(pipe2(closed_by_exec, O_CLOEXEC) == 0);
+    int child = fork();
+    if (child == 0) {
+        dup2(sockets[1], STDIN_FILENO);
+        dup2(sockets[1], STDOUT_FILENO);
+        execlp("cat", "cat", NULL);
+        _exit(1);
+    }
+    close(sockets[1]);
+    close(closed_by_exec[1]);
+    assert(read(closed_by_exec[0], &byte, 1) == 0);
+    close(closed_by_exec[0]);
+    double until_s = now_s() + moment * moment / 1e6;
+    while (now_s() < until_s) {
+    }
+    return child;
+}
+
+static void stop_during_exec(void) {
+    for (int moment = 0; moment < MOMENTS; moment++) {
+        int status;
+        char byte;
+        int child = start_cat(moment);
+        kill(child, SIGSTOP);
+        assert(waitpid(child, &status, WUNTRACED) == child && WIFSTOPPED(status));
+        assert(write(sockets[0], "x", 1) == 1);
+        assert(poll(&(struct pollfd){.fd = sockets[0], .events = POLLIN}, 1, 20) == 0);
+        kill(child, SIGCONT);
+        assert(read(sockets[0], &byte, 1) == 1);
+        close(sockets[0]);
+        assert(waitpid(child, &status, 0) == child && status == 0);
+    }
+}
+
+static void kill_during_exec(void) {
+    for (int moment = 0; moment < MOMENTS; moment++) {
+        int status;
+        int child = start_cat(moment);
+        kill(child, SIGKILL);
+        assert(waitpid(child, &status, 0) == child && WTERMSIG(status) == SIGKILL);
+        close(sockets[0]);
+    }
+}
+
 static void sleep_briefly(void) {
     double started_s = now_s();
     usleep(100000);
@@ -239,6 +293,8 @@ static const struct {
     SCENARIO(site_that_resembles_another),
     SCENARIO(branch_into_prologue),
     SCENARIO(patch_while_threads_run),
+    SCENARIO(stop_during_exec),
+    SCENARIO(kill_during_exec),
     SCENARIO(sleep_briefly),
 };
 

@@ -23,7 +23,8 @@ static const uint8_t SYSCALL_THEN_TRAP[] = {0x0f, 0x05, 0xcc};  // syscall; int3
 
 // Remote system calls
 
-// Runs one system call in a thread that has SYSCALL_THEN_TRAP at its instruction pointer.
+// Runs one system call in a thread that has SYSCALL_THEN_TRAP at its instruction pointer. Returns its result, or
+// -ESRCH if the thread was killed.
 static i64 remote_syscall(int pid, const struct registers *saved, i64 number, i64 arg0, i64 arg1, i64 arg2,
                           i64 arg3) {
     struct registers registers = *saved;
@@ -36,9 +37,8 @@ static i64 remote_syscall(int pid, const struct registers *saved, i64 number, i6
     registers.r8 = 0;
     registers.r9 = 0;
     set_registers(pid, &registers);
-    resume(pid, 0);
-    if (!wait_for_stop(pid)) {
-        return -1;
+    if (!run_to_trap(pid)) {
+        return -ESRCH;
     }
     get_registers(pid, &registers);
     return registers.rax;
@@ -65,7 +65,7 @@ static void install_remote_filter(int pid, const struct registers *saved) {
     // An unprivileged process may install a filter only after it has given up gaining privileges.
     remote_syscall(pid, saved, __NR_prctl, PR_SET_NO_NEW_PRIVS, 1, 0, 0);
     i64 error = remote_seccomp(pid, saved);
-    if (error) {
+    if (error && error != -ESRCH) {
         fail("timeshim: cannot install a seccomp filter in a running process", "", error);
     }
 }
@@ -254,7 +254,10 @@ static i64 install_payload(int pid, const struct registers *saved, enum process_
 bool inject_payload(int pid, const struct registers *registers, enum process_phase phase) {
     i64 vdso_address = remote_getauxval(pid, registers->rsp, AT_SYSINFO_EHDR);
     if (registers->cs != CODE_SEGMENT_64_BIT || !vdso_address) {
-        print_error("timeshim: a program that is 32-bit or has no vDSO runs at normal speed\n");
+        // The memory of a process that was just killed reads as zeros, so it only seems to have no vDSO.
+        if (get_registers(pid, &(struct registers){0}) == 0) {
+            print_error("timeshim: a program that is 32-bit or has no vDSO runs at normal speed\n");
+        }
         return true;
     }
     if (phase == ALREADY_RUNNING) {
@@ -279,7 +282,7 @@ bool inject_payload(int pid, const struct registers *registers, enum process_pha
     set_registers(pid, registers);
     ptrace_request(PTRACE_SETSIGMASK, pid, sizeof saved_mask, &saved_mask);
 
-    if (mapping != PAYLOAD_ADDRESS) {
+    if (mapping != PAYLOAD_ADDRESS && mapping != -ESRCH) {
         fail("timeshim: cannot map its code into a traced process", "", mapping);
     }
     return true;

@@ -37,6 +37,27 @@ bool wait_for_stop(int tid) {
     return SYSCALL(wait4, tid, &status, __WALL) == tid && is_stop(status);
 }
 
+bool run_to_trap(int tid) {
+    bool has_skipped_stop = false;
+    int status;
+    resume(tid, 0);
+    while (SYSCALL(wait4, tid, &status, __WALL) == tid && is_stop(status)) {
+        bool is_signal_delivery = status >> 16 == 0;
+        int signal = (status >> 8) & 0xff;
+        if (is_signal_delivery && signal == SIGNAL_TRAP) {
+            if (has_skipped_stop) {
+                // The kernel then reports a group-stop, unless SIGCONT has ended it by that time.
+                ptrace_request(PTRACE_INTERRUPT, tid, 0, NULL);
+            }
+            return true;
+        }
+        // No mask holds back SIGSTOP, or the notification of SIGCONT.
+        has_skipped_stop = true;
+        resume(tid, is_signal_delivery ? signal : 0);
+    }
+    return false;
+}
+
 static size_t at_most_one_word(size_t size) {
     return size < WORD_BYTES ? size : WORD_BYTES;
 }

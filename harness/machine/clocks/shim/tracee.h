@@ -32,6 +32,10 @@ bool is_stop(int wait_status);
 // Blocks until a running thread stops. Returns false if it exits instead.
 bool wait_for_stop(int tid);
 
+// Resumes a thread and blocks until it gets SIGTRAP. Returns false if it exits instead. If its process is paused
+// in the meantime, the thread still runs to the trap, and reports the group-stop when it is next resumed.
+bool run_to_trap(int tid);
+
 // Reads the memory of a thread. Unmapped memory reads as zeros.
 void read_memory(int tid, i64 address, void *target, size_t size);
 
