@@ -8,7 +8,7 @@ import psutil
 
 from cutheal.harness.cli.commands.bench import tcp_traffic
 from cutheal.harness.cli.commands.bench.idle_proxies import add_and_remove_toxics_ms, idle_proxies
-from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal
+from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair
 from cutheal.harness.cli.commands.bench.registry_load import connect
 from cutheal.harness.cli.commands.bench.tcp_traffic import (
     SMALL_ADDED_LATENCY,
@@ -52,6 +52,7 @@ def links(run: BenchRun) -> None:
         Launcher.start(directory) as launcher,
         tcp_server(serve_sink) as sink,
         tcp_server(serve_echo) as echo,
+        closing(ServerLinks()) as server_links,
         ExitStack() as stack,
     ):
 
@@ -61,46 +62,66 @@ def links(run: BenchRun) -> None:
 
         toxiproxy = start_backend(TOXIPROXY)
         embedded = start_backend(EMBEDDED)
-        _compare_throughput(run, embedded, toxiproxy, sink)
-        _compare_round_trips(run, embedded, toxiproxy, echo)
-        _compare_server_link(run, toxiproxy, echo, sink)
+        with server_links.open(sink) as to_sink:
+            _compare_throughput(run, embedded, toxiproxy, to_sink.address, sink)
+        with server_links.open(echo) as to_echo:
+            _compare_round_trips(run, embedded, toxiproxy, to_echo.address, echo)
+        _compare_link_memory(run, server_links, sink)
         _compare_api_calls(run, embedded, toxiproxy)
         echo_proxy = _create_proxy(toxiproxy, echo)
         sink_proxy = _create_proxy(toxiproxy, sink)
         _compare_address_proxy(run, launcher, ports, echo_proxy, sink_proxy)
 
 
-def _compare_throughput(run: BenchRun, embedded: ToxiproxyApi, toxiproxy: ToxiproxyApi, sink: str) -> None:
+def _compare_throughput(
+    run: BenchRun, embedded: ToxiproxyApi, toxiproxy: ToxiproxyApi, linked: str, sink: str
+) -> None:
+    """Sample all proxies in each round, so that their cases share one result for Toxiproxy."""
     proxies = (_create_proxy(embedded, sink), _create_proxy(toxiproxy, sink))
     goal = Goal.ratio_at_least(0.25)
-    case = BenchCase("throughput, embedded / Toxiproxy", "MB/s", goal)
-    run.compare_inputs(case, new_connection_mb_per_s, *proxies)
+    cases = [
+        BenchCase("throughput, embedded / Toxiproxy", "MB/s", goal),
+        BenchCase("throughput, link / Toxiproxy", "MB/s", Goal.ratio_at_least(1)),
+    ]
+
+    def take_samples() -> list[SamplePair]:
+        embedded_rate, toxiproxy_rate, link_rate = map(new_connection_mb_per_s, (*proxies, linked))
+        return [(embedded_rate, toxiproxy_rate), (link_rate, toxiproxy_rate)]
+
+    run.compare_all(cases, take_samples, "throughput")
     for api in (embedded, toxiproxy):
         api.call(add_toxic(_proxy_name(sink), Toxic(name="noop", type="noop", stream="upstream")))
     case = BenchCase("throughput with a toxic, embedded / Toxiproxy", "MB/s", goal)
     run.compare_inputs(case, new_connection_mb_per_s, *proxies)
 
 
-def _compare_round_trips(run: BenchRun, embedded: ToxiproxyApi, toxiproxy: ToxiproxyApi, echo: str) -> None:
-    with connect(echo) as direct:
-        for name, api in (("embedded", embedded), ("Toxiproxy", toxiproxy)):
-            case = BenchCase(f"round trip, {name} / direct", "us")
-            with connect(_create_proxy(api, echo)) as proxied:
-                run.compare_inputs(case, round_trip_us, proxied, direct)
+def _compare_round_trips(
+    run: BenchRun, embedded: ToxiproxyApi, toxiproxy: ToxiproxyApi, linked: str, echo: str
+) -> None:
+    """Sample all paths in each round, so that each path has one result, whichever case shows it."""
+    cases = [
+        BenchCase("round trip, embedded / direct", "us"),
+        BenchCase("round trip, Toxiproxy / direct", "us"),
+        BenchCase("round trip, link / Toxiproxy", "us", Goal.ratio_at_most(1)),
+    ]
+    addresses = (echo, _create_proxy(embedded, echo), _create_proxy(toxiproxy, echo), linked)
+    with ExitStack() as stack:
+        connections = [stack.enter_context(connect(address)) for address in addresses]
+
+        def take_samples() -> list[SamplePair]:
+            direct_us, embedded_us, toxiproxy_us, link_us = map(round_trip_us, connections)
+            return [(embedded_us, direct_us), (toxiproxy_us, direct_us), (link_us, toxiproxy_us)]
+
+        run.compare_all(cases, take_samples, "round trips")
 
 
-def _compare_server_link(run: BenchRun, toxiproxy: ToxiproxyApi, echo: str, sink: str) -> None:
-    """Compare an uncut `link` with Toxiproxy, and measure its memory while it searches 1 GB for a string."""
-    with closing(ServerLinks()) as links, links.open(echo) as to_echo, links.open(sink) as to_sink:
-        case = BenchCase("round trip, link / Toxiproxy", "us", Goal.ratio_at_most(1))
-        with connect(to_echo.address) as linked, connect(_create_proxy(toxiproxy, echo)) as proxied:
-            run.compare_inputs(case, round_trip_us, linked, proxied)
-        case = BenchCase("throughput, link / Toxiproxy", "MB/s", Goal.ratio_at_least(1))
-        run.compare_inputs(case, new_connection_mb_per_s, to_sink.address, _create_proxy(toxiproxy, sink))
+def _compare_link_memory(run: BenchRun, server_links: ServerLinks, sink: str) -> None:
+    """Measure the memory of a `link` before and after it searches 1 GB for a string."""
 
-        def resident_mb() -> float:
-            return psutil.Process(links.pid).memory_info().rss / 1e6
+    def resident_mb() -> float:
+        return psutil.Process(server_links.pid).memory_info().rss / 1e6
 
+    with server_links.open(sink) as to_sink:
         before_mb = resident_mb()
         with to_sink.cut("hold", matching="the end"), connect(to_sink.address) as connection:
             for _ in range(SEARCHED_BYTES // tcp_traffic.LOAD_BYTES):
