@@ -23,9 +23,9 @@ OPTIONS = """
 --cluster-announce-bus-port {advertise[bus].port}
 --cluster-node-timeout 500 --cluster-require-full-coverage no
 """
-SERVER = ["redis-server", "--save", "", *OPTIONS.split()]
-REDIS = ExternalProgram(
-    Command(SERVER),
+START = ["redis-server", "--save", "", *OPTIONS.split()]
+SERVER = ExternalProgram(
+    Command(START),
     connect=lambda node: redis.Redis(node.host, node.port, decode_responses=True, socket_timeout=2),
     probe=lambda address: redis.Redis(*address).ping(),
 )
@@ -52,7 +52,7 @@ def accepts_writes(node, number):
         return False
 
 
-@pytest.mark.cluster(program=REDIS)
+@pytest.mark.cluster(program=SERVER)
 def test_an_isolated_primary_rejects_writes(cluster):
     def writable_nodes():
         return [accepts_writes(node, number) for number, node in enumerate(cluster.nodes)]

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(
 )
 
 OPTIONS = "--bind {host} --port {port} --appendonly yes --appendfsync {config[appendfsync]}"
-REDIS = ExternalProgram(
+SERVER = ExternalProgram(
     Command(["redis-server", "--save", "", *OPTIONS.split()]),
     connect=lambda node: redis.Redis(node.host, node.port),
     no_answer=(redis.RedisError,),
@@ -33,10 +33,10 @@ def writes_lost(server):
 
 def test_appendfsync_everysec_loses_acknowledged_writes(cluster_factory):
     """A power loss right after the periodic sync loses nothing, so the test repeats until one does."""
-    cluster = cluster_factory(program=REDIS, config={"appendfsync": "everysec"}, nodes=1, disk=True)
+    cluster = cluster_factory(program=SERVER, config={"appendfsync": "everysec"}, nodes=1, disk=True)
     cluster.wait_until(lambda: writes_lost(cluster["s1"]), bool, within_s=60)
 
 
 def test_appendfsync_always_loses_nothing(cluster_factory):
-    cluster = cluster_factory(program=REDIS, config={"appendfsync": "always"}, nodes=1, disk=True)
+    cluster = cluster_factory(program=SERVER, config={"appendfsync": "always"}, nodes=1, disk=True)
     assert [writes_lost(cluster["s1"]) for _ in range(3)] == [0, 0, 0]

@@ -44,7 +44,7 @@ COMMON = {
     "boot_real_s": 60,
     "timeout_s": 30,  # after this time, the sentinels mark a primary as down
 }
-REDIS = ExternalProgram(
+SERVER = ExternalProgram(
     Command(REPLICA, argv_of={"redis1": PRIMARY}, netns=True, port=6379),
     ready=is_in_sync,
     **COMMON,
@@ -52,7 +52,7 @@ REDIS = ExternalProgram(
 SENTINELS = ExternalProgram(
     Command(["sh", "-c", SENTINEL], netns=True, port=26379), ready=has_discovered_all, **COMMON
 )
-NODES = dict.fromkeys(["redis1", "redis2", "redis3"], REDIS) | dict.fromkeys(["a", "b", "c"], SENTINELS)
+NODES = dict.fromkeys(["redis1", "redis2", "redis3"], SERVER) | dict.fromkeys(["a", "b", "c"], SENTINELS)
 
 
 def primary_of(sentinel):
