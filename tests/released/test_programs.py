@@ -70,7 +70,7 @@ def test_restart_raises_if_the_node_exits(cluster_factory: ClusterFactory, tmp_p
 
 
 class Migrated(TcpOpen):
-    """A readiness check in the style of releases up to cab698f, which overrides `holds`."""
+    """A readiness check in the style of release 0.5, which overrides `holds`."""
 
     def holds(self, node: Any) -> bool:
         """Return True some time after the server has started to listen."""
@@ -78,7 +78,7 @@ class Migrated(TcpOpen):
 
 
 class Warm(TcpOpen):
-    """A readiness check in the style of release 13e696d, which overrides `missing`."""
+    """A readiness check in the style of release 0.6, which overrides `missing`."""
 
     def missing(self, node: Any) -> Any:
         """Return a view until the node is ready, and then None."""

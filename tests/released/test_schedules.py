@@ -1,4 +1,4 @@
-"""Seeds give the schedules that they gave in release 11c6a6d9, whose generator wrote `schedules.jsonl`."""
+"""Seeds give the schedules that they gave in release 0.7, whose generator wrote `schedules.jsonl`."""
 
 import json
 from pathlib import Path

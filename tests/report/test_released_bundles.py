@@ -1,8 +1,8 @@
-"""Bundles and histories of every release give the same reports and verdicts as they did in release 11c6a6d9.
+"""Bundles and histories of every release give the same reports and verdicts as they did in release 0.7.
 
 Each directory in `released/` has the bundles that the release of that name wrote for failed tests on real
 clusters, without the files that a report does not read. `expected.json` has the output of `structure_of` and
-`verdicts_of` under release 11c6a6d9. Never edit or regenerate these files.
+`verdicts_of` under release 0.7. Never edit or regenerate these files.
 """
 
 import json

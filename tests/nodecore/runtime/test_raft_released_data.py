@@ -1,6 +1,6 @@
 """The data directories and the messages of earlier releases are still understood.
 
-`released_data/log` and `released_data/snapshot` (which was compacted) come from 181a878. To create such a
+`released_data/log` and `released_data/snapshot` (which was compacted) come from early 0.5. To create such a
 directory, start a node of that release with `python -m nodecore --config FILE --client-port 0 --raft-port 0
 --address 127.0.0.1:8848 --data-dir DIR --time-scale 0.05`, where FILE sets `limits.raft_compact_entries` to
 5000 or 16. Then send these requests, with `ephemeral=false`:

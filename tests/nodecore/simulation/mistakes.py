@@ -130,7 +130,7 @@ RELEASED_BUGS = {
         seed=2,
     ),
 }
-"""The bugs of release 11c6a6d9, each planted by taking its fix out again."""
+"""The bugs of release 0.7, each planted by taking its fix out again."""
 
 CLASSIC_MISTAKES = {
     "a vote is not stored": Mistake(
