@@ -42,8 +42,9 @@ def test_a_proxy_that_ignores_cuts_exits_2_and_names_the_links(
     monkeypatch.setenv("TOXIPROXY_SERVER", str(DEAF_TOXIPROXY))
     assert cli.main(["demo"]) == 2
     output = capsys.readouterr().out
-    assert "links are not as intended" in output
-    assert "peer-s1-s3: expected connect ok, request silent" in output
+    # A link's line distinguishes its new and its existing connection if only one of them has replied in time.
+    named = re.findall(r"^  \w+-(\S+): .*expected connect ok, request silent", output, re.MULTILINE)
+    assert named == ["s1-s3", "s2-s3", "s3-s1", "s3-s2", "C1-s3", "C2-s3", "C3-s1", "C3-s2"], output
 
 
 @pytest.fixture
