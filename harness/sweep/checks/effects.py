@@ -199,8 +199,16 @@ class _Check:
         )
         return self._suspect(FindingKind.LOST_WRITE, explanation, cause)
 
+    def _intermediate_state(self) -> Effect:
+        """What the control writes too and then undoes, such as the update of a row that it later deletes."""
+        labels = _labels(self.control.writes([Phase.VIEW]))
+        return select(
+            self._own.novel,
+            lambda change: change.store is Store.SQL and change.label in labels and not is_log(change.label),
+        )
+
     def _partial_write(self, response: Response) -> Suspect | None:
-        done = select(self._own.done, lambda change: change.is_countable)
+        done = select(self._own.done + self._intermediate_state(), lambda change: change.is_countable)
         if not done or not (missing := self._missing()):
             return None
         explanation = (

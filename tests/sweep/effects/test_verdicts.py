@@ -1,4 +1,4 @@
-"""Whether a retry is safe is decided by what the server holds, whatever the request looks like."""
+"""A verdict is decided by what the server holds, whatever the request looks like."""
 
 import pytest
 
@@ -103,4 +103,47 @@ def test_redis_retries_are_reported_only_if_the_keys_differ(shop: SampleProject)
     run = sweep(shop, REDIS)
     buggy = ("buggy_trim", "buggy_group_read", "buggy_script", "buggy_consumed")
     assert kinds_by_function(run) == dict.fromkeys(buggy, "duplicate_write")
+    assert set(run.statuses) == {"tried"}
+
+
+def test_an_update_that_only_a_failed_deletion_leaves_behind_is_a_partial_write(
+    sql_shop: SampleProject,
+) -> None:
+    pytest.importorskip("flask")
+    sql_shop.write(
+        "shop/own.py",
+        """
+        from flask import Flask
+        from shop.clients import connect_database
+
+        def remove(autocommit):
+            with connect_database(autocommit=autocommit) as connection:
+                connection.execute("UPDATE accounts SET name = 'leaving'")
+                connection.execute("DELETE FROM accounts")
+            return ""
+
+        app = Flask(__name__)
+        app.add_url_rule("/buggy", "buggy", lambda: remove(autocommit=True), methods=["POST"])
+        app.add_url_rule("/correct", "correct", lambda: remove(autocommit=False), methods=["POST"])
+        """,
+    )
+    sql_shop.write(
+        "checks/own_checks.py",
+        """
+        import pytest
+        from shop import clients, own
+
+        @pytest.fixture(autouse=True)
+        def account():
+            with clients.connect_database(autocommit=True) as connection:
+                connection.execute("CREATE TABLE accounts AS SELECT 'ann' AS name")
+                yield
+                connection.execute("DROP TABLE accounts")
+
+        @pytest.mark.parametrize("name", ["buggy", "correct"])
+        def test_remove(name): assert own.app.test_client().post(f"/{name}").status_code == 200
+        """,
+    )
+    run = sql_shop.sweep("checks/own_checks.py")
+    assert kinds_by_function(run) == {"buggy": "partial_write"}
     assert set(run.statuses) == {"tried"}
