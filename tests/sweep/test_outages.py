@@ -240,9 +240,10 @@ def test_a_call_that_writes_two_tables_needs_a_transaction(sql_shop: SampleProje
         def test_call(name): getattr(own, name)()
         """,
     )
-    assert by_function(sql_shop.sweep("checks/own_checks.py")) == {
-        "buggy_order": ("partial_write", "lose_request")
-    }
+    run = sql_shop.sweep("checks/own_checks.py")
+    assert by_function(run) == {"buggy_order": ("partial_write", "lose_request")}
+    *_, effect = run.findings[0]["explanation"]
+    assert [word for word in effect.split() if word.startswith("order")] == ["orders", "order_lines"]
 
 
 def test_a_mocked_sleep_is_named_as_a_blind_spot_and_not_as_an_early_retry(shop: SampleProject) -> None:

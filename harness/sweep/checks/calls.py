@@ -113,9 +113,10 @@ class _Check:
         done, missing = (select(part, lambda change: change.store is Store.SQL) for part in (done, missing))
         if not (done and missing) or self._is_handled():
             return None
+        # The counts of rows would include those of the test's other calls, so only the tables are named.
         explanation = (
             f"{self._name} raised an error after a part of its work",
-            f"{describe(done)}, but {describe(missing, has_happened=False)}",
+            f"its writes to {_table_names(done)} were committed, but not those to {_table_names(missing)}",
         )
         writes = [request for request in self.controls[-1].requests if request.may_change_data]
         return Suspect(FindingKind.PARTIAL_WRITE, self.call.run, explanation, cause=enclosing_frame(writes))
@@ -164,6 +165,10 @@ class _Check:
 
 def _target(change: Change) -> str:
     return change.target.lower() if change.store is Store.SQL else change.target
+
+
+def _table_names(effect: Effect) -> str:
+    return ", ".join(sorted({change.target for change in effect}))
 
 
 def _applied_writes(call: Call) -> Counter[str]:

@@ -89,7 +89,7 @@ def describe_excess(comparison: Comparison) -> str:
     count, usual_count = comparison.excess[change], comparison.usual[change]
     what = f"{change.target}.{change.column}" if change.store is Store.SQL else _key_phrase(change)
     if change.action is Action.ADD:
-        return f"{what} changed by {count / AMOUNT_SCALE:g} instead of {usual_count / AMOUNT_SCALE:g}"
+        return f"{what} changed by {count / AMOUNT_SCALE:.15g} instead of {usual_count / AMOUNT_SCALE:.15g}"
     if change.action is Action.UPDATE:
         return f"{what} changed in {count:,} places instead of {usual_count:,}"
     return f"{_describe_count(change, count, has_happened=True)} instead of {usual_count:,}"
