@@ -12,6 +12,7 @@ from cutheal import Command, ExternalProgram
 app, config, database = (pytest.importorskip(f"anitya.{name}") for name in ("app", "config", "db"))
 
 
+@pytest.mark.filterwarnings("ignore")  # Anitya causes warnings, which this repository turns into errors.
 def test_a_failure_of_the_upstream_site_is_not_blamed_on_the_client(cluster_factory, link, tmp_path):
     (tmp_path / "lamp-1.0.tar.gz").touch()
     serve = [sys.executable, "-m", "http.server", "--directory", str(tmp_path), "--bind", "{host}", "{port}"]

@@ -1,6 +1,6 @@
 """A saq worker reconnects without a pause while Redis is down. The test is expected to fail.
 
-pip install 'saq[redis]==0.26.4'
+pip install 'saq[redis]==0.26.4' typing-extensions
 """
 
 import asyncio
