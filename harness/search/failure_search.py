@@ -232,7 +232,7 @@ class FailureSearch:
             requests = chain([self._fault_free_request], self._rare_lines.mix_into(self._novelty))
         deadline = min(self.tally.started + self._limits.budget_real_s, self._limits.last_start)
         # However small the budget is, it allows one run without faults and one with them.
-        requests = _until(requests, deadline, at_least=2)
+        requests = _until(self.tally.shortcut_failures.restrict(requests), deadline, at_least=2)
         yield from self._run_to_the_end(self._confirmations_first(requests))
         while self._confirmations and not self.tally.unfinished_runs:
             yield from self._run_to_the_end(self._pending_confirmations())

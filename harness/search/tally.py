@@ -11,6 +11,7 @@ from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.faults.scheduled import ScheduledFault, never_started
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.set_aside import SetAside
+from cutheal.harness.search.shortcut_failures import ShortcutFailures
 
 
 @dataclass(slots=True)
@@ -28,12 +29,14 @@ class Tally:
     """The runs that were still in progress at the time limit. `runs` does not include them."""
     harness_errors: list[str] = field(default_factory=list)
     """The error of each run in which cutheal itself failed."""
+    shortcut_failures: ShortcutFailures = field(default_factory=ShortcutFailures)
     _has_missed_role: bool = False
     _has_resolved_role: bool = False
 
     def add(self, run: RunReport) -> None:
         """Count a run and its faults."""
         self.runs += 1
+        self.shortcut_failures.learn(run)
         if run.is_harness_failure:
             self.harness_errors.append(run.message)
         # With `always`, aiming at the leader was the search's own choice, and not the user's.
@@ -53,7 +56,7 @@ class Tally:
     @property
     def is_inconclusive(self) -> bool:
         """Whether the search could not do what it was asked to, so that finding nothing means little."""
-        if self.harness_errors or self.unfinished_runs:
+        if self.harness_errors or self.unfinished_runs or self.shortcut_failures.unresolved:
             return True
         return self.set_aside_runs == self.runs or (self._has_missed_role and not self._has_resolved_role)
 

@@ -258,7 +258,7 @@ def test_a_failure_that_only_occurs_on_a_reused_cluster_is_set_aside(
                 assert not cluster.is_quick
         """
     )
-    assert cli.main(["explore", "test_inner.py", "--budget=0.001s", "-n1", "--json"]) == ExitCode.OK
+    assert cli.main(["explore", "test_inner.py", "--budget=0.001s", "-n1", "--json"]) == ExitCode.INCONCLUSIVE
     result = json.loads(capsys.readouterr().out)
     assert (result["failed"], result["unproved"]) == (False, 1)
     assert "AssertionError: assert not cluster.is_quick" in result["why_unproved"]

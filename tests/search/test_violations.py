@@ -3,6 +3,7 @@
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from itertools import count, islice
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ from msgspec.structs import replace
 from cutheal import Inconclusive, Verdict, require
 from cutheal.harness import cli
 from cutheal.harness.checkers.verdict import Conclusion
-from cutheal.harness.cli.commands.explore_result import result_document
+from cutheal.harness.cli.commands.explore_result import opening_lines, result_document
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import EarlierRun
@@ -25,6 +26,7 @@ from cutheal.harness.search.failure_search import NOT_ON_NEW_CLUSTER, FailureSea
 from cutheal.harness.search.replay_case import ReplayCase
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.set_aside import BUNDLES_PER_CAUSE, SetAside
+from cutheal.harness.search.shortcut_failures import PASSES_TO_DISMISS
 from cutheal.harness.search.violations import is_violation
 from tests.fixtures.conftest import InnerRun
 from tests.search.test_distributed_search import run_python
@@ -297,6 +299,43 @@ def test_a_failure_whose_confirmations_are_inconclusive_is_still_listed() -> Non
 
     listed = {cause["cause"]: cause["bundles"] for cause in search_with(decide)["set_aside"]}
     assert listed == {"no cluster": [], f"{NOT_ON_NEW_CLUSTER}: NodeDied": ["first"]}
+
+
+def search_for_runs(runs: int, fails: Callable[[int, RunRequest], bool]) -> FailureSearch:
+    """Search for some runs, of which the fault-free one has the number 0."""
+    numbers = count()
+
+    def decide(request: RunRequest) -> dict[str, Any]:
+        has_failed = fails(next(numbers), request) and not request.fault_free
+        outcome = RunOutcome.FAILED if has_failed else RunOutcome.PASSED
+        return {"outcome": outcome, "reason": "diverged", "used_shortcuts": request.allow_shortcuts}
+
+    class LimitedRuns(ScriptedRuns):
+        def run_all(self, requests: Iterable[RunRequest], deadline: float) -> Iterator[RunReport]:
+            return super().run_all(islice(requests, runs), deadline)
+
+    search = FailureSearch(LimitedRuns(decide), SearchOptions(budget_real_s=3600, seed=1), str)
+    search.find_failure()
+    return search
+
+
+def test_a_rare_race_is_found_although_its_schedule_does_not_reproduce_it() -> None:
+    search = search_for_runs(100, lambda number, _: number % 10 == 1)
+    assert search.found is not None
+    assert not search.found.used_shortcuts
+
+
+def test_a_search_that_ends_soon_after_a_failure_with_shortcuts_is_inconclusive() -> None:
+    search = search_for_runs(PASSES_TO_DISMISS, lambda number, _: number == 1)
+    document = result_document(search)
+    assert (search.tally.is_inconclusive, document["unresolved"]) == (True, ["diverged"])
+    assert "inconclusive" in next(opening_lines("test_it", document))
+
+
+def test_shortcuts_resume_once_a_failure_is_known_to_need_them() -> None:
+    search = search_for_runs(2 * PASSES_TO_DISMISS, lambda _, request: request.allow_shortcuts)
+    assert (search.found, search.tally.is_inconclusive) == (None, False)
+    assert search.tally.set_aside_runs > 1
 
 
 def test_a_deterministic_violation_is_repeated_with_the_identical_request() -> None:

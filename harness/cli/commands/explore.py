@@ -44,7 +44,8 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         help="search for a fault schedule that makes a test fail",
         description="Run a test that has a cluster.nemesis() block repeatedly, each time with a different "
         "schedule of faults. The search stops at the first failure, with exit code 1. The exit code is "
-        "3 if cutheal itself failed, a run did not finish, or no run gave a usable result.",
+        "3 if cutheal itself failed, a run did not finish, a failure was neither confirmed nor ruled out, "
+        "or no run gave a usable result.",
     )
     parser.add_argument("test", metavar="TEST", help="a pytest node ID: test_store.py::test_writes")
     parser.add_argument(
@@ -270,12 +271,15 @@ def _report_machines(arguments: argparse.Namespace, results: Sequence[MachineRes
     documents = [result.document for result in results]
     document["cutheal_errors"] = [error for each in documents for error in each.get("cutheal_errors", ())]
     document["unfinished"] = sum(each.get("unfinished", 0) for each in documents)
+    document["unresolved"] = sorted({reason for each in documents for reason in each.get("unresolved", ())})
     lines = list(explore_result.opening_lines(arguments.test, document))
     if worst.exit_code != ExitCode.FAILED:
         lines += [_machine_summary(result) for result in results]
         lines += set_aside_lines(causes)
         print_result(arguments, document, "\n".join(lines))
-        is_incomplete = worst.exit_code or document["cutheal_errors"] or document["unfinished"]
+        is_incomplete = (
+            worst.exit_code or document["cutheal_errors"] or document["unfinished"] or document["unresolved"]
+        )
         return max(result.exit_code for result in results) if is_incomplete else ExitCode.OK
     age = None
     if worst.bundle and (worst.bundle / SCHEDULE_FILE).exists():

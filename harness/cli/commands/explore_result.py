@@ -51,6 +51,7 @@ def result_document(search: FailureSearch) -> Document:
         "failed_without_faults": search.needs_faults is False,
         "needs_faults": search.needs_faults,
         "unfinished": tally.unfinished_runs,
+        "unresolved": [] if found else tally.shortcut_failures.unresolved,
         "cutheal_errors": tally.harness_errors,
     }
 
@@ -112,8 +113,13 @@ def opening_lines(test: str, document: Document) -> Iterator[str]:
         yield f"{pluralize(unfinished, 'run')} did not finish within the time limit; the test may hang"
     if document.get("failed"):
         yield _failure_line(test, document)
-    else:
-        yield f"{test}: {'inconclusive' if errors or unfinished else 'no failure'}"
+        return
+    unresolved = document.get("unresolved", ())
+    yield f"{test}: {'inconclusive' if errors or unfinished or unresolved else 'no failure'}"
+    for reason in unresolved:
+        yield f"  it failed on a reused or accelerated cluster: {reason}"
+    if unresolved:
+        yield "  too few runs on new clusters followed to rule out a bug; read its bundle, or raise --budget"
 
 
 def _failure_line(test: str, document: Document) -> str:
