@@ -14,6 +14,8 @@ import sys
 import time
 from pathlib import Path
 
+from cutheal.harness.cli.commands.output import ExitCode
+
 FAILURE = re.compile(r"(a checker found a consistency violation|a run failed|fails even without faults): ")
 
 
@@ -28,7 +30,7 @@ def time_to_failure_s(arguments: list[str]) -> float:
             if math.isinf(found_after_s) and FAILURE.search(line):
                 found_after_s = time.monotonic() - started_at
                 search.send_signal(signal.SIGINT)
-    if math.isinf(found_after_s) and search.returncode:
+    if math.isinf(found_after_s) and search.returncode not in (ExitCode.OK, ExitCode.INCONCLUSIVE):
         sys.exit(f"explore exited with {search.returncode}, so this search is neither a hit nor a miss")
     return found_after_s
 
