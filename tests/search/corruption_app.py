@@ -10,7 +10,8 @@ def make_verifying_app(node: Any) -> Any:
     """Write and sync a file, and refuse to start if an earlier copy of that file has changed."""
     note = Path(node.data_dir, "note")
     assert not note.exists() or note.read_bytes() == b"whole"
-    with note.open("wb") as file:
+    # Truncating the file would leave it empty if the node is killed while it restarts.
+    with note.open("r+b" if note.exists() else "wb") as file:
         file.write(b"whole")
         file.flush()
         os.fsync(file.fileno())
