@@ -13,7 +13,9 @@ from msgspec.structs import replace
 from cutheal import Inconclusive, Verdict, require
 from cutheal.harness import cli
 from cutheal.harness.checkers.verdict import Conclusion
+from cutheal.harness.cli.commands import explore
 from cutheal.harness.cli.commands.explore_result import opening_lines, result_document
+from cutheal.harness.cli.commands.machines import MachineResult
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import EarlierRun
@@ -330,6 +332,29 @@ def test_a_search_that_ends_soon_after_a_failure_with_shortcuts_is_inconclusive(
     document = result_document(search)
     assert (search.tally.is_inconclusive, document["unresolved"]) == (True, ["diverged"])
     assert "inconclusive" in next(opening_lines("test_it", document))
+
+
+def test_a_search_that_set_every_run_aside_opens_with_inconclusive() -> None:
+    document = search_with(
+        lambda request: {"outcome": RunOutcome.PASSED if request.fault_free else RunOutcome.INCONCLUSIVE}
+    )
+    assert document["inconclusive"]
+    assert "inconclusive" in next(opening_lines("test_it", document))
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+@pytest.mark.parametrize("fields", [{}, {"unresolved": ["diverged"]}], ids=["earlier_release", "unresolved"])
+def test_one_inconclusive_machine_makes_the_search_inconclusive_whichever_finishes_first(
+    order, fields, monkeypatch, capsys
+):
+    results = [
+        MachineResult("fast", ExitCode.OK, {"schedules": 9, "failed": False, "inconclusive": False}),
+        MachineResult("slow", ExitCode.INCONCLUSIVE, {"schedules": 2, "failed": False, **fields}),
+    ]
+    monkeypatch.setattr(explore, "search_on", lambda *_: list(order(results)))
+    code, result = run_command(capsys, "explore", "test_it.py", "--tx", "2*popen")
+    assert (code, result["inconclusive"]) == (ExitCode.INCONCLUSIVE, True)
+    assert result["unresolved"] == fields.get("unresolved", [])
 
 
 def test_shortcuts_resume_once_a_failure_is_known_to_need_them() -> None:

@@ -224,6 +224,7 @@ def _report_unexplorable(arguments: argparse.Namespace, baseline: RunReport | No
     document = {
         "schedules": 0,
         "failed": has_failed,
+        "inconclusive": not has_failed,
         "violation": False,
         "failed_without_faults": has_failed,
         "reason": baseline.reason,
@@ -272,15 +273,15 @@ def _report_machines(arguments: argparse.Namespace, results: Sequence[MachineRes
     document["cutheal_errors"] = [error for each in documents for error in each.get("cutheal_errors", ())]
     document["unfinished"] = sum(each.get("unfinished", 0) for each in documents)
     document["unresolved"] = sorted({reason for each in documents for reason in each.get("unresolved", ())})
+    has_failed = worst.exit_code == ExitCode.FAILED
+    # Earlier releases say that they are inconclusive only with their exit code.
+    document["inconclusive"] = not has_failed and any(result.exit_code != ExitCode.OK for result in results)
     lines = list(explore_result.opening_lines(arguments.test, document))
-    if worst.exit_code != ExitCode.FAILED:
+    if not has_failed:
         lines += [_machine_summary(result) for result in results]
         lines += set_aside_lines(causes)
         print_result(arguments, document, "\n".join(lines))
-        is_incomplete = (
-            worst.exit_code or document["cutheal_errors"] or document["unfinished"] or document["unresolved"]
-        )
-        return max(result.exit_code for result in results) if is_incomplete else ExitCode.OK
+        return ExitCode.INCONCLUSIVE if document["inconclusive"] else ExitCode.OK
     age = None
     if worst.bundle and (worst.bundle / SCHEDULE_FILE).exists():
         case = ReplayCase.read(worst.bundle)

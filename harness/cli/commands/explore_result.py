@@ -37,6 +37,7 @@ def result_document(search: FailureSearch) -> Document:
         "set_aside": msgspec.to_builtins(tally.set_aside.causes),
         "seed": search.seed,
         "failed": found is not None,
+        "inconclusive": found is None and tally.is_inconclusive,
         "violation": found is not None and found.is_violation,
         "added": _added_kinds_played(found) if found else [],
         "reason": found.reason if found else "",
@@ -115,11 +116,11 @@ def opening_lines(test: str, document: Document) -> Iterator[str]:
         yield _failure_line(test, document)
         return
     unresolved = document.get("unresolved", ())
-    yield f"{test}: {'inconclusive' if errors or unfinished or unresolved else 'no failure'}"
+    yield f"{test}: {'inconclusive' if document['inconclusive'] else 'no failure'}"
     for reason in unresolved:
         yield f"  it failed on a reused or accelerated cluster: {reason}"
     if unresolved:
-        yield "  too few runs on new clusters followed to rule out a bug; read its bundle, or raise --budget"
+        yield "  too few runs on new clusters followed to rule out a bug; read its bundle, or search longer"
 
 
 def _failure_line(test: str, document: Document) -> str:
