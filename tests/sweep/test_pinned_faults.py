@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.fixtures.sweep.pinned_faults import EXPECT_THE_ERROR
+from cutheal.harness.sweep.results import FindingKind
 from tests.sweep.sample_project import PytestRun, SampleProject
 
 pytestmark = pytest.mark.takes_long
@@ -148,6 +149,12 @@ def test_only_a_test_that_fails_over_a_lost_request_is_told_to_expect_the_error(
     correct_code, unsafe_retry = shop.pytest(PINNED).output.split("_ test_unsafe_retry _")
     assert EXPECT_THE_ERROR in correct_code
     assert EXPECT_THE_ERROR not in unsafe_retry
+
+
+def test_the_short_summary_names_the_finding_behind_a_failed_assertion(shop: SampleProject) -> None:
+    shop.write(PINNED, UNPREPARED_TESTS.replace('buggy_lock("a")', 'buggy_count_view("a") == "never"'))
+    summary = shop.pytest(PINNED, "-rf", "-vv").output.partition("short test summary")[2]
+    assert re.findall(rf"::(\w+) - {FindingKind.DUPLICATE_WRITE.heading}", summary) == ["test_unsafe_retry"]
 
 
 def test_a_fault_id_that_the_test_does_not_reach_fails_it(shop: SampleProject) -> None:

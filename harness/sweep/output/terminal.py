@@ -11,11 +11,13 @@ from rich.text import Text
 from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
-from cutheal.harness.sweep.results import RequestOutcome, RequestRecord
+from cutheal.harness.sweep.results import FindingKind, RequestOutcome, RequestRecord
 from cutheal.workflow_commands import escape_on_github
 
 ITEMS_MAX = 5
 """How many items of a list are shown without `-v`."""
+
+SWEEP_AGAIN = "Only one partial write is shown for each route, so sweep again after a fix."
 
 
 def print_line(console: Console, text: str, style: str = "") -> None:
@@ -32,16 +34,7 @@ def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> No
     items_max = None if verbosity > 0 else ITEMS_MAX
     for line in phrases.traffic_lines(review.result):
         print_line(console, line)
-    for group in review.new_groups:
-        findings = review.new_in(group)
-        console.line()
-        print_line(console, f"{findings[0].kind.heading.upper()}  {phrases.subject(findings[0])}", "bold red")
-        for line in phrases.describe_group(group, findings, items_max):
-            print_line(console, f"  {line}")
-        if verbosity > 0 and findings[0].requests:
-            print_line(console, "  requests around the fault:")
-            print_requests(findings[0].requests, console, indent="    ")
-    console.line()
+    _print_findings(review, console, items_max, shows_requests=verbosity > 0)
     for advice in review.result.advice:
         print_line(console, f"advice: {advice.message}", "yellow")
         if verbosity > 0:
@@ -52,6 +45,21 @@ def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> No
     for listing in [*phrases.gaps(review.result), phrases.unchecked_listing(review)]:
         _print_listing(console, listing, 0 if verbosity < 0 else items_max)
     _print_listing(console, phrases.stale_listing(review), None)
+
+
+def _print_findings(review: Review, console: Console, items_max: int | None, *, shows_requests: bool) -> None:
+    for group in review.new_groups:
+        findings = review.new_in(group)
+        console.line()
+        print_line(console, f"{findings[0].kind.heading.upper()}  {phrases.subject(findings[0])}", "bold red")
+        for line in phrases.describe_group(group, findings, items_max):
+            print_line(console, f"  {line}")
+        if shows_requests and findings[0].requests:
+            print_line(console, "  requests around the fault:")
+            print_requests(findings[0].requests, console, indent="    ")
+    console.line()
+    if any(finding.kind is FindingKind.PARTIAL_WRITE for finding in review.new_findings):
+        print_line(console, SWEEP_AGAIN)
 
 
 def print_verdict(review: Review, console: Console) -> None:

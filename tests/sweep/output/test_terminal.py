@@ -9,6 +9,7 @@ from rich.console import Console
 
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
+from cutheal.harness.sweep.output.terminal import SWEEP_AGAIN
 from cutheal.harness.sweep.results import (
     BlindSpot,
     FindingKind,
@@ -69,6 +70,11 @@ def test_a_finding_in_an_endpoint_is_headed_by_the_function_that_has_to_change()
     (heading,) = [line for line in lines if "POST /order" in line]
     assert "shop/views.py:7 in order_view" in heading
     assert any("shop/stock.py:60 in order (EXEC)" in line for line in lines)
+
+
+def test_only_partial_writes_get_the_reminder_that_a_route_may_have_more() -> None:
+    assert published(sweep([partial_write("order"), partial_write("bill")])).output.count(SWEEP_AGAIN) == 1
+    assert SWEEP_AGAIN not in published(sweep([finding("order")])).output
 
 
 def test_a_cause_that_is_in_no_single_function_is_stated_once_instead_of_a_frame() -> None:
