@@ -23,7 +23,7 @@ from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
 from cutheal.harness.machine.processes.waiting import wait_for
-from cutheal.harness.network.proxies.verification.matrix import LEGEND, FaultNotApplied
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 
 PHASE_TITLES = {
     STEADY_PHASE: "1. Before the partition",
@@ -65,9 +65,9 @@ def run(arguments: argparse.Namespace) -> int:
         matches = all(phase.matches for phase in result.phases)
         verdict = "PASSED: every table is as specified" if matches else "FAILED: a table differs"
         lines = [
-            "cutheal verified the partition by probing every link:",
+            "cutheal verified the partition by probing every link, from row to column.",
+            "The letters stand for connect, request and reply: o is ok, and s is silent.",
             *result.matrices["during"].lines(),
-            LEGEND,
             "",
             verdict,
         ]
@@ -108,6 +108,7 @@ def _print_introduction(session: Session, cluster: Cluster) -> None:
     print()
     print("The clients C1, C2 and C3 each register with three services. A table row shows")
     print("one node's view: its healthy members, and each service's clients and (owner).")
+    print("Each table is compared with what nodecore's protocol specifies.")
     print()
 
 
