@@ -155,7 +155,7 @@ def _describe_recent_fault(record: RunRecord, timeline: Timeline) -> str | None:
     age_ns, span = min(recent, key=lambda pair: pair[0])
     age_s = age_ns * record.speed / 1e9
     when = f"{age_s:.1f} s" if age_s >= 0.1 else "just"
-    return f"{describe_fault(span)}, and that fault ended {when} before the failure"
+    return f"a fault had ended {when} before the failure: {describe_fault(span)}"
 
 
 def _finding_headline(finding: ReportFinding, record: RunRecord, timeline: Timeline) -> str:
