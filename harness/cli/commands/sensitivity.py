@@ -135,8 +135,10 @@ def _search_for(bug: str, runner: PytestRunner, requests: Iterator[RunRequest]) 
 
 
 def _describe(found: list[_Detection], searches: int) -> str:
+    total = "1 search" if searches == 1 else f"{searches} searches"
     if not found:
-        return f"not found in {searches} searches"
+        return f"not found in {total}"
     [(reason, _)] = Counter(detection.reason for detection in found).most_common(1)
     median = statistics.median(detection.schedules for detection in found)
-    return f"found in {len(found)} of {searches} searches, after {median:g} schedules: {reason}"
+    schedules = "1 schedule" if median == 1 else f"{median:g} schedules"
+    return f"found in {len(found)} of {total}, after {schedules}: {reason}"
