@@ -36,6 +36,8 @@ def annotations(review: Review) -> list[str]:
 def job_summary(review: Review) -> str:
     """Return the verdict and the new findings as HTML, within GitHub's size limit."""
     summary = f"<h2>cutheal sweep: {escape(phrases.verdict(review))}</h2>\n\n"
+    if reminder := phrases.reminder(review):
+        summary += f"<p>{escape(reminder)}</p>\n\n"
     for shown, group in enumerate(review.new_groups):
         findings = review.new_in(group)
         title = printable(phrases.title(findings[0]))

@@ -22,6 +22,8 @@ from cutheal.harness.sweep.results import (
 
 LISTED_PORTS_MAX = 3
 
+SWEEP_AGAIN = "Only one partial write is shown for each route, so sweep again after a fix."
+
 WHY_NOT_TRIED = {
     SiteStatus.NOT_REACHED: "not reached again after the reference run",
     SiteStatus.OUT_OF_TIME: "the time ran out",
@@ -69,6 +71,12 @@ def verdict(review: Review) -> str:
         )
     interrupted = "interrupted; " if result.is_interrupted else ""
     return f"{interrupted}{findings}; {coverage} in {result.duration_real_s:,.0f} s"
+
+
+def reminder(review: Review) -> str | None:
+    """Return a reminder to sweep again if a new finding may hide others."""
+    has_partial_write = any(finding.kind is FindingKind.PARTIAL_WRITE for finding in review.new_findings)
+    return SWEEP_AGAIN if has_partial_write else None
 
 
 def traffic_lines(result: SweepResult) -> list[str]:

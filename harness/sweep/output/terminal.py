@@ -11,13 +11,11 @@ from rich.text import Text
 from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
-from cutheal.harness.sweep.results import FindingKind, RequestOutcome, RequestRecord
+from cutheal.harness.sweep.results import RequestOutcome, RequestRecord
 from cutheal.workflow_commands import escape_on_github
 
 ITEMS_MAX = 5
 """How many items of a list are shown without `-v`."""
-
-SWEEP_AGAIN = "Only one partial write is shown for each route, so sweep again after a fix."
 
 
 def print_line(console: Console, text: str, style: str = "") -> None:
@@ -58,8 +56,8 @@ def _print_findings(review: Review, console: Console, items_max: int | None, *, 
             print_line(console, "  requests around the fault:")
             print_requests(findings[0].requests, console, indent="    ")
     console.line()
-    if any(finding.kind is FindingKind.PARTIAL_WRITE for finding in review.new_findings):
-        print_line(console, SWEEP_AGAIN)
+    if reminder := phrases.reminder(review):
+        print_line(console, reminder)
 
 
 def print_verdict(review: Review, console: Console) -> None:

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from cutheal.harness.sweep.output import github
+from cutheal.harness.sweep.output.phrases import SWEEP_AGAIN
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
-from cutheal.harness.sweep.output.terminal import SWEEP_AGAIN
 from cutheal.harness.sweep.results import (
     BlindSpot,
     FindingKind,
@@ -72,9 +72,15 @@ def test_a_finding_in_an_endpoint_is_headed_by_the_function_that_has_to_change()
     assert any("shop/stock.py:60 in order (EXEC)" in line for line in lines)
 
 
-def test_only_partial_writes_get_the_reminder_that_a_route_may_have_more() -> None:
-    assert published(sweep([partial_write("order"), partial_write("bill")])).output.count(SWEEP_AGAIN) == 1
-    assert SWEEP_AGAIN not in published(sweep([finding("order")])).output
+@pytest.mark.parametrize(("make_finding", "reminders"), [(partial_write, 1), (finding, 0)])
+def test_only_partial_writes_get_the_reminder_that_a_route_may_have_more(
+    make_finding, reminders: int, job_summary: Path, tmp_path: Path
+) -> None:
+    page = tmp_path / "sweep.html"
+    terminal = published(sweep([make_finding("order"), make_finding("bill")]), html_path=page).output
+    assert terminal.count(SWEEP_AGAIN) == reminders
+    assert page.read_text().count(SWEEP_AGAIN) == reminders
+    assert job_summary.read_text().count(SWEEP_AGAIN) == reminders
 
 
 def test_a_cause_that_is_in_no_single_function_is_stated_once_instead_of_a_frame() -> None:
