@@ -19,12 +19,17 @@ if not any(Path(directory, "initdb").exists() for directory in DIRECTORIES):
     pytest.skip("no PostgreSQL (apt install postgresql)", allow_module_level=True)
 
 SERVE = """
-[ -e data/PG_VERSION ] || initdb -D data -U postgres --auth trust
-exec postgres -D data -h {host} -p {port} -c unix_socket_directories=
+if [ ! -e data/PG_VERSION ]; then
+    initdb -D data -U postgres --auth trust
+    echo 'host all all all trust' >> data/pg_hba.conf
+    sync data/pg_hba.conf
+fi
+exec postgres -D data -h '*' -c unix_socket_directories=
 """
 
 POSTGRESQL = ExternalProgram(
-    Command(["sh", "-c", SERVE], env={"PATH": ":".join(DIRECTORIES)}, user="postgres"),
+    # A killed PostgreSQL leaks its shared memory, unless it has a namespace of its own.
+    Command(["sh", "-c", SERVE], netns=True, port=5432, env={"PATH": ":".join(DIRECTORIES)}, user="postgres"),
     ready=lambda query: bool(query("SELECT 1")),
     connect=lambda node: lambda statement: execute(node, statement),
     no_answer=(psycopg.OperationalError,),
