@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import sqlite3
 import subprocess
 import time
@@ -16,6 +17,7 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal
 from cutheal.harness.http.client import HttpClient
+from cutheal.harness.machine.processes import linux, process_tree
 from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.programs import ExternalProgram, Wsgi
 from cutheal.harness.programs.plan import NodePlan
@@ -52,7 +54,21 @@ def disk(run: BenchRun) -> None:
             connect=lambda node: HttpClient(f"http://{node.address}", RESPONSE_TIMEOUT_REAL_S),
         )
         with run.cluster(nodes=1, program=program, disk=True) as cluster:
-            _compare_locations(run, cluster.nodes[0].api)
+            [worker] = cluster.nodes
+            _compare_locations(run, worker.api)
+            _shut_down_servers(worker.pid)
+
+
+def _shut_down_servers(worker_pid: int) -> None:
+    """Stop the servers before they are killed with the node, which would leak PostgreSQL's shared memory."""
+    servers = linux.children(worker_pid)
+    process_tree.send(signal.SIGTERM, servers)
+    wait_for(
+        "the database servers to exit",
+        lambda: list(filter(linux.is_running, servers)),
+        lambda running: not running,
+        RESPONSE_TIMEOUT_REAL_S,
+    )
 
 
 def _compare_locations(run: BenchRun, worker: HttpClient) -> None:
