@@ -204,7 +204,7 @@ class Engine(Struct, frozen=True):
             self.output_of("import", str(path), name)
 
     def _remove_containers(self, prefix: str) -> bool:
-        # DisagreementAges version 4.3, Podman can find and remove them in one call.
+        # Since version 4.3, Podman can find and remove them in one call.
         if self.is_podman and self._succeeds("rm", "-f", "-v", "--depend", "--filter", f"name=^{prefix}"):
             return True
         names = self.names_of("container", prefix)
