@@ -1,6 +1,6 @@
 """Replays file operations on a real ext4 or on a simulated disk.
 
-Run it with `python -m tests.machine.disks.replayer`, as root.
+Run it with `python -m tests.machine.disks.replayer EMPTY_DIRECTORY`, as root.
 
 Each line of stdin is a JSON list with the name of a `Replayer` method and its arguments, and each line of
 stdout is the result. All mounts end with the process.
@@ -13,7 +13,6 @@ import os
 import re
 import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 from typing import Any
@@ -222,11 +221,10 @@ def _describe(path: Path) -> Any:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
-        replayer = Replayer(Path(directory))
-        for line in sys.stdin:
-            call, *arguments = json.loads(line)
-            print(json.dumps(getattr(replayer, call)(*arguments)), flush=True)
+    replayer = Replayer(Path(sys.argv[1]).resolve())
+    for line in sys.stdin:
+        call, *arguments = json.loads(line)
+        print(json.dumps(getattr(replayer, call)(*arguments)), flush=True)
 
 
 if __name__ == "__main__":

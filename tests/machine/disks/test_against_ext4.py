@@ -49,9 +49,9 @@ class ReplayerProcess:
 
 
 @pytest.fixture(scope="module")
-def replayer() -> Iterator[ReplayerProcess]:
+def replayer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ReplayerProcess]:
     """The replayer process. The tests are skipped if it cannot mount an ext4 image, which needs root."""
-    command = [sys.executable, "-m", "tests.machine.disks.replayer"]
+    command = [sys.executable, "-m", "tests.machine.disks.replayer", str(tmp_path_factory.mktemp("mounts"))]
     root = Path(__file__).parents[3]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(command, cwd=root, text=True, **pipes) as process:
