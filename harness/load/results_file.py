@@ -35,6 +35,7 @@ class _Load(msgspec.Struct):
 class _ResultsFile(msgspec.Struct):
     conditions: dict[str, Any]
     loads: list[_Load]
+    xdist_workers: int | None = None
 
 
 class BadResultsFile(CuthealError):
@@ -50,10 +51,11 @@ def results_as_json(results: Sequence[LoadResult]) -> dict[str, Any]:
     }
 
 
-def write_results(path: Path, results: Sequence[LoadResult]) -> None:
-    """Write the file, and create its directory if necessary."""
+def write_results(path: Path, results: Sequence[LoadResult], xdist_workers: int | None = None) -> None:
+    """Write the file, and create its directory if necessary. Without xdist, a run has 0 workers."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(json.dumps(results_as_json(results), indent=1) + "\n", encoding="utf-8")
+    content = results_as_json(results) | {"xdist_workers": xdist_workers}
+    path.write_text(json.dumps(content, indent=1) + "\n", encoding="utf-8")
 
 
 def read_results(path: Path) -> Mapping[str, Any]:

@@ -94,7 +94,6 @@ def test_two_runs_are_shown_side_by_side_with_ratios_and_stalls(
     [
         ({}, {"conditions": CONDITIONS | {"nodes": 5}}, "nodes: 3, then 5"),
         ({}, {"conditions": CONDITIONS | {"profile": "corrected"}}, "profile: not recorded, then corrected"),
-        ({}, {"workers": ["gw0", "gw1"]}, "processes: 1, then 2"),
         ({}, {"test": "tests/test_other.py::test_b"}, "no test ran a load in both"),
         ({"machine": "elsewhere"}, {}, f"machine: {machine_conditions()['machine']}, then elsewhere"),
         ({}, {"workers": None}, "got `null` - at `$.loads[0].workers`"),
@@ -109,6 +108,20 @@ def test_loads_with_different_conditions_or_missing_fields_are_refused(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert refused(before, changed(before, of_run, **of_load), capsys).endswith(f"{why}\n")
+
+
+def test_runs_with_different_numbers_of_workers_are_compared_and_marked(
+    before: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    paths = [str(tmp_path / f"{count}.json") for count in (1, 2)]
+    write_results(Path(paths[0]), [result(workers=("gw0",))], xdist_workers=1)
+    write_results(Path(paths[1]), [result(workers=("gw0", "gw1"))], xdist_workers=2)
+    assert cli.main(["compare", *paths]) == ExitCode.OK
+    assert "1, then 2" in capsys.readouterr().out.splitlines()[0]
+    assert cli.main(["compare", *paths, "--json"]) == ExitCode.OK
+    document = json.loads(capsys.readouterr().out)
+    assert document["xdist_workers"] == document["compared"][0]["processes"] == [1, 2]
+    assert cli.main(["compare", str(before), paths[1]]) == ExitCode.OK  # It does not have that number.
 
 
 def test_a_file_without_load_results_is_refused(

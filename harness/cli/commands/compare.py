@@ -1,6 +1,7 @@
 """`cutheal compare BEFORE NOW`: shows the load results of two runs side by side, test by test.
 
-Results from different machines, loads, proxy backends, time scales or clusters are refused. The table also
+Results from different machines, loads, proxy backends, time scales or clusters are refused. The number of
+xdist workers may differ, because that is how scaling is measured, and the output then says so. The table also
 shows how long the machine stalled in each run, since that can explain a difference in latency.
 """
 
@@ -40,23 +41,23 @@ def compare_runs(before: JsonObject, now: JsonObject, subject: str) -> list[dict
     if not pairs:
         raise ConditionsDiffer(f"{subject} cannot be compared: no test ran a load in both")
     for old, new in pairs:
-        require_same_conditions(_conditions(old), _conditions(new), f"{subject}: {new['test']}")
+        require_same_conditions(old["conditions"], new["conditions"], f"{subject}: {new['test']}")
     return [_row(old, new) for old, new in pairs]
 
 
 def _run(arguments: argparse.Namespace) -> int:
     before, now = read_results(arguments.before), read_results(arguments.now)
     rows = compare_runs(before, now, f"{arguments.before} and {arguments.now}")
-    print_result(arguments, {"compared": rows}, _format_rows(rows))
+    workers = [before.get("xdist_workers"), now.get("xdist_workers")]  # Earlier releases did not record it.
+    text = _format_rows(rows)
+    if None not in workers and workers[0] != workers[1]:
+        text = f"the runs differ in their number of xdist workers: {workers[0]}, then {workers[1]}\n{text}"
+    print_result(arguments, {"compared": rows, "xdist_workers": workers}, text)
     return ExitCode.OK
 
 
-def _conditions(load: JsonObject) -> dict[str, Any]:
-    return {**load["conditions"], "processes": len(load["workers"])}
-
-
 def _row(old: JsonObject, new: JsonObject) -> dict[str, Any]:
-    row: dict[str, Any] = {"test": new["test"]}
+    row: dict[str, Any] = {"test": new["test"], "processes": [len(old["workers"]), len(new["workers"])]}
     for name in ("throughput_per_real_s", "failed", "unsent", "stall_worst_ms"):
         row[name] = [old[name], new[name]]
     row["latency_ms"] = {
@@ -75,7 +76,9 @@ def _format_rows(rows: list[dict[str, Any]]) -> str:
 
 
 def _table(row: JsonObject) -> Table:
-    pairs = {"successful calls per second": row["throughput_per_real_s"]}
+    before_processes, now_processes = row["processes"]
+    pairs = {} if before_processes == now_processes else {"workers that sent the load": row["processes"]}
+    pairs["successful calls per second"] = row["throughput_per_real_s"]
     pairs |= {f"{name} (ms)": pair for name, pair in row["latency_ms"].items()}
     pairs |= {
         "failed": row["failed"],
