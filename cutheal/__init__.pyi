@@ -77,6 +77,7 @@ from .harness.programs import Command as Command
 from .harness.programs import Compose as Compose
 from .harness.programs import Container as Container
 from .harness.programs import ExternalProgram as ExternalProgram
+from .harness.programs import File as File
 from .harness.programs import Function as Function
 from .harness.programs import HttpOk as HttpOk
 from .harness.programs import LogLine as LogLine

@@ -49,7 +49,7 @@ class NodeAliases:
         self.injector.check_power(seed)
 
     def crashed(self) -> "Exit | None":
-        return self.lifecycle.detect_crash()
+        return self.lifecycle.crashes.take()
 
     def dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
         self.lifecycle.dial_instances(links)
@@ -61,7 +61,7 @@ class NodeAliases:
         self.state.clear_history()
 
     def found_ready(self) -> str:
-        return self.lifecycle.adopt_container_port()
+        return self.lifecycle.on_ready()
 
     def launch(self) -> "Launch":
         return self.lifecycle.launch()

@@ -5,6 +5,7 @@ This module is the interface and its documentation. The work is done by the obje
 
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
@@ -32,6 +33,7 @@ from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import Direction, Matching, Times
 from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.machine.disks.disk_control import LostPower
+from cutheal.harness.machine.processes import Exit
 from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S
 from cutheal.harness.nodecore_program.agent import Agent, start_agent
 from cutheal.harness.nodecore_program.checked_instance import CheckedInstance
@@ -517,7 +519,7 @@ class Cluster(ClusterAliases):
         self._waits.check_alive()
 
     def check_alive_now(self) -> None:
-        """Like `check_alive`, but first wait for the exit status of any node that is exiting right now.
+        """Like `check_alive`, but first wait for the outcome if a node or its server may be exiting.
 
         Example:
             with suppress(ConnectionError):
@@ -525,6 +527,33 @@ class Cluster(ClusterAliases):
             cluster.check_alive_now()
         """
         self._waits.check_alive_now()
+
+    def expect_crash(
+        self, node: Node | str, *, within_s: float = 60, optional: bool = False
+    ) -> AbstractContextManager[list[Exit]]:
+        """Say that a node is meant to exit by itself during a `with` block, which then waits for that.
+
+        The node stays down until you restart it. A crash of another node, or before the block, is still an
+        error.
+
+        Example:
+            with s1.disk.full(), cluster.expect_crash(s1) as exits:
+                s1.api.post("/snapshot")
+            assert exits[0].status == 1
+            s1.restart()
+
+        Args:
+            node: The node that may exit.
+            within_s: How long the end of the block waits for the exit, in scaled seconds.
+            optional: Whether the node may also survive. The block then does not wait.
+
+        Returns:
+            A context manager whose value is a list, to which each exit is appended.
+
+        Raises:
+            ConditionNotMet: The node did not exit.
+        """
+        return self._waits.expect_crash(self._deployment.node(node), within_s=within_s, optional=optional)
 
     def wait(
         self,
@@ -563,12 +592,15 @@ class Cluster(ClusterAliases):
         Active cuts stay as they are, and do not apply to it. Agents that are already running do not learn of
         it, because a client's list of servers is fixed. With `cp=True`, it votes once the leader adds it.
 
+        For your own program, create the cluster with `grow_to=`. The call then returns when the node is
+        ready. It has to join the others by itself, or the test has to tell them about it.
+
         Example:
             s4 = cluster.add_node()
             cluster.wait_converged(within_s=60)
 
         Raises:
-            Unsupported: The program reads its members only at startup.
+            Unsupported: The cluster has different programs, or has your own program and no `grow_to=`.
             BadSpec: This machine cannot run that many nodes at this time scale.
             NoFreeSlots: Other clusters hold the slots. Use `grow_to=` to reserve them at the start.
             ConditionNotMet: A running node did not read the new member list. The cluster is left unchanged.
@@ -588,7 +620,7 @@ class Cluster(ClusterAliases):
             cluster.remove_node("s3")
 
         Raises:
-            Unsupported: The program reads its members only at startup.
+            Unsupported: The cluster has different programs, or has your own program and no `grow_to=`.
             ValueError: The node is not in this cluster, or is its last one.
             ConditionNotMet: A running node did not read the new member list.
         """

@@ -13,9 +13,10 @@ from cutheal.harness.cluster.nodes.addresses import check_cut
 from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.nodes.state import NodeState
+from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
+from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.active import ActiveFault, FaultCallback
 from cutheal.harness.machine.disks.mount import can_attach_for
@@ -30,7 +31,7 @@ from cutheal.harness.machine.processes.slots import ExtraSlots
 from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.plan import NodePlan, Ports
-from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container, require
+from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container
 from cutheal.harness.programs.system import program_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -71,6 +72,9 @@ class Deployment(Roster):
         self._slots = slots
         self._on_progress = on_progress
         self._secret = cluster_secret(seed)
+        self.start_plan: dict[Step, list[Step]] = {}
+        """The order in which the initial nodes are started and formed."""
+        self._initial_nodes: list[Node] = []
         self._nodes_created = 0
         self._disks: list[NodeDisk] = []
         self._unreusable_because: str | None = None
@@ -85,21 +89,31 @@ class Deployment(Roster):
         return endpoint_pids + disk_pids + self.links.pids
 
     def start_nodes(self) -> None:
-        """Create the initial nodes, and start all of their processes at once."""
+        """Create the initial nodes, and start all of those at once that wait for no other."""
+        self.start_plan = plan_start({name: program_of(self.spec.program, name) for name in self.spec.names})
         self.links.follow(self._root_pids, self._check_cut)
-        nodes = self._create_nodes(self.spec.names)
-        self._write_members_files(nodes)
+        self._initial_nodes = self._create_nodes(self.spec.names)
+        self._write_members_files(self._initial_nodes)
+        first = {step.names[0] for step in self.start_plan if not step.needs_ready}
+        self._start_initial([node for node in self._initial_nodes if node.name in first])
+        if not logs_timestamps(self.spec.program):
+            self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
+
+    def finish_start(self, cluster: object, within_s: float) -> None:
+        """Start the nodes that wait for others, and call each `form=` with the cluster and its nodes."""
+        order = OrderedStart(self.start_plan, self._initial_nodes, Waits(self), within_s)
+        order.run(lambda node: self._start_initial([node]), lambda form, nodes: form(cluster, nodes))
+
+    def _start_initial(self, nodes: Sequence[Node]) -> None:
         processes = self._launcher.spawn_all([node.lifecycle.launch() for node in nodes])
         for node, process in zip(nodes, processes, strict=True):
             node.lifecycle.adopt_process(process)
-        self.nodes = nodes
-        if not logs_timestamps(self.spec.program):
-            self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
+        self.nodes = [node for node in self._initial_nodes if node.state.last_process]
         self.links.refresh_processes()
 
     def add_node(self) -> Node:
         """Start a new node once all running nodes know it, so that they queue their later changes for it."""
-        require(self.spec.program, Capability.GROWTH, "cluster.add_node()")
+        self.spec.require_growth("cluster.add_node()")
         existing = list(self.nodes)
         count = len(existing) + 1
         check_fits(count, self.timeouts.time_scale, usable_cores(), self.spec.program.calls_per_pair_s)
@@ -110,9 +124,13 @@ class Deployment(Roster):
             self._write_members_files([*existing, node])
             self._wait_members_read(existing, node, is_member=True)
             node.lifecycle.adopt_process(self._launcher.spawn(node.lifecycle.launch()))
-            self.nodes = sorted([*self.nodes, node], key=lambda node: node.address)
+            nodes = [*self.nodes, node]
+            self.nodes = sorted(nodes, key=lambda node: node.address) if self._reads_members else nodes
             self.links.refresh_processes()
-            Waits(self).wait(f"{node.name} to respond", node.view_or_reason, _is_view, START_WITHIN_S)
+            if self._reads_members:
+                Waits(self).wait(f"{node.name} to respond", node.view_or_reason, _is_view, START_WITHIN_S)
+            else:
+                node.lifecycle.wait_ready()
             self.links.verify()
         except BaseException:
             self._retire(node)
@@ -123,7 +141,7 @@ class Deployment(Roster):
 
     def remove_node(self, node: Node) -> None:
         """Stop a node once no other node lists it, so that no client's write is forwarded to it."""
-        require(self.spec.program, Capability.GROWTH, f"cluster.remove_node({node.name})")
+        self.spec.require_growth(f"cluster.remove_node({node.name})")
         remaining = [other for other in self.nodes if other is not node]
         if not remaining:
             raise ValueError(f"{node.name} is the last node and cannot be removed; use cluster.close()")
@@ -214,7 +232,14 @@ class Deployment(Roster):
         with suppress(LauncherDied), ExitStack() as steps:
             steps.callback(self._release_resources)
             steps.callback(self.links.close)
-            self._kill_processes()
+            steps.callback(self._kill_processes)
+            for node in self.nodes:
+                node.lifecycle.crashes.settle(includes_start=False)
+
+    @property
+    def _reads_members(self) -> bool:
+        """Whether running nodes follow their members file. Others get new members only when they start."""
+        return Capability.GROWTH in self.spec.program.capabilities
 
     @staticmethod
     def _is_upgraded(node: Node) -> bool:
@@ -222,12 +247,17 @@ class Deployment(Roster):
         return bool(node.state.upgrade_times)
 
     def _kill_processes(self) -> None:
+        running = [node for node in self.nodes if node.state.condition in UP]
+        for node in self.nodes:
+            node.state.is_closed = True
         self.links.remove_containers()
         with ExitStack() as disk_overrides:  # A process cannot exit while it waits for a slow disk.
             for disk in self._disks:
                 disk_overrides.enter_context(disk.delays_suspended())
             stop_processes([endpoint.process for endpoint in self.nodes_and_agents], KILL_TIMEOUT_REAL_S)
         stop_processes([disk.process for disk in self._disks], KILL_TIMEOUT_REAL_S)
+        for node in running:  # The test's last request may have crashed it just now.
+            node.lifecycle.crashes.examine_stop(node.process.wait(KILL_TIMEOUT_REAL_S), was_killed=False)
 
     def _release_resources(self) -> None:
         self.is_closed = True
@@ -294,7 +324,7 @@ class Deployment(Roster):
 
     def _wait_members_read(self, nodes: Sequence[Node], changed: Node, *, is_member: bool) -> None:
         """Wait until the running nodes have seen the change. One that reports no members is assumed to."""
-        running = [node for node in nodes if node.is_running]
+        running = [node for node in nodes if node.is_running and self._reads_members]
 
         def has_read(node: Node) -> bool:
             view = node.view_or_reason()

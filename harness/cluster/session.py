@@ -16,6 +16,7 @@ import shutil
 from collections import Counter
 from collections.abc import Callable
 from contextlib import ExitStack
+from dataclasses import replace
 from itertools import count
 from math import ceil
 from pathlib import Path
@@ -34,8 +35,11 @@ from cutheal.harness.cluster.leaders.leader import cluster_secret
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
 from cutheal.harness.cluster.reuse.reset import self_verified_links
+from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice
 from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.cluster.start_order import order_hint
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
+from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_problem
 from cutheal.harness.machine.processes import (
     Launcher,
@@ -58,10 +62,10 @@ from cutheal.harness.network.proxies.backend_process import BackendProcess
 from cutheal.harness.network.proxies.backends import Backend, choose
 from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
-from cutheal.harness.programs.protocol import ProgramError, Unsupported, prepare, uses_netns
+from cutheal.harness.programs.protocol import ProgramError, Unsupported, View, prepare, uses_netns
 
-FAST_START_MARKER = "starts-quickly"
-"""A file in the run's directory, which exists once a cluster of a search has started quickly."""
+ACCELERATED_STARTS = "accelerated-starts"
+"""A file in the run's directory, in which the workers of a search count the starts of their clusters."""
 
 SLOTS_DIRECTORY = "slots"
 """The subdirectory of the run's directory through which its workers share the slots."""
@@ -124,7 +128,7 @@ class Session:
         """The name of each node of a closed cluster, by its addresses."""
         self._ports = Reservations()
         self._slots = Slots(options.run_directory / SLOTS_DIRECTORY, self.slots_capacity)
-        self.reuse = ClusterPool(self._slots, options.run_directory / FAST_START_MARKER)
+        self.reuse = ClusterPool(self._slots, AcceleratedStarts(options.run_directory / ACCELERATED_STARTS))
         self._canary = Canary()
         self._canary_lock = Lock()
         self._launcher, self._proxy_backend = self._start_helpers()
@@ -148,12 +152,6 @@ class Session:
     def stalled_s_since(self, monotonic_s: float) -> float:
         """Return the wall-clock seconds for which this machine has stalled since a CLOCK_MONOTONIC time."""
         return self._canary.stalled_s_since(monotonic_s)
-
-    def time_scale(self, spec: ClusterSpec) -> float:
-        """Return the wall-clock seconds per scaled second that a cluster would have if it started now."""
-        if speed := self._speed(spec):
-            return 1 / speed
-        return self._requested_time_scale(spec)
 
     def cluster(
         self,
@@ -184,10 +182,12 @@ class Session:
         """
         __tracebackhide__ = True
         start = monotonic()
-        speed = self._speed(spec) or 1.0
+        choice = self._speed(spec)
+        speed = choice.speed or 1.0
         if pooled := self.reuse.take(spec, speed):
             pooled.deployment.seed = self._next_seed(owner)
-            cluster = Cluster(pooled.deployment, pooled.release.close, pooled.mode, pooled.keys)
+            mode = replace(pooled.mode, speed_reason=choice.reason)
+            cluster = Cluster(pooled.deployment, pooled.release.close, mode, pooled.keys)
             self.reuse.register(cluster, pooled)
             on_phase_timed("reuse", monotonic() - start)
             if on_created is not None:
@@ -196,7 +196,7 @@ class Session:
         if speed > 1 and (problem := dilation_problem()):
             raise Unsupported(f"speed={speed:g}: {problem}")
         prepare(spec.program, on_progress)
-        time_scale = self.time_scale(spec)
+        time_scale = 1 / choice.speed if choice.speed else self._requested_time_scale(spec)
         specs.check_fits(spec.nodes_max, time_scale, usable_cores(), spec.program.calls_per_pair_s)
         start = monotonic()
         with ExitStack() as undo:
@@ -204,18 +204,14 @@ class Session:
             undo.enter_context(self._slots.take(slots, owner=owner, on_wait=on_wait))
             on_phase_timed("slots", monotonic() - start)
             start = monotonic()
-            deployment = self._deploy(spec, owner, on_progress, undo)
+            deployment = self._deploy(spec, owner, on_progress, undo, speed, time_scale)
             release = undo.pop_all()
-            mode, keys = self._run_mode(deployment), CheckedKeys()
+            mode, keys = self._run_mode(deployment, choice.reason), CheckedKeys()
             cluster = Cluster(deployment, release.close, mode, keys)
         if on_created is not None:
             on_created(cluster)
         try:
-            views = cluster.wait_ready(within_s=boot_timeout_s(spec.program, time_scale))
-            if self.options.strict:
-                raise_if_services_failed(deployment.nodes)
-            cluster.links.verify(answered=self_verified_links(deployment))
-            cluster.ready_since = monotonic()
+            views = self._bring_up(cluster)
         except BaseException:
             if on_created is None:
                 cluster.close()
@@ -279,6 +275,28 @@ class Session:
         self._launcher.close()
         self._ports.close()
 
+    def _bring_up(self, cluster: Cluster) -> dict[str, View]:
+        """Start the remaining nodes in their order, form the cluster, and wait until all of it works."""
+        __tracebackhide__ = True
+        deployment = cluster.parts.deployment
+        within_s = boot_timeout_s(deployment.spec.program, cluster.time_scale)
+        views = None
+        try:
+            deployment.finish_start(cluster, within_s)
+            views = cluster.wait_ready(within_s=within_s)
+        except NodeDied as died:
+            if hint := order_hint(died, cluster.nodes):
+                died.args = (f"{died}\n    {hint}",)
+            raise
+        finally:
+            if cluster.parts.mode.speedup > 1:
+                self.reuse.accelerated_starts.record(has_started=views is not None)
+        if self.options.strict:
+            raise_if_services_failed(deployment.nodes)
+        cluster.links.verify(answered=self_verified_links(deployment))
+        cluster.ready_since = monotonic()
+        return views
+
     def _start_helpers(self) -> tuple[Launcher, BackendProcess]:
         """Start the launcher and the proxy backend."""
         options = self.options
@@ -332,7 +350,13 @@ class Session:
                 restores.callback(deployment.links.restore, api)
 
     def _deploy(
-        self, spec: ClusterSpec, owner: str, on_progress: Callable[[str], None], undo: ExitStack
+        self,
+        spec: ClusterSpec,
+        owner: str,
+        on_progress: Callable[[str], None],
+        undo: ExitStack,
+        speed: float,
+        time_scale: float,
     ) -> Deployment:
         """Create a cluster's network and start its nodes. Add the steps that close it to `undo`."""
         __tracebackhide__ = True
@@ -343,8 +367,8 @@ class Session:
         seed = self._next_seed(owner)
         deployment = Deployment(
             spec,
-            timeouts=TimeoutPolicy(self.time_scale(spec), self._canary),
-            links=self._create_network(spec, directory, seed),
+            timeouts=TimeoutPolicy(time_scale, self._canary),
+            links=self._create_network(spec, directory, seed, speed),
             seed=seed,
             log_level=self.options.node_log_level,
             directory=directory,
@@ -364,9 +388,9 @@ class Session:
             raise error.with_traceback(None) from None
         return deployment
 
-    def _create_network(self, spec: ClusterSpec, directory: Path, seed: int) -> Network:
+    def _create_network(self, spec: ClusterSpec, directory: Path, seed: int, speed: float) -> Network:
         if uses_netns(spec.program):
-            time = ClusterTime.start(self._speed(spec) or 1.0, has_power_cuts=spec.disk)
+            time = ClusterTime.start(speed, has_power_cuts=spec.disk)
             names = host_names(spec.program, spec.names)
             return NamespaceNetwork(
                 Hosts(self._launcher, self._ports, directory, seed, time, names), spec.program
@@ -406,10 +430,11 @@ class Session:
             else:
                 self._canary.stop()
 
-    def _run_mode(self, deployment: Deployment) -> RunMode:
+    def _run_mode(self, deployment: Deployment, speed_reason: str) -> RunMode:
         # The speedup is only what a search adds. If the user asked for a speed, that is the normal speed.
         is_speed_requested = deployment.spec.speed is not None or self.options.speed is not None
-        return RunMode(strict=self.options.strict, speedup=1.0 if is_speed_requested else deployment.speed)
+        speedup = 1.0 if is_speed_requested else deployment.speed
+        return RunMode(strict=self.options.strict, speedup=speedup, speed_reason=speed_reason)
 
     def _slots_for(self, spec: ClusterSpec, time_scale: float) -> int:
         """Return the slots that a cluster takes. With a larger time scale it idles more, and takes fewer."""
@@ -422,13 +447,17 @@ class Session:
         self._clusters_per_owner[owner] += 1
         return Random(f"{self.options.seed} {owner} {self._clusters_per_owner[owner]}").getrandbits(64)
 
-    def _speed(self, spec: ClusterSpec) -> float | None:
-        """Return the factor by which a cluster's time is accelerated, or None if its time scale applies."""
+    def _speed(self, spec: ClusterSpec) -> SpeedChoice:
+        """Return the factor by which a cluster's time is accelerated. Without one, its time scale applies."""
+        if spec.speed:
+            choice = SpeedChoice(spec.speed, "the test sets speed=")
+        elif self.options.speed and uses_netns(spec.program):
+            choice = SpeedChoice(self.options.speed, "--cutheal-speed is set")
+        else:
+            choice = self.reuse.search_speed(spec, self._requested_time_scale(spec))
         if not uses_netns(spec.program):
-            return None
-        time_scale = self._requested_time_scale(spec)
-        speed = spec.speed or self.options.speed or self.reuse.search_speed(spec, time_scale)
-        return 1.0 if speed and is_virtual() else speed
+            return choice._replace(speed=None)
+        return SpeedChoice(1.0, "time is virtual") if choice.speed and is_virtual() else choice
 
     def _requested_time_scale(self, spec: ClusterSpec) -> float:
         return self.options.time_scale if spec.time_scale is None else spec.time_scale
@@ -437,6 +466,6 @@ class Session:
         """Remove this worker's directory, and the run's too if no other worker has one in it."""
         shutil.rmtree(self.options.directory, ignore_errors=True)
         run_directory = self.options.run_directory
-        shared_entries = {SLOTS_DIRECTORY, FAST_START_MARKER, run_directories.OWNER_FILE}
+        shared_entries = {SLOTS_DIRECTORY, ACCELERATED_STARTS, run_directories.OWNER_FILE}
         if run_directory.exists() and {path.name for path in run_directory.iterdir()} <= shared_entries:
             shutil.rmtree(run_directory, ignore_errors=True)

@@ -7,13 +7,14 @@ from pathlib import Path
 from cutheal._compat.members import with_released_members
 from cutheal.excerpt import excerpt, excerpt_of_lines
 from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
+from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.roster import ClientProcess, Roster
 from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
-from cutheal.harness.programs.protocol import Capability, View, metrics_of
+from cutheal.harness.programs.protocol import Capability, View, metrics_of, ports_of
 
 LAST_LINES = 12
 MAX_DIFFERENCES = 3
@@ -137,9 +138,11 @@ def _node_report(node: Node, views: NodeViews, roster: Roster, *, with_metrics: 
     shown = tuple(_with_node_names(line, roster) for line in excerpt_of_lines(lines))
     report = _endpoint_report(node, node.address, shown)
     has_metrics = with_metrics and isinstance(view, View)
-    return replace(
-        report, misplaced=wrong_address_hint(node.state), metrics=_metrics(node) if has_metrics else ""
-    )
+    is_ready = isinstance(view, View) and view.ready
+    declares_port = bool(ports_of(node.program).get(""))
+    # A ready node is evidently reached in some other way than through a port that cutheal has only assumed.
+    misplaced = "" if is_ready and not declares_port else wrong_address_hint(node.state)
+    return replace(report, misplaced=misplaced, metrics=_metrics(node) if has_metrics else "")
 
 
 def _view_or_problem(node: Node) -> View | str:
@@ -152,7 +155,8 @@ def _view_or_problem(node: Node) -> View | str:
 
 def _metrics(node: Node) -> str:
     try:
-        return metrics_of(node.program, node)
+        with outside_hosts():
+            return metrics_of(node.program, node)
     except node.program.no_answer as error:
         return f"# {error}\n"
 

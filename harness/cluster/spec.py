@@ -13,8 +13,10 @@ from cutheal.harness.programs.protocol import (
     EXPECTED_PROGRAM,
     Capability,
     Program,
+    Unsupported,
     default_time_scale,
     is_program,
+    require,
     uses_netns,
 )
 from cutheal.harness.programs.system import System
@@ -56,6 +58,7 @@ class ClusterSpec:
     Args:
         nodes: The number of nodes: up to 20, or up to 50 in network namespaces or containers.
         grow_to: The number of nodes that `add_node` may grow it to. Their slots are reserved from the start.
+            A user's program can grow only with this.
         profile: nodecore's profile, `documented` or `corrected`.
         time_scale: Wall-clock seconds per scaled second. None means the program's `default_time_scale`, or
             the session's if the program has none.
@@ -137,6 +140,18 @@ class ClusterSpec:
             raise BadSpec(f"cp: expected True or False, got {self.cp!r}")
         if self.cp and Capability.CP not in self.program.capabilities:
             raise BadSpec(f"cp=True: {self.program.name} has no CP protocol")
+
+    def require_growth(self, call: str) -> None:
+        """Raise Unsupported unless nodes may join and leave. With `grow_to`, a test vouches for that."""
+        if isinstance(self.program, System):
+            raise Unsupported(
+                "this needs a cluster of one program, as with program=; in nodes={...}, name every node, and "
+                "use kill() and restart() for one that is to be absent for a while",
+                Capability.GROWTH,
+                call=call,
+            )
+        if self.grow_to is None:
+            require(self.program, Capability.GROWTH, call)
 
     @property
     def names(self) -> tuple[str, ...]:

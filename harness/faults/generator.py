@@ -5,6 +5,7 @@ A seed must give the same schedule in every release, so the order of the calls t
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from math import inf
 from random import Random
 from typing import cast
@@ -97,6 +98,7 @@ class FaultGenerator:
     quorum: bool | None
     spared: Collection[str] = ()
     bystanders: Sequence[str] = ()
+    groups: Sides = ()
 
     def __post_init__(self) -> None:
         self._busy_until_s: dict[str, float] = dict.fromkeys(self.nodes, 0.0)
@@ -188,9 +190,15 @@ class FaultGenerator:
         if len(self.nodes) + len(self.bystanders) < 2:
             return []
         if kind == "one-way":
-            source, target = self.random.sample(self._ends_of_link(), 2)
-            return [CutOneWay(source=source, target=target)]
-        sides = self._bridged_sides() if kind == "bridge" and len(self.nodes) > 2 else self._disjoint_sides()
+            ends = self.groups or [(node,) for node in self._ends_of_link()]
+            sources, targets = self.random.sample(ends, 2)
+            return [CutOneWay(source=source, target=target) for source in sources for target in targets]
+        if self.groups:
+            sides = self._sides_of_groups(has_bridge=kind == "bridge" and len(self.groups) > 2)
+        else:
+            sides = (
+                self._bridged_sides() if kind == "bridge" and len(self.nodes) > 2 else self._disjoint_sides()
+            )
         cut = {"slow": "slow(200,50)", "flaky": "reset"}.get(kind, "blackhole")
         return [PartitionNodes(sides=sides, cut=cut)]
 
@@ -263,6 +271,32 @@ class FaultGenerator:
         bridge, *others = self._shuffled_nodes()
         half = len(others) // 2
         return _side(bridge, *others[:half]), _side(bridge, *others[half:], *self.bystanders)
+
+    def _sides_of_groups(self, *, has_bridge: bool) -> Sides:
+        """Divide the groups without splitting any. A node that is in none of them keeps all of its links."""
+        groups = self.random.sample(self.groups, len(self.groups))
+
+        def merged(*parts: tuple[str, ...]) -> tuple[str, ...]:
+            return _side(*chain.from_iterable(parts))
+
+        if has_bridge:
+            bridge, first, *others = groups
+            return merged(bridge, first), merged(bridge, *others)
+        choices: list[Sides] = [tuple(map(merged, groups))]
+        for size in range(1, len(groups) // 2 + 1):
+            for start in range(len(groups)):
+                rotated = groups[start:] + groups[:start]
+                choices.append((merged(*rotated[:size]), merged(*rotated[size:])))
+        choices = [sides for sides in choices if self.quorum in (None, self._leaves_majority(sides))]
+        if not choices:
+            outcome = "leaves a majority" if self.quorum else "leaves no majority"
+            raise ValueError(f"quorum={self.quorum}: no partition between these groups {outcome}")
+        return self.random.choice(choices)
+
+    def _leaves_majority(self, sides: Sides) -> bool:
+        everywhere = set(self.nodes).difference(*sides)
+        connected = (everywhere | set(side).intersection(self.nodes) for side in sides)
+        return any(len(nodes) > len(self.nodes) / 2 for nodes in connected)
 
     def _shuffled_nodes(self) -> list[str]:
         return self.random.sample(self.nodes, len(self.nodes))

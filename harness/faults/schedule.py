@@ -5,14 +5,14 @@ fault names known nodes or roles and a valid kind of cut, and every fault ends.
 """
 
 import json
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from random import Random
 from typing import Self, TypeVar
 
 import msgspec
 
 from cutheal._compat.members import with_released_members
-from cutheal.harness.faults.generator import FAULTS, MIXES, FaultGenerator, kinds_of
+from cutheal.harness.faults.generator import FAULTS, MIXES, FaultGenerator, Sides, kinds_of
 from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.roles import ROLES, check_roles, roles_of
 from cutheal.harness.faults.scheduled import (
@@ -130,6 +130,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         spared: Collection[str] = (),
         upgrades: Sequence[str] = (),
         targets: Collection[str] = (),
+        groups: Sequence[Collection[str]] = (),
     ) -> Self:
         """Generate a random schedule. The same arguments always give the same schedule.
 
@@ -148,6 +149,7 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
             upgrades: Nodes to upgrade one at a time, between the other faults. `faults` may then be empty.
             targets: The only nodes that get faults, or are cut off. `quorum` then refers to these nodes. By
                 default, all nodes are targets.
+            groups: Sets of nodes, such as data centers. Network faults then lie only between these groups.
 
         Raises:
             ValueError: A kind or a target is unknown, a kind cannot leave a majority, or a duration is out
@@ -166,7 +168,9 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
             raise ValueError(f"expected targets among {', '.join(nodes)}, got {unknown[0]!r}")
         aimed_at = [name for name in nodes if not targets or name in targets]
         bystanders = [name for name in nodes if name not in aimed_at]
-        generator = FaultGenerator(Random(seed), aimed_at, dwell_s, quorum, spared, bystanders)
+        generator = FaultGenerator(
+            Random(seed), aimed_at, dwell_s, quorum, spared, bystanders, checked_groups(groups, nodes)
+        )
         if upgrades:
             generated = generator.rolling_upgrade(upgrades, kinds, for_s)
         else:
@@ -208,10 +212,30 @@ class SchedulePlan(msgspec.Struct, frozen=True, kw_only=True):
     spared: tuple[str, ...] = ()
     upgrades: tuple[str, ...] = ()
     targets: tuple[str, ...] = ()
+    groups: Sides = ()
 
     def generate(self, seed: int) -> Schedule:
         """Generate the schedule for a seed."""
         return Schedule.generate(seed=seed, **msgspec.structs.asdict(self))
+
+
+def checked_groups(groups: Iterable[object], nodes: Sequence[str]) -> Sides:
+    """Return groups of nodes, or of their names, as tuples of names. Raises ValueError."""
+    expected = 'groups: expected two or more lists of nodes, such as [["s1", "s2"], ["s3"]]'
+    checked = []
+    for group in groups:
+        if isinstance(group, str) or not isinstance(group, Collection) or not group:
+            raise ValueError(f"{expected}, got {group!r} as one of them")
+        checked.append(tuple(sorted(getattr(node, "name", str(node)) for node in group)))
+    if len(checked) == 1:
+        raise ValueError(f"{expected}, got only {list(checked[0])}")
+    names = [name for group in checked for name in group]
+    for name in names:
+        if name not in nodes:
+            raise ValueError(f"groups: expected nodes among {', '.join(nodes)}, got {name!r}")
+        if names.count(name) > 1:
+            raise ValueError(f"groups: {name} is named twice, but a node can be in only one group")
+    return tuple(checked)
 
 
 def uses_roles(schedule: Schedule) -> bool:

@@ -9,6 +9,7 @@ from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.programs.compose import Compose
 from cutheal.harness.programs.containers import Container
 from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.files import File
 from cutheal.harness.programs.forms import Command, Function, Wsgi
 from cutheal.harness.programs.named import program_named
 from cutheal.harness.programs.plan import NodePlan
@@ -22,6 +23,7 @@ __all__ = [
     "Compose",
     "Container",
     "ExternalProgram",
+    "File",
     "Function",
     "HttpClient",
     "HttpOk",

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from cutheal.coroutines import SyncWrapper, resolve_awaitable
+from cutheal.errors import CuthealError
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.containers import Container
@@ -35,7 +36,7 @@ BOOT_REAL_S = 10.0
 CONTAINER_BOOT_REAL_S = 60.0
 """Engines start containers one after another, and many images initialize their data on the first start."""
 
-_CALLABLE_FIELDS = ("ready", "data", "digest", "members", "reset", "connect", "probe", "leader")
+_CALLABLE_FIELDS = ("ready", "data", "digest", "members", "reset", "connect", "probe", "leader", "form")
 
 
 def http_client(plan: NodePlan) -> HttpClient:
@@ -89,6 +90,10 @@ class ExternalProgram:
         leader: Whether a node is the leader: a function of `node.api`, or a path for an HTTP GET that returns
             JSON. The result is True or False, or else the name or address of the leader that the node knows
             of. Without it, cutheal reads the leader from the nodes' logs.
+        after: The names of the nodes that must be ready, and formed if they have `form`, before its nodes are
+            first started. A node does not wait for itself, so `after=["s1"]` starts s1 before the others.
+        form: Joins its nodes into one system, as `replSetInitiate` does for MongoDB. It is called once, with
+            the cluster and a list of all nodes that have this function, when those are ready.
 
     Raises:
         ProgramError: An argument is invalid.
@@ -110,6 +115,8 @@ class ExternalProgram:
     probe: Callable[[tuple[str, int]], object] | None = None
     timeout_s: float = 1.0
     leader: ApiFunction | str | None = None
+    after: Sequence[str] = ()
+    form: Callable[[Any, list[Any]], object] | None = None
 
     calls_per_pair_s: ClassVar[float] = 0.0
     default_time_scale: ClassVar[float | None] = 1.0
@@ -142,6 +149,11 @@ class ExternalProgram:
             raise ProgramError(f"timeout_s: expected a number of seconds above 0, got {self.timeout_s!r}")
         if self.probe is not None and not callable(self.probe):
             raise ProgramError(f"probe: expected a function of an address, got {self.probe!r}")
+        if self.form is not None and not callable(self.form):
+            raise ProgramError(f"form: expected a function of a cluster and its nodes, got {self.form!r}")
+        after: object = self.after
+        if not isinstance(after, list | tuple | set) or not all(isinstance(name, str) for name in after):
+            raise ProgramError(f'after: expected a list of node names, such as ["db"], got {after!r}')
 
     @property
     def capabilities(self) -> frozenset[Capability]:
@@ -176,6 +188,17 @@ class ExternalProgram:
         return protocol.ports_of(self.runs)
 
     @property
+    def has_port(self) -> bool:
+        """Whether its nodes are meant to listen on their main port. One that only logs its start is not."""
+        is_named = bool(self.ports.get("")) or (isinstance(self.runs, Command) and self.runs.names_its_port)
+        return is_named or isinstance(self.runs, Wsgi) or not isinstance(self.ready, LogLine)
+
+    @property
+    def watches_server(self) -> bool:
+        """Whether a node counts as dead once its server is, although other processes of it may live on."""
+        return not isinstance(self.runs, Wsgi) and self.has_port and "" not in protocol.sometimes_closed(self)
+
+    @property
     def ready_when(self) -> str:
         """The readiness condition, as messages describe it."""
         return self._ready_check.when
@@ -193,7 +216,7 @@ class ExternalProgram:
             ProgramError: `data` returned something other than a mapping, or `members` other than a list.
         """
         __tracebackhide__ = True
-        if not_ready := self._ready_check.look(node):
+        if not_ready := self._check_ready(node):
             return not_ready
         # The port of a container that declares none is known only after it has been found ready.
         is_port_unknown = isinstance(self.runs, Container) and not self.runs.ports[""]
@@ -219,6 +242,18 @@ class ExternalProgram:
         elif self.reset is not None:
             self.reset(node.api)
         return ""
+
+    def _check_ready(self, node: Observed) -> View | None:
+        __tracebackhide__ = True
+        try:
+            return self._ready_check.look(node)
+        except Exception as error:
+            if protocol.is_refusal(error) and not isinstance(error, (*self.no_answer, CuthealError)):
+                error.add_note(
+                    f"raised by ready= of {self.name}, for {node.plan.name}; if it means that the node does "
+                    f"not respond yet, pass no_answer=({type(error).__name__},), and cutheal tries again"
+                )
+            raise
 
     def _read_leader(self, api: Any) -> bool | str:
         """Return whether a node claims to lead, or the name or address of the leader that it follows."""

@@ -7,8 +7,10 @@ is started.
 import os
 import pwd
 import shutil
+import stat
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from types import NoneType
 from typing import Any, ClassVar
@@ -18,6 +20,7 @@ from cutheal.dependencies import require
 from cutheal.harness.machine.processes.users import closed_parent
 from cutheal.harness.programs import placeholders
 from cutheal.harness.programs.code import Code, code_of
+from cutheal.harness.programs.files import File, as_file
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import PROBE_PATH, ProgramError, Start
 
@@ -172,9 +175,10 @@ class Command(OwnHostAlias):
             Each node then gets its own IP address in 127.0.0.0/8.
         netns: Run each node in its own network namespace, where every port is free and node names resolve.
         sometimes_closed: The names of ports that are not always open, such as that of a ZooKeeper leader.
+            With "", the main port, a node does not count as crashed when only its server has exited.
         port: The number of the main port on all nodes. `port=2181` is short for `same_ports={"": 2181}`.
         files: The contents of files to create in each node's `data_dir`, by name. Literal braces, as in JSON,
-            need not be doubled here.
+            need not be doubled here. One that begins with `#!` can be the command. `File` sets a mode.
         cwd: The working directory. The default is the node's `data_dir`.
         user: The user to run as when pytest runs as root, for programs that refuse root, such as PostgreSQL.
             That user then owns the node's `data_dir`. Under any other user, this has no effect.
@@ -191,7 +195,7 @@ class Command(OwnHostAlias):
     netns: bool = False
     sometimes_closed: Collection[str] = ()
     port: int = 0
-    files: Mapping[str, str] = field(default_factory=dict)
+    files: Mapping[str, str | File] = field(default_factory=dict)
     cwd: str | Path = ""
     user: str | None = None
 
@@ -207,15 +211,14 @@ class Command(OwnHostAlias):
         for name in self.files:
             if Path(name).is_absolute() or ".." in Path(name).parts:
                 raise ProgramError(f"files: expected a path inside the node's data_dir, got {name!r}")
-        files = {name: placeholders.escape_literal_braces(text) for name, text in self.files.items()}
-        object.__setattr__(self, "files", files)
+        object.__setattr__(self, "files", self._files_with(placeholders.escape_literal_braces))
         for argv in (self.argv, *self.argv_of.values()):
             check_argv(argv)
         check_env(self.env)
         for template in self._templates:
             placeholders.check(template)
         port_names = [name for name in self.ports if name]
-        if isinstance(self.sometimes_closed, str) or not set(self.sometimes_closed) <= set(port_names):
+        if isinstance(self.sometimes_closed, str) or not set(self.sometimes_closed) <= {"", *port_names}:
             choices = ", ".join(port_names) or "there are none"
             raise ProgramError(
                 f"sometimes_closed: expected a list of named ports ({choices}), got {self.sometimes_closed!r}"
@@ -242,6 +245,11 @@ class Command(OwnHostAlias):
         return self._uses("advertise", "nodes")
 
     @property
+    def names_its_port(self) -> bool:
+        """Whether it declares its main port, or is told which one to use."""
+        return "" in self.ports or self._uses("port", "address", "listen", "advertise")
+
+    @property
     def ports(self) -> dict[str, int]:
         """Its named and fixed ports, by name. The number 0 means that each node gets a different one."""
         ports = placeholders.named_ports(self._templates) | dict(self.same_ports)
@@ -255,17 +263,38 @@ class Command(OwnHostAlias):
         templates = self.argv_of.get(plan.name, self.argv)
         executable, *arguments = (placeholders.fill(template, plan) for template in templates)
         return Start(
-            argv=(_find_executable(executable), *arguments),
+            argv=(self._locate(executable, plan), *arguments),
             env=(UNBUFFERED_PYTHON, *placeholders.fill_env(self.env, plan)),
             cwd=str(Path(self.cwd).absolute()) if self.cwd else plan.data_dir,
             user=_user_to_become(self.user, plan),
-            files=tuple((name, placeholders.fill(text, plan)) for name, text in self.files.items()),
+            files=tuple(self._files_with(partial(placeholders.fill, plan=plan)).items()),
         )
+
+    def _locate(self, executable: str, plan: NodePlan) -> str:
+        """Return the path of the executable, which may be one of the files that do not exist yet."""
+        path = Path(plan.data_dir, executable)
+        name = next((name for name in self.files if Path(plan.data_dir, name) == path), None)
+        if name is None or shutil.which(executable):
+            return _find_executable(executable)
+        file = as_file(self.files[name])
+        if not file.text.startswith("#!"):
+            raise ProgramError(f"files: {name} is the command, so it has to begin with a line like #!/bin/sh")
+        if file.mode is not None and not file.mode & stat.S_IXUSR:
+            raise ProgramError(f"files: {name} is the command, but its mode {file.mode:#o} is not executable")
+        return str(path)
+
+    def _files_with(self, change: Callable[[str], str]) -> dict[str, str | File]:
+        """Return the files with changed texts."""
+        files: dict[str, str | File] = {}
+        for name, contents in self.files.items():
+            text = change(as_file(contents).text)
+            files[name] = replace(contents, text=text) if isinstance(contents, File) else text
+        return files
 
     @property
     def _templates(self) -> list[str]:
         arguments = [argument for argv in (self.argv, *self.argv_of.values()) for argument in argv]
-        return [*arguments, *self.env.values(), *self.files.values()]
+        return [*arguments, *self.env.values(), *(as_file(file).text for file in self.files.values())]
 
     @property
     def _placeholders(self) -> set[str]:

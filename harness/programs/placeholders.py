@@ -142,7 +142,10 @@ def escape_literal_braces(text: str) -> str:
 def _unknown_placeholder(placeholder: str, template: str) -> ProgramError:
     line = next((line for line in template.splitlines() if placeholder in line), template)
     known = " ".join(f"{{{name}}}" for name in NAMES)
-    return ProgramError(f"{line!r} has the unknown placeholder {placeholder}; the placeholders are {known}")
+    problem = f"{line!r} has the unknown placeholder {placeholder}"
+    if f"${placeholder[:-1]}" in line:
+        return ProgramError(f"{problem}; for a shell variable, double the braces: ${escape(placeholder)}")
+    return ProgramError(f"{problem}; the placeholders are {known}, and {{{{ is a literal brace")
 
 
 def _values(plan: NodePlan) -> Mapping[str, object]:

@@ -7,12 +7,15 @@ missing capability raises `Unsupported`. nodecore implements the same interface 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, Protocol, TypeGuard, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeGuard, TypeVar
 
 from cutheal._compat.own_host import declared_netns
 from cutheal.coroutines import resolve_awaitable
 from cutheal.errors import CuthealError
 from cutheal.harness.programs.plan import NodePlan
+
+if TYPE_CHECKING:
+    from cutheal.harness.programs.files import File
 
 T = TypeVar("T")
 
@@ -98,7 +101,7 @@ _IF_MISSING = {
     Capability.CONVERGENCE: "does not report its data, so cutheal cannot check whether its nodes agree; give "
     "it data= or digest=, or use wait_until",
     Capability.MEMBERS: "does not report which members its nodes consider healthy; give it members=",
-    Capability.GROWTH: "cannot change its members while it runs",
+    Capability.GROWTH: "is not known to take in new nodes; if it does, create the cluster with grow_to=",
     Capability.SERVICES: "is not a service registry; use node.api to send requests to its nodes",
     Capability.RESET: "cannot be reset while it runs; give it reset=",
     Capability.CP: "has no CP protocol",
@@ -121,7 +124,7 @@ class Start:
     """The user as whom the command runs. None means that of pytest."""
     preload: tuple[str, ...] = ()
     """Modules that `entry` needs. They are imported once, before the fork."""
-    files: tuple[tuple[str, str], ...] = ()
+    files: tuple[tuple[str, "str | File"], ...] = ()
     """The names and contents of files to create in the node's data directory."""
     engine: str = ""
     """The path of the `docker` or `podman` executable, if the process supervises a container."""
@@ -354,6 +357,32 @@ def ports_of(program: object) -> Mapping[str, int]:
 def sometimes_closed(program: object) -> Collection[str]:
     """Return the names of the ports on which its nodes do not always listen."""
     return _optional(program, "sometimes_closed", ())
+
+
+def starts_after(program: object) -> Collection[str]:
+    """Return the nodes that have to be ready before its nodes are first started."""
+    names: Collection[str] = getattr(program, "after", ())  # A container's own `after` is for its supervisor.
+    return names
+
+
+def forming_step(program: object) -> Callable[..., object] | None:
+    """Return the function that joins its nodes into one system once they are ready, if it has one."""
+    return _optional(program, "form", None)
+
+
+def has_port(program: object) -> bool:
+    """Return whether its nodes are meant to listen on their main port. A worker is not."""
+    return _optional(program, "has_port", default=True)
+
+
+def watches_server(program: object) -> bool:
+    """Return whether a node counts as dead once its server is, although other processes of it may live on."""
+    return _optional(program, "watches_server", default=False)
+
+
+def restarts_itself(program: object) -> bool:
+    """Return whether its nodes are containers that the engine restarts when they exit."""
+    return bool(names_of_container(program) and _optional(program, "restart", ""))
 
 
 def probing_of(program: Program) -> Probing:

@@ -109,7 +109,7 @@ def test_stopping_a_node_does_not_fail_a_concurrent_cut_or_look_like_a_crash(
     def step_then_cut(*arguments: float) -> object:
         done = step(*arguments)
         with cluster.partition([s1], [s2]):
-            assert s3.lifecycle.detect_crash() is None
+            assert s3.lifecycle.crashes.take() is None
         return done
 
     monkeypatch.setattr(s3.process, last_step, step_then_cut)

@@ -49,10 +49,10 @@ def test_names_are_never_reused_and_nodes_stay_in_ring_order(cluster: Cluster) -
 def test_program_with_static_membership_cannot_grow_or_shrink(cluster_factory: ClusterFactory) -> None:
     fixed = Nodecore(name="fixed", capabilities=ALL_CAPABILITIES - {Capability.GROWTH})
     cluster = cluster_factory(nodes=2, program=fixed)
-    expected = r"cluster.add_node\(\): fixed cannot change its members"
+    expected = r"cluster.add_node\(\): fixed .* grow_to="
     with pytest.raises(Unsupported, match=expected):
         cluster.add_node()
-    with pytest.raises(Unsupported, match=r"cluster.remove_node\(s1\): fixed cannot"):
+    with pytest.raises(Unsupported, match=r"cluster.remove_node\(s1\): fixed .* grow_to="):
         cluster.remove_node(cluster["s1"])  # type: ignore[arg-type]
     assert [node.name for node in cluster.nodes] == ["s1", "s2"]
 

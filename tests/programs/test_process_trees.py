@@ -100,7 +100,7 @@ def test_processes_started_by_a_sigterm_handler_are_not_terminated(start, tmp_pa
 def test_a_daemonized_node_crashes_only_when_the_daemon_dies(start):
     """The successful exit of its start command does not count as a crash."""
     node = start(SCRIPTS["a daemon whose starter has ended"])
-    assert node.lifecycle.detect_crash() is None
+    assert node.lifecycle.crashes.take() is None
     os.kill(server_of(node), signal.SIGSEGV)
     node_exit = wait_for("its death", node.crashed, bool, SOON_REAL_S)
     assert node_exit.signal == signal.SIGSEGV

@@ -21,6 +21,7 @@ from cutheal.harness.checkers.history import Call, History, Kind
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.checkers.verdict import CheckerResult
 from cutheal.harness.cluster.checks.recording import Recording
+from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
@@ -92,6 +93,7 @@ class CheckedWorkload(ThreadedAsyncContext):
         self._reused_keys = [key for key in plan.keys if key in used_keys]
         used_keys.update(plan.keys)
 
+    @outside_hosts()
     def __enter__(self) -> Self:
         self._recording.__enter__()
         try:
@@ -105,6 +107,7 @@ class CheckedWorkload(ThreadedAsyncContext):
         self._workload.__enter__()
         return self
 
+    @outside_hosts()
     def __exit__(self, kind: type[BaseException] | None, raised: BaseException | None, *_: object) -> None:
         try:
             self._workload.__exit__(kind)

@@ -6,12 +6,14 @@ only group among its nodes, and raises if there are several.
 
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future, wait
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from threading import Thread
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from cutheal.clock import monotonic
 from cutheal.harness.cluster.leaders.election_groups import (
     Group,
     Voter,
@@ -20,6 +22,7 @@ from cutheal.harness.cluster.leaders.election_groups import (
     is_alone,
 )
 from cutheal.harness.cluster.leaders.leader import Claim, agreed_leader, claimed_leader, describe_views
+from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.faults.active import ActiveCut, ActiveFault
@@ -58,6 +61,14 @@ class LeaderSurvey:
     group: Group = ()
 
 
+class Sighting(NamedTuple):
+    """A node that was found to lead a group, at a CLOCK_MONOTONIC time."""
+
+    at: float
+    leader: str
+    group: Group
+
+
 class LeaderFinder:
     """Queries the running nodes of one cluster for their roles. A paused or dead node never leads."""
 
@@ -67,6 +78,8 @@ class LeaderFinder:
         self._reports_raft = Capability.CP in self._program.capabilities
         self.faults: Sequence[ActiveFault] = ()
         """The cluster's faults, which show whether a node that claims to lead is cut off."""
+        self.sightings: list[Sighting] = []
+        """The leaders that `leader=` has revealed so far, for reports. Repeats are left out."""
 
     @property
     def is_declared(self) -> bool:
@@ -158,7 +171,20 @@ class LeaderFinder:
         if self.candidates(among) != groups:  # A node has just logged its first role.
             return LeaderSurvey(details=details)
         survey = _survey(claimed_leader(claims, self._cut_off(self._whole(group))), nodes, details)
+        if is_declared and survey.leader is not None:
+            self._record(Sighting(monotonic(), survey.leader, self._whole(group)))
         return survey if len(nodes) == len(self._roster.nodes) else replace(survey, group=group)
+
+    def look_again(self) -> None:
+        """Record who leads each group now, as far as that can be found out."""
+        for group in self.groups() if self.is_declared else ():
+            with suppress(Exception):  # The user's `leader=` must not fail a test that has passed.
+                self.survey(group, from_test_thread=False)
+
+    def _record(self, sighting: Sighting) -> None:
+        earlier = [other.leader for other in self.sightings if other.group == sighting.group]
+        if earlier[-1:] != [sighting.leader]:
+            self.sightings.append(sighting)
 
     def only_group(self, among: Collection[str]) -> Group:
         """Return all nodes of the group that some nodes choose. Raises AmbiguousLeader."""
@@ -206,7 +232,8 @@ class LeaderFinder:
         if program is None:
             return self._logged_claim(node) or "has logged no role"
         try:
-            result = _read_leader(program, node, from_test_thread=from_test_thread)
+            with outside_hosts():
+                result = _read_leader(program, node, from_test_thread=from_test_thread)
         except ProgramError:
             raise
         except Exception as error:

@@ -1,6 +1,6 @@
 """Implements `cluster.nemesis(...)`: decides which faults a cluster supports, and generates a schedule."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
@@ -12,7 +12,7 @@ from cutheal.harness.cluster.nemesis.rolling_upgrade import plan_upgrades
 from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults import schedule as schedules
-from cutheal.harness.faults.catalog import AtLogLine, SetClock
+from cutheal.harness.faults.catalog import AddNode, AtLogLine, SetClock
 from cutheal.harness.faults.generator import AIMED_AT_LEADER, fault_type_of
 from cutheal.harness.faults.model import NetworkFault, NodeFault
 from cutheal.harness.faults.roles import OTHERS, roles_of
@@ -37,12 +37,13 @@ class NemesisFactory:
         self._leader_finder = cluster.leaders
         self._cluster_started = monotonic()
 
-    def __call__(
+    def __call__(  # noqa: PLR0913 - all are keywords
         self,
         *,
         seed: int | None = None,
         faults: Collection[str] | None = None,
         nodes: Collection[EndpointOrName] | None = None,
+        groups: Sequence[Collection[EndpointOrName]] | Mapping[str, Collection[EndpointOrName]] = (),
         for_s: float = 60.0,
         dwell_s: float = schedules.DWELL_S,
         quorum: bool | None = None,
@@ -67,6 +68,9 @@ class NemesisFactory:
                 partition if the nodes run different programs and `nodes` is not given.
             nodes: The only nodes that get faults. A partition cuts some of them off, and leaves all other
                 nodes connected. `quorum` and the leader refer to these nodes.
+            groups: Lists of nodes that stay connected among themselves, such as data centers, or a mapping
+                from names to such lists. Network faults then lie only between groups. A node that is in no
+                group keeps all of its links.
             for_s: The duration of the schedule, in scaled seconds.
             dwell_s: The minimum duration of each fault, in scaled seconds. It should exceed the timeouts of
                 the system under test.
@@ -104,12 +108,15 @@ class NemesisFactory:
             quorum=quorum,
             upgrades=tuple(name for name in new_programs if name in self._target_nodes()),
             targets=targets,
+            groups=schedules.checked_groups(
+                groups.values() if isinstance(groups, Mapping) else groups, self._target_nodes()
+            ),
         )
         explicit_kinds = plan.faults if faults else ()
         exempt = {name for kind in explicit_kinds for name in self._exempt_nodes(kind, targets)}
         exempt.update(name for name in plan.nodes if targets and name not in targets)
         plan = replace(plan, spared=tuple(sorted(exempt)))
-        plan = replace(plan, faults=self._aimed_at_leader(plan.faults, targets))
+        plan = replace(plan, faults=self._aimed_at_leader(plan))
         if schedule is None:
             schedule = plan.generate(self._seed if seed is None else seed)
         for kind in sorted({_kind_to_check(fault) for fault in schedule.faults} - set(explicit_kinds)):
@@ -166,16 +173,20 @@ class NemesisFactory:
             restarts = schedules.MIXES["restarts"]
             BLOCKS.added_kinds = tuple(kind for kind in restarts if not (quorum and kind == "all-kill"))
             kinds += BLOCKS.added_kinds
-        return kinds
+        focus = schedules.kinds_of([BLOCKS.request.focus]) if BLOCKS.request.focus else ()
+        return tuple(kind for kind in kinds if kind in focus) or kinds
 
-    def _aimed_at_leader(self, kinds: tuple[str, ...], targets: tuple[str, ...]) -> tuple[str, ...]:
+    def _aimed_at_leader(self, plan: SchedulePlan) -> tuple[str, ...]:
         """Return the kinds with partitions, kills and pauses aimed at the leader, if a search asks."""
+        kinds, targets = plan.faults, plan.targets
         aim = BLOCKS.request.aim_at_leader
         if not (aim == "always" or (aim == "if-declared" and self._leader_finder.is_declared)):
             return kinds
         if self._why_no_single_leader(targets):
             return kinds
-        aimed = tuple(dict.fromkeys(AIMED_AT_LEADER.get(kind, kind) for kind in kinds))
+        # Isolating the leader alone would split its group.
+        replacements = AIMED_AT_LEADER | ({"partition": "partition"} if plan.groups else {})
+        aimed = tuple(dict.fromkeys(replacements.get(kind, kind) for kind in kinds))
         BLOCKS.added_kinds += tuple(kind for kind in aimed if kind not in kinds)
         return aimed
 
@@ -217,8 +228,7 @@ class NemesisFactory:
             self._leader_finder.require(call)
         fault_type = fault_type_of(kind)
         if not issubclass(fault_type, NodeFault):
-            for capability in _capabilities_for(kind):
-                require(program, capability, call)
+            self._require_of_cluster(kind, call)
             return []
         if fault_type is SetClock and not CAN_SET_CLOCKS:
             raise Unsupported("clock skew requires Linux on x86-64", call=call)
@@ -235,6 +245,15 @@ class NemesisFactory:
         if errors and (len(errors) == len(nodes) or kind == "all-power"):
             raise next(iter(errors.values()))
         return list(errors)
+
+    def _require_of_cluster(self, kind: str, call: str) -> None:
+        """Raise Unsupported unless the cluster allows a kind of fault that concerns no single node."""
+        spec = self._cluster.deployment.spec
+        if fault_type_of(kind) is AddNode:
+            spec.require_growth(call)
+            return
+        for capability in _capabilities_for(kind):
+            require(spec.program, capability, call)
 
 
 def _capabilities_for(kind: str) -> list[Capability]:

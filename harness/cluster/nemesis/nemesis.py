@@ -192,6 +192,8 @@ class Nemesis(ThreadedAsyncContext):
             self._await_restarted_nodes()
         elif self.problem is not None:
             raised.add_note(f"the nemesis also ended early: {self.problem}")
+            # The test may expect the error of its block, and would then pass without seeing this one.
+            self._cluster.faults.untested[self] = f"the nemesis ended early: {self.problem}"
 
     def __iter__(self) -> Iterator[int]:
         """Yield 0, 1, 2 and so on until the schedule is over. There is always at least one round."""

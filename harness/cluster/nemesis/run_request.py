@@ -10,6 +10,8 @@ from cutheal.harness.faults.schedule import Schedule
 ALL_KINDS = ("all",)
 """The value of `RunRequest.faults` that selects every fault kind that the cluster supports."""
 
+Focus = Literal["partition", "restarts"]
+
 
 class RunRequest(Struct, frozen=True, kw_only=True):
     """Asks a worker to run the test once. With the defaults, the test runs as it is written.
@@ -31,6 +33,7 @@ class RunRequest(Struct, frozen=True, kw_only=True):
         aim_at_leader: Whether the blocks' partitions, kills and pauses target the leader: `always`, or
             `if-declared`, which means only if the program has `leader=`.
         targets: The nodes that replace the `nodes=` of the blocks.
+        focus: The only kind, or group of kinds, that blocks sample if they name no kinds and support it.
 
     """
 
@@ -48,6 +51,7 @@ class RunRequest(Struct, frozen=True, kw_only=True):
     faults: tuple[str, ...] = ()
     aim_at_leader: Literal["always", "if-declared"] | UnsetType = UNSET
     targets: tuple[str, ...] | UnsetType = UNSET
+    focus: Focus | UnsetType = UNSET
 
 
 UNMODIFIED = RunRequest()

@@ -2,9 +2,8 @@
 
 from contextlib import suppress
 
-from cutheal.harness.cluster.nodes.startup import (
-    summarize_view,
-)
+from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
+from cutheal.harness.cluster.nodes.startup import summarize_view
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.processes.ports import check_refused
@@ -63,7 +62,8 @@ def check_ports_closed(node: NodeState) -> None:
     node.links.listening(node.name)
     plan = node.plan
     addresses = {plan.address, plan.peer_address, plan.raft_address, *plan.ports.values()}
-    check_refused(sorted(addresses - {""}))
+    with outside_hosts():
+        check_refused(sorted(addresses - {""}))
 
 
 def startup_status(node: NodeState, view: View | str) -> str:
@@ -73,6 +73,8 @@ def startup_status(node: NodeState, view: View | str) -> str:
 
 def wrong_address_hint(node: NodeState) -> str:
     """Return advice if the node listens on an address other than the expected one, and "" otherwise."""
+    if not protocol.has_port(node.program):
+        return ""
     hint = _wrong_address_in_namespace(node) if node.links.uses_namespaces else _wrong_address_locally(node)
     return hint or ""
 
@@ -89,7 +91,8 @@ def _wrong_address_in_namespace(node: NodeState) -> str | None:
     found = ", ".join(map(str, sorted(ip_by_port)))
     if protocol.ports_of(node.program).get(""):
         return f"{name} listens on port {found}, but not yet on {port}"
-    return f"{name} listens on port {found}, but not on {port}; declare it with port= or `expose:`"
+    remedy = "port= or `expose:`" if protocol.names_of_container(node.program) else "port="
+    return f"{name} listens on port {found}, but not on {port}; declare it with {remedy}"
 
 
 def _wrong_address_locally(node: NodeState) -> str | None:

@@ -3,6 +3,7 @@
 from threading import Lock
 from typing import Any
 
+from cutheal.harness.cluster.nodes.host_sockets import API_HOLDERS, outside_hosts
 from cutheal.harness.http.client import HttpClient
 from cutheal.harness.http.own_requests import OwnRequests
 from cutheal.harness.machine.processes.open_connections import leads_to
@@ -21,12 +22,19 @@ class NodeClient:
         self._lock = Lock()
         self._is_connected = False
         """Whether `connect` itself opened a connection, which makes the client useless after an exit."""
+        API_HOLDERS.add(self)
+
+    @property
+    def current(self) -> object:
+        """The client, or None if there is none now."""
+        return self._api
 
     def get(self, program: Program, plan: NodePlan) -> Any:
         """Return the client, and create it with the program's `connect` if there is none."""
         with self._lock:
             if self._api is None:
-                self._api = program.connect(plan)
+                with outside_hosts():
+                    self._api = program.connect(plan)
                 self._is_connected = leads_to({plan.address, *plan.ports.values()})
                 if isinstance(self._api, HttpClient):
                     self._api._own_requests = self.own_requests  # noqa: SLF001 - it is not meant for tests

@@ -32,14 +32,13 @@ class NodeFaults:
         """Send SIGKILL to all of the node's processes, and wait until they are gone."""
         node = self._node
         self._require(Capability.KILL, "kill")
-        # A slow sync may finish only after the signal, or the node could still acknowledge that write.
-        self._lifecycle.stop(node.process.kill, while_waiting=node.disk_at_full_speed)
+        self._lifecycle.stop(by_force=True)
         self._lifecycle.on_exit(ProcessState.KILLED)
         check_ports_closed(node)
 
     def terminate(self) -> Exit:
         """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`."""
-        end = self._lifecycle.stop(self._node.process.terminate)
+        end = self._lifecycle.stop(by_force=False)
         self._lifecycle.on_exit(ProcessState.TERMINATED)
         check_ports_closed(self._node)
         return end
@@ -48,6 +47,7 @@ class NodeFaults:
         """Send SIGSTOP to all of the node's processes. Its connections stay open, but it does not respond."""
         node = self._node
         self._require(Capability.PAUSE, "pause")
+        self._lifecycle.crashes.settle(includes_start=False)
         with self._lifecycle.expecting_silence(), node.clock.lock, node.disk_at_full_speed():
             node.process.pause()
             node.clock.is_paused = True
@@ -116,7 +116,7 @@ class NodeFaults:
         self.block_io()
         self.freeze()
         with node.disk_at_full_speed():  # Pending disk calls fail now, when no thread can observe that.
-            self._lifecycle.stop(node.process.kill)
+            self._lifecycle.stop(by_force=True)
         if node.links.uses_namespaces:
             node.links.require_hosts("lose_power").drop_sockets(node.name)
         node.power_seeds.append(seed)
@@ -126,11 +126,12 @@ class NodeFaults:
         return lost
 
     def check_power(self, seed: int | None) -> None:
-        """Raise the errors of `lose_power` without changing anything."""
+        """Raise the errors of `lose_power`, and notice an earlier crash, before the node is affected."""
         self.disk()  # This raises if there is none.
         if seed is not None:
             require_integer("seed", seed)
         self._require(Capability.KILL, "lose_power")
+        self._lifecycle.crashes.settle(includes_start=False)
 
     def block_io(self) -> None:
         """Let nothing more reach the disk or the network, as the first step of a power loss.

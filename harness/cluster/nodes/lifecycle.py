@@ -1,12 +1,12 @@
-"""Starts and stops the process of one node, notices its crashes, and prepares it for reuse.
+"""Starts and stops the process of one node, and prepares it for reuse.
 
 Every change of the process's state is also applied to the node's links. Otherwise a dead node would look like
 an open port, because its proxy would still accept connections.
 """
 
 import signal
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,14 +14,16 @@ from msgspec import structs
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import startup_status
+from cutheal.harness.cluster.nodes.crashes import NodeCrashes
 from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
+from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.startup import (
     boot_timeout_hint,
     boot_timeout_s,
     last_log_line,
     with_progress,
 )
-from cutheal.harness.cluster.nodes.state import UP, NodeState
+from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.faults.active import record_instant_fault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.machine.processes import Exit, Launch, Launcher, Mark, Process, ProcessDied
@@ -31,6 +33,7 @@ from cutheal.harness.machine.processes.users import hand_over, login_variables
 from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.container_status import ContainerReport
+from cutheal.harness.programs.files import write_files
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Observed, Program, View
 from cutheal.harness.programs.upgrade import prepare_upgrade
@@ -45,15 +48,14 @@ class NodeLifecycle:
         self._node = node
         self._launcher = launcher
         self._observed = observed
+        self._command: str | None = None
+        self.crashes = NodeCrashes(node, self.on_exit)
 
     def launch(self) -> Launch:
         """Write the program's files, and return the description of the process for the launcher."""
         node = self._node
         start = node.program.start(self._launch_plan())
-        for name, text in start.files:
-            file = node.data_dir / name
-            file.parent.mkdir(parents=True, exist_ok=True)
-            file.write_text(text, encoding="utf-8")
+        write_files(node.data_dir, start.files)
         if start.user:
             node.log.path.touch()  # A server may open it again, as /dev/stdout.
             names = [Path(name) for name, _ in start.files]
@@ -61,6 +63,7 @@ class NodeLifecycle:
             hand_over([node.data_dir, node.log.path, *created], start.user)
         node.is_command = start.entry is None or bool(start.engine)
         node.working_directory = start.cwd
+        self._command = None if start.entry else start.argv[0]
         launch = Launch(
             name=node.name,
             log_path=node.log.path,
@@ -80,6 +83,7 @@ class NodeLifecycle:
         node = self._node
         node.disturbed = node.last_process is not None
         node.last_process = process
+        self.crashes.follow(self._command)
         node.set_condition(ProcessState.RUNNING)
 
     def start(self, program: Program, *, wipe: bool) -> None:
@@ -100,8 +104,8 @@ class NodeLifecycle:
             self.adopt_process(self._launcher.spawn(self.launch()))
             node.links.node_started(node.name)
 
-    def adopt_container_port(self) -> str:
-        """Switch to the port on which the ready container turned out to listen. Return any note about it."""
+    def on_ready(self) -> str:
+        """Find the server of a ready node, and the port of a container. Return any note about the latter."""
         node = self._node
         report = ContainerReport.read(node.plan.stage_path)
         if report.port:
@@ -111,30 +115,16 @@ class NodeLifecycle:
                 node.plan = node.links.reached(_with_address(node.plan, node.address))
                 node.client.discard()
             node.links.listening(node.name)  # This also starts forwarding the node's ports.
+        self.crashes.on_ready()
         return report.note
 
     def retire(self) -> None:
         """Stop the node permanently, with SIGTERM if it is able to handle that."""
         node = self._node
-        is_responsive = node.is_running and node.process.is_alive
-        self.stop(node.process.terminate if is_responsive else node.process.kill)
+        self.stop(by_force=not (node.is_running and node.process.is_alive))
         node.clock.on_exit()
         node.set_condition(ProcessState.REMOVED)
         node.client.close()
-
-    def detect_crash(self) -> Exit | None:
-        """If the process has exited unexpectedly, mark the node as crashed and return the exit, only once."""
-        node = self._node
-        process = node.process
-        end = process.exit
-        if end is None or process is node.stopping or node.condition not in UP:
-            return None
-        if end.status == 0 and protocol.names_of_container(node.program):  # such as a migration job
-            node.set_condition(ProcessState.DONE)
-            node.client.close()
-            return None
-        self.on_exit(ProcessState.CRASHED)
-        return end
 
     def dump_stacks(self) -> None:
         """Make the process write its stacks to its log. Only Python programs that we forked support this."""
@@ -177,18 +167,21 @@ class NodeLifecycle:
             self._node.program, program, self._launch_plan(), self._node.on_progress, keeps_data=keeps_data
         )
 
-    def stop(
-        self,
-        send_signal: Callable[[], None],
-        while_waiting: Callable[[], AbstractContextManager[None]] = nullcontext,
-    ) -> Exit:
-        """Signal the process and wait for its exit. Other threads do not take that exit for a crash."""
+    def stop(self, *, by_force: bool) -> Exit:
+        """Send SIGKILL or SIGTERM, and wait for the exit. Other threads do not take that exit for a crash."""
         node = self._node
+        self.crashes.settle(includes_start=False)
         with self.expecting_silence():
             node.stopping = node.process
-            send_signal()
-            with while_waiting():
-                return node.process.wait(EXIT_REAL_S)
+            if by_force:
+                node.process.kill()
+            else:
+                node.process.terminate()
+            # A slow sync may finish only after SIGKILL, or the node could still acknowledge that write.
+            with node.disk_at_full_speed() if by_force else nullcontext():
+                end = node.process.wait(EXIT_REAL_S)
+        self.crashes.examine_stop(end, was_killed=by_force)
+        return end
 
     @contextmanager
     def expecting_silence(self) -> Iterator[None]:
@@ -215,11 +208,20 @@ class NodeLifecycle:
     def await_restart(self) -> None:
         """Wait until the node is ready, unless an active or armed fault may keep it from that."""
         if self._node.links.no_faults_active() and not self._node.armed_triggers:
-            try:
-                self._wait_ready()
-            except ProcessDied:
-                self.detect_crash()  # It is reported here, and must not be again at the end of the test.
-                raise
+            self.wait_ready()
+
+    def wait_ready(self) -> None:
+        """Wait until the node is ready. Raises ProcessDied and WaitTimeout."""
+        try:
+            self._poll_until_ready()
+        except ProcessDied:
+            self.crashes.take_latest()  # It is reported here, and must not be again at the end of the test.
+            raise
+
+    def outline_or_reason(self) -> View | str:
+        """Return the node's view, without its data if possible, or the reason why it did not respond."""
+        with outside_hosts():
+            return protocol.view_or_reason(self._node.program, self._observed, with_data=False)
 
     def dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
         """Route health checks through (instance address, link address) pairs."""
@@ -251,7 +253,7 @@ class NodeLifecycle:
         facts = FaultFacts(FaultKind.UPGRADE, nodes=(node.name,), detail=version)
         record_instant_fault(f"upgrade {node.name} to {version}", node.on_fault, facts=facts)
 
-    def _wait_ready(self) -> None:
+    def _poll_until_ready(self) -> None:
         node = self._node
         timeouts = node.log.timeouts
         program = node.program
@@ -262,16 +264,20 @@ class NodeLifecycle:
         def describe(view: View | str) -> str:
             return startup_status(node, view) + last_log_line(node.name, node.log)
 
+        def raise_if_dead() -> None:
+            self.crashes.notice()
+            node.process.raise_if_dead()
+
         wait_for(
             f"{node.name} {program.ready_when}",
-            lambda: protocol.view_or_reason(node.program, self._observed, with_data=False),
+            self.outline_or_reason,
             with_progress(is_ready, node.name, describe, node.on_progress),
             timeouts.real_s(boot_timeout_s(node.program, timeouts.time_scale)),
             describe=lambda view: describe(view) + boot_timeout_hint(program),
-            interrupt=node.process.raise_if_dead,
+            interrupt=raise_if_dead,
             stalled_s_since=timeouts.stalled_s_since,
         )
-        self.adopt_container_port()
+        self.on_ready()
 
 
 def _with_address(plan: NodePlan, address: str) -> NodePlan:

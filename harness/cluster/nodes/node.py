@@ -9,6 +9,7 @@ from cutheal.clock import monotonic_ns
 from cutheal.harness.cluster.leaders.leader import RaftView, raft_view
 from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.faults import NodeFaults
+from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.faults.active import ClockFault
@@ -100,6 +101,7 @@ class Node(NodeAliases):
             s1.kill()
             assert s1.condition == "killed"
         """
+        self.lifecycle.crashes.notice()
         return self.state.condition
 
     @property
@@ -118,7 +120,7 @@ class Node(NodeAliases):
         Example:
             survivors = [node for node in cluster.nodes if node.is_running]
         """
-        return self.state.is_running
+        return self.condition is ProcessState.RUNNING
 
     @property
     def process(self) -> Process:
@@ -196,7 +198,8 @@ class Node(NodeAliases):
         Example:
             assert s1.view().data == s2.view().data
         """
-        return self._in_group(self.state.program.view(self))
+        with outside_hosts():
+            return self._in_group(self.state.program.view(self))
 
     def view_or_reason(self) -> View | str:
         """Like `view`, but return the reason as a string if the node does not respond.
@@ -204,7 +207,8 @@ class Node(NodeAliases):
         Example:
             print(s1.view_or_reason())
         """
-        view = protocol.view_or_reason(self.state.program, self)
+        with outside_hosts():
+            view = protocol.view_or_reason(self.state.program, self)
         return self._in_group(view) if isinstance(view, View) else view
 
     @property
@@ -247,7 +251,8 @@ class Node(NodeAliases):
     def kill(self) -> None:
         """Send SIGKILL to all of the node's processes, and wait until they are gone.
 
-        Until the node is restarted, connections to it are refused.
+        Until the node is restarted, connections to it are refused. If it had crashed before, the next wait
+        or the end of the test still reports that.
 
         Example:
             s1.kill()

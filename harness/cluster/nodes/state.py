@@ -80,6 +80,8 @@ class NodeState:
         self.last_process: Process | None = None
         self.stopping: Process | None = None
         """The process that we have begun to stop, whose exit is therefore not a crash."""
+        self.is_closed = False
+        """Whether the cluster has begun to stop all of its processes."""
         self.is_command = False
         """Whether the node runs an external command, whose server may not be the process that we started."""
         self.client = NodeClient()

@@ -11,19 +11,14 @@ a replay first *ages* a new cluster, by repeating the runs that came before the 
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
-from pathlib import Path
 from weakref import WeakKeyDictionary
 
 from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.reuse.age import AGING
 from cutheal.harness.cluster.reuse.reset import ClusterReset
-from cutheal.harness.cluster.reuse.search_reuse import (
-    SLOW_START_REAL_S,
-    ReuseMode,
-    SearchReuse,
-    speed_in_search,
-)
+from cutheal.harness.cluster.reuse.search_reuse import ReuseMode, SearchReuse
+from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice, speed_in_search
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.machine.processes.slots import Slots
@@ -47,16 +42,18 @@ class ClusterPool:
 
     Args:
         slots: The machine's slots, for which other workers may be waiting.
-        fast_start_marker: A file, shared by all workers, that exists once a search's cluster started quickly.
+        accelerated_starts: How the starts of a search's accelerated clusters have gone so far.
     """
 
-    def __init__(self, slots: Slots, fast_start_marker: Path) -> None:
+    def __init__(self, slots: Slots, accelerated_starts: AcceleratedStarts) -> None:
         self._slots = slots
-        self._fast_start_marker = fast_start_marker
+        self.accelerated_starts = accelerated_starts
         self._in_use: WeakKeyDictionary[Cluster, PooledCluster] = WeakKeyDictionary()
         self._idle: PooledCluster | None = None
         self.mode = ReuseMode.RESET
         """The state in which the current test accepts the previous test's cluster."""
+        self.keeps_speed_because: str | None = "only the `cluster` fixture is accelerated"
+        """Why the next cluster must run at its test's own speed, or None if a search may accelerate it."""
 
     @property
     def _accepts_unreset_cluster(self) -> bool:
@@ -69,22 +66,20 @@ class ClusterPool:
         """Return the strategy that will prepare a newly started cluster for the next test."""
         if not self._accepts_unreset_cluster or resets_quickly(deployment.spec.program):
             return ClusterReset(deployment, views, keys)
-        if boot_real_s < SLOW_START_REAL_S:
-            self._fast_start_marker.touch()
         return SearchReuse(deployment, boot_real_s, keys)
 
-    def search_speed(self, spec: ClusterSpec, time_scale: float) -> float | None:
-        """Return the speed at which a search runs its nodes, or None if they are not accelerated.
-
-        They are accelerated only after one cluster has started quickly. A CPU-bound start would take as long
-        as ever, while the nodes' timeouts would expire sooner.
-        """
-        if AGING.age_to_reproduce is not None:  # A replay uses the speed of the run that failed.
-            return AGING.age_to_reproduce.speed if AGING.age_to_reproduce.speed > 1 else None
-        may_accelerate = (
-            self._accepts_unreset_cluster and time_scale == 1 and self._fast_start_marker.exists()
-        )
-        return speed_in_search(spec) if may_accelerate else None
+    def search_speed(self, spec: ClusterSpec, time_scale: float) -> SpeedChoice:
+        """Return the speed at which a search runs the nodes of a test that has not set one."""
+        if (age := AGING.age_to_reproduce) is not None:
+            return SpeedChoice(age.speed if age.speed > 1 else None, "the run that failed had this speed")
+        choice = speed_in_search(spec, time_scale)
+        if choice.speed is None:
+            return choice
+        if self.keeps_speed_because is not None:
+            return SpeedChoice(None, self.keeps_speed_because)
+        if self.accelerated_starts.mostly_fail:
+            return SpeedChoice(None, f"the cluster did not start at speed {choice.speed:g}")
+        return choice
 
     def register(self, cluster: Cluster, pooled: PooledCluster) -> None:
         """Remember the parts of a cluster that is ready, so that it can be kept later."""

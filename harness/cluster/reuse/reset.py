@@ -74,6 +74,8 @@ class ClusterReset:
 
     def _obstacles(self) -> str | None:
         """Return the reasons against reuse that are known without querying the nodes, or None."""
+        if self._deployment.is_closed:  # Its directory is gone.
+            return "it is closed"
         nodes, is_cp = self._deployment.nodes, self._deployment.spec.cp
         checks = {
             f"{self._program.name} cannot be reset": Capability.RESET not in self._program.capabilities,

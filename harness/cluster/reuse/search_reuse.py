@@ -11,6 +11,7 @@ from weakref import WeakKeyDictionary
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.nodes.data_directory import copy_directory
+from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.reuse.age import (
     AGING,
@@ -19,15 +20,14 @@ from cutheal.harness.cluster.reuse.age import (
     age_or_none,
     with_optional_triggers,
 )
-from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.cluster.start_order import OrderedStart
 from cutheal.harness.cluster.usage import CheckedKeys
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied, Waits
-from cutheal.harness.machine.clocks.dilation import dilation_problem
 from cutheal.harness.machine.processes import LauncherDied, Mark, ProcessDied, ProcessesSurvived
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.waiting import WaitTimeout
 from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork
-from cutheal.harness.programs.protocol import Capability, Unsupported, names_of_container, shortest_timeout_s
+from cutheal.harness.programs.protocol import Capability, Unsupported, names_of_container
 from cutheal.harness.programs.system import program_of
 
 if TYPE_CHECKING:
@@ -38,12 +38,6 @@ MAX_USES = 20
 
 SLOW_START_REAL_S = 5.0
 """If a cluster takes longer than this to start, restarting it on a copy of its initial data pays off."""
-
-MIN_TIMEOUT_REAL_S = 0.5
-"""Acceleration must not make a node's timeout shorter than this, because a search loads the machine."""
-
-MAX_SPEED = 5
-"""Higher speeds gain little, because the test's clients are not accelerated."""
 
 _REUSE_ERRORS = (
     Unsupported,
@@ -69,13 +63,6 @@ class ReuseMode(Enum):
     """Keep it running with its data, as long as it is healthy."""
 
 
-def speed_in_search(spec: ClusterSpec) -> float | None:
-    """Return the factor by which a search can accelerate a real-time cluster, or None if it cannot."""
-    speed = min(MAX_SPEED, int(shortest_timeout_s(spec.program) / MIN_TIMEOUT_REAL_S))
-    has_containers = any(names_of_container(program_of(spec.program, name)) for name in spec.names)
-    return None if speed < 2 or has_containers or dilation_problem() else speed
-
-
 _EARLIER_RUNS: WeakKeyDictionary[Deployment, list[EarlierRun]] = WeakKeyDictionary()
 
 
@@ -93,6 +80,7 @@ class SearchReuse:
         self._deployment = deployment
         self._within_s = max(1.0, boot_real_s) / deployment.timeouts.time_scale
         """Waiting longer than this would be slower than starting a new cluster."""
+        self._boot_within_s = boot_timeout_s(deployment.spec.program, deployment.timeouts.time_scale)
         self._snapshot_dir = deployment.directory / "first-data"
         self._earlier = _EARLIER_RUNS[deployment] = []
         if AGING.age_to_reproduce is None:
@@ -158,6 +146,8 @@ class SearchReuse:
         programs = [program_of(program, node.name) for node in deployment.nodes]
         if deployment.spec.disk or any(map(names_of_container, programs)):
             return "its data is on separate disks or in containers"
+        if any(step.form for step in deployment.start_plan):
+            return "what form= has done may not be in the nodes' data"
         needed = {Capability.PAUSE, Capability.KILL, Capability.RESTART}
         if not all(needed <= node_program.capabilities for node_program in programs):
             return f"{program.name} cannot be restarted"
@@ -188,6 +178,11 @@ class SearchReuse:
         for node in nodes:
             node.log.cut_back(Mark(0))
             node.lifecycle.restore_data(self._node_snapshot_dir(node.name))
-        for node in nodes:
-            node.restart()
+        plan = self._deployment.start_plan
+        for step in plan:
+            if not step.needs_ready:
+                self._deployment.node(step.names[0]).injector.start_again()
+        order = OrderedStart(plan, nodes, Waits(self._deployment), self._boot_within_s)
+        order.run(lambda node: node.injector.start_again(), lambda _form, _nodes: None)
+        Waits(self._deployment).wait_ready(within_s=self._boot_within_s, converged=False)
         self._keys.used.clear()

@@ -6,9 +6,10 @@ observed, and the state of every node.
 
 import re
 import signal
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from cutheal.errors import CuthealError
 from cutheal.excerpt import excerpt
@@ -32,7 +33,7 @@ from cutheal.harness.programs.protocol import (
     Unsupported,
     View,
     follows_time_scale,
-    view_or_reason,
+    names_of_container,
 )
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -48,7 +49,8 @@ LEADER_POLL_REAL_S = 0.020
 SHORT_WAIT_REAL_S = 5.0
 """A wait up to this long may be too short for a program's timers, so its error mentions the time scale."""
 
-_CRASH_SIGNALS = (signal.SIGSEGV, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL)
+_STOP_SIGNALS = (signal.SIGKILL, signal.SIGTERM)
+"""An agent ends in no other way unless it has a bug."""
 
 _MISSING_FILE = re.compile(
     r"^(?!cannot execute).*(no such file or directory|ENOENT|cannot find (module|the file)"
@@ -75,6 +77,9 @@ class NodeDied(CuthealError):
             cluster.run_for(10)
     """
 
+    is_final = True
+    """Each exit is reported only once, so a wait may not drop this error because its condition now holds."""
+
 
 class Waits:
     """Waits on one cluster. Every wait raises `NodeDied` as soon as a node exits unexpectedly.
@@ -95,7 +100,13 @@ class Waits:
         programs = [self._program, *(node.program for node in self._roster.nodes)]
         no_answer = tuple({error for program in programs for error in program.no_answer})
         observation = Observation(observe, expected, no_answer, within_real_s, alternative)
-        return observation.awaited(self.wait, within_s)
+        try:
+            return observation.awaited(self.wait, within_s)
+        except NodeDied:
+            # A test that waits for a node's condition to be "crashed" has said that it expects this.
+            if isinstance(expected, str) and expected == ProcessState.CRASHED == observe():
+                return cast("T", ProcessState.CRASHED)
+            raise
 
     def run_for(self, for_s: float) -> None:
         """Let the cluster run for some scaled seconds, for example so that its timers expire."""
@@ -142,7 +153,7 @@ class Waits:
         views = {node.name: self._wait_node_ready(node, within_s, converged=converged) for node in nodes}
         self.check_alive()
         for node in nodes:
-            if note := node.lifecycle.adopt_container_port():
+            if note := node.lifecycle.on_ready():
                 node.state.on_progress(f"{node.name}: {note}{last_log_line(node.name, node.log)}")
         if (
             converged
@@ -197,20 +208,51 @@ class Waits:
 
     def check_alive(self) -> None:
         """Raise `NodeDied` if a node has exited unexpectedly. Each exit is reported only once."""
-        for node in self._roster.nodes:
-            if not self._roster.is_closed:
+        roster = self._roster
+        for node in (*roster.nodes, *roster.removed):
+            if not roster.is_closed:
                 node.lifecycle.check_disk()
-            elif node.process.exit is None or node.process.exit.signal not in _CRASH_SIGNALS:
-                continue  # Closing has stopped all nodes, so only a crash signal is certainly not our doing.
-            if (end := node.lifecycle.detect_crash()) is not None:
-                raise self._error_for_exit(node, end)
+            if (end := node.lifecycle.crashes.take()) is not None:
+                raise self._error_for_exit(end, node.state.working_directory)
+        for agent in roster.agents:
+            end = agent.process.exit
+            if end and end.signal not in _STOP_SIGNALS and agent.condition is not ProcessState.CRASHED:
+                agent.condition = ProcessState.CRASHED
+                raise self._error_for_exit(end, None)
 
     def check_alive_now(self) -> None:
-        """Like `check_alive`, but first wait for the exit status of any node that is exiting right now."""
+        """Like `check_alive`, but first wait for the outcome if a node or its server may be exiting."""
         for node in self._roster.nodes:
-            if node.is_running and all(map(is_ending, node.process.live_pids)):
+            node.lifecycle.crashes.settle()
+            is_container = bool(names_of_container(node.program))
+            if is_container and node.is_running and all(map(is_ending, node.process.live_pids)):
                 _wait_for_exit_status(node.name, node.process)
         self.check_alive()
+
+    def final_check(self) -> list[str]:
+        """Raise `NodeDied` for any crash of a test that has ended. Describe each exit that may be one."""
+        for node in self._roster.nodes:
+            node.lifecycle.crashes.settle()
+        self.check_alive()
+        return list(filter(None, (node.lifecycle.crashes.doubt() for node in self._roster.nodes)))
+
+    @contextmanager
+    def expect_crash(self, node: Node, *, within_s: float, optional: bool) -> Iterator[list[Exit]]:
+        """Let a node crash during a block, and wait for that at its end unless it is optional."""
+        self._roster.timeouts.real_s(within_s)  # This rejects an invalid duration before the block runs.
+        crashes = node.lifecycle.crashes
+
+        def observe() -> str:
+            condition = node.condition
+            return ProcessState.CRASHED if exits else f"{node.name} is {condition}"
+
+        with crashes.expected() as exits:
+            try:
+                yield exits
+            finally:
+                crashes.settle(includes_start=False)
+            if not optional:
+                self.wait(f"{node.name} to crash", observe, lambda _: bool(exits), within_s, describe=str)
 
     def wait(
         self,
@@ -225,7 +267,7 @@ class Waits:
         self._roster.require(name)
         timeouts = self._roster.timeouts
         try:
-            return wait_for(
+            result = wait_for(
                 name,
                 observe,
                 accept,
@@ -242,6 +284,8 @@ class Waits:
             if hint := self._time_scale_hint(within_s):
                 lines.append(hint)
             raise ConditionNotMet("\n".join(lines)) from None
+        self.check_alive()  # The condition may hold only because a node has crashed.
+        return result
 
     def names_of(self, nodes: Collection[Node | str] | None) -> list[str]:
         """Return the names of some nodes of this cluster, or of all for None."""
@@ -316,15 +360,15 @@ class Waits:
             node = self._roster.node(view.awaits[0])
         return node
 
-    def _error_for_exit(self, node: Node, end: Exit) -> Exception:
+    def _error_for_exit(self, end: Exit, working_directory: str | None) -> Exception:
         for line in end.last_lines:
             if line.startswith(SHIM_NOT_PERMITTED):
                 return Unsupported(f"speed={self._roster.speed:g}: {line}")
         died = ProcessDied(end)
         message = f"a node exited unexpectedly: {died}"
-        if node.state.working_directory and _MISSING_FILE.search("\n".join(end.last_lines)):
-            message += f"\n    it starts in {node.state.working_directory}: use absolute paths, or set cwd="
-        return with_facts(NodeDied(message), node_exit=NodeExit(node.name, died.summary))
+        if working_directory and _MISSING_FILE.search("\n".join(end.last_lines)):
+            message += f"\n    it starts in {working_directory}: use absolute paths, or set cwd="
+        return with_facts(NodeDied(message), node_exit=NodeExit(end.name, died.summary))
 
     def _time_scale_hint(self, within_s: float) -> str | None:
         """Point out how short a wait really was, for programs whose timers may run in wall-clock time."""
@@ -353,7 +397,7 @@ class Waits:
         names = {node.address: node.name for node in self._roster.nodes}
         members = {}
         for node in observers:
-            view = view_or_reason(node.program, node, with_data=False)
+            view = node.lifecycle.outline_or_reason()
             if isinstance(view, str):
                 members[node.name] = [view]
             else:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from threading import Lock
 
 import msgspec
 from msgspec import Struct
@@ -144,6 +145,8 @@ class DiskControl(OldDiskNames):
         self._corruptions: list[ActiveFault] = []
         """These faults stay active until the bits are restored, or the disk is wiped."""
         self._sync_blocker_id: int | None = None
+        self._suspensions = 0
+        self._suspensions_lock = Lock()
 
     def full(self) -> DiskFault:
         """Make the disk full. Calls that need a new block fail with ENOSPC, and overwrites still succeed.
@@ -287,18 +290,23 @@ class DiskControl(OldDiskNames):
 
     @contextmanager
     def delays_suspended(self) -> Iterator[None]:
-        """Suspend all delays, because a process that waits for FUSE can be neither stopped nor killed."""
-        with suppress(OSError):  # a disk that has exited blocks no process
+        """Suspend all delays, because a process that waits for FUSE can be neither stopped nor killed.
+
+        Blocks may be nested, or overlap in several threads. The delays resume when the last one ends.
+        """
+        with self._suspensions_lock, suppress(OSError):  # a disk that has exited blocks no process
+            self._suspensions += 1
             if self._sync_blocker_id is not None:
                 self._control.request(do="heal", number=self._sync_blocker_id)
                 self._sync_blocker_id = None
-            for slow_fault in self._slow_faults:
+            for slow_fault in self._slow_faults if self._suspensions == 1 else ():
                 slow_fault.suspend()
         try:
             yield
         finally:
-            with suppress(OSError):
-                for slow_fault in self._slow_faults:
+            with self._suspensions_lock, suppress(OSError):
+                self._suspensions -= 1
+                for slow_fault in () if self._suspensions else self._slow_faults:
                     slow_fault.resume()
 
     def _inject(self, kind: DiskFaultKind, ms: float = 0.0) -> DiskFault:

@@ -88,6 +88,8 @@ class Exit(Struct, frozen=True, kw_only=True):
     last_lines: tuple[str, ...]
     crash_message: str | None = None
     """The message of the panic or uncaught exception with whose stack trace its log ends."""
+    without_server: str | None = None
+    """What was left, if its server died before its other processes. The status is then unknown."""
 
     def __str__(self) -> str:
         return f"{self.name} (pid {self.pid}) {self.cause}"
@@ -95,6 +97,8 @@ class Exit(Struct, frozen=True, kw_only=True):
     @property
     def cause(self) -> str:
         """How the process ended, such as "exited with status 1"."""
+        if self.without_server is not None:
+            return "lost its server"
         if self.signal is not None:
             return f"was killed by {signal_name(self.signal)}"
         return f"exited with status {self.status}"

@@ -30,7 +30,7 @@ class ProcessDied(CuthealError):
 
     def __init__(self, exit: Exit) -> None:  # noqa: A002 - the name is part of the public API
         log_lines = [line for line in exit.last_lines if not _ENGINE_USAGE_HINT.match(line)]
-        last_line = log_lines[-1].strip() if exit.status and log_lines else None
+        last_line = log_lines[-1].strip() if (exit.status or exit.without_server) and log_lines else None
         cause = exit.crash_message or last_line
         reason = f": {cause}" if cause else ""
         lines = ["its log ends with:", *log_lines, *_advice(exit)]
@@ -41,6 +41,11 @@ class ProcessDied(CuthealError):
 
 
 def _advice(exit_info: Exit) -> list[str]:
+    if exit_info.without_server:
+        return [
+            exit_info.without_server,
+            'if it may go on without a server, say so with Command([...], sometimes_closed=[""])',
+        ]
     if exit_info.status == 0:
         return ["a node must run until it is stopped, but this one exited successfully and left no process"]
     if _ADDRESS_IN_USE.search("\n".join(exit_info.last_lines)):

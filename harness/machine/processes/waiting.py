@@ -77,7 +77,8 @@ def wait_for(  # noqa: PLR0913 - the rarely used arguments are keyword-only
         poll_real_s: The shortest poll interval. The interval grows with the duration of the wait.
         describe: Formats the last state for the error message.
         interrupt: Called after each failed poll. It raises when waiting has become pointless, for example
-            because the process died. Its exception propagates unless one final poll succeeds.
+            because the process died. Its exception propagates unless one final poll succeeds. One that
+            has a true attribute `is_final` always propagates.
         tolerate: Exceptions of `observe` that mean "not yet".
         stalled_s_since: Returns the seconds lost to stalls since a CLOCK_MONOTONIC time.
             The deadline is extended by that much.
@@ -125,8 +126,8 @@ def _check_interrupt(interrupt: Callable[[], object], holds: Callable[[], bool])
     """Call `interrupt`. If it raises, return True if the condition holds after all, or else re-raise."""
     try:
         interrupt()
-    except Exception:
-        if holds():
+    except Exception as error:
+        if not getattr(error, "is_final", False) and holds():
             return True
         raise
     return False

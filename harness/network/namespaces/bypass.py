@@ -10,7 +10,8 @@ that Python did not open is attributed to a block only if
 """
 
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from math import inf
 from time import monotonic
@@ -44,6 +45,8 @@ class EnterBlock:
     """Hosts whose names the thread has looked up, each with the port if the lookup named one."""
     dialed: set[tuple[str, int | None]] = field(default_factory=set)
     """Hosts to which it has opened a Python socket, each with the port and also with None."""
+    interruptions: list[tuple[float, float]] = field(default_factory=list)
+    """The periods in which cutheal itself has used the thread, to observe nodes from outside."""
 
     @property
     def is_suspect(self) -> bool:
@@ -54,9 +57,20 @@ class EnterBlock:
         """Record that the block has ended."""
         self.ended = monotonic()
 
+    @contextmanager
+    def interrupted(self) -> Iterator[None]:
+        """Attribute no connection during a `with` block to this one."""
+        began = monotonic()
+        try:
+            yield
+        finally:
+            self.interruptions.append((began, monotonic()))
+
     def opened(self, connection: ForwardedConnection) -> bool:
         """Whether a connection that Python did not open is attributed to this block."""
         if not self.began <= connection.accepted <= self.ended:
+            return False
+        if any(began <= connection.accepted <= ended for began, ended in self.interruptions):
             return False
         lookups = {(connection.target, connection.port), (connection.target, None)}
         return not self.dialed or not lookups.isdisjoint(self.resolved - self.dialed)

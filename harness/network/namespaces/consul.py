@@ -8,6 +8,7 @@ by the address that a socket names, so their multicast would never leave the hos
 import re
 
 from cutheal.harness.programs.containers import Container
+from cutheal.harness.programs.files import as_file
 from cutheal.harness.programs.forms import Command
 
 _AGENT_COMMAND = re.compile(r"(?:^|[\s/;&])consul\s+agent\b")
@@ -30,5 +31,5 @@ def is_consul_without_address(program: object, node: str) -> bool:
     if not has_consul_image and not _AGENT_COMMAND.search(command_line):
         return False
     variables = [f"{name}={value}" for name, value in runs.env.items()]
-    settings = [f" {command_line}", *variables, *runs.files.values()]
+    settings = [f" {command_line}", *variables, *(as_file(file).text for file in runs.files.values())]
     return not any(map(_EXPLICIT_ADDRESS.search, settings))

@@ -183,11 +183,12 @@ class SwitchFaults:
             self.heal(*self._faults)
 
     def count_traffic(self) -> None:
-        """Set `had_no_effect` of the cuts that are still active, by the traffic so far."""
+        """Set `impact` and `had_no_effect` of the cuts that are still active, by the traffic so far."""
         with self._lock, suppress(LinkServerDied):  # the heal reports that
             counts = self._counts() if self._faults else _NO_COUNTS
             for fault, state in self._faults.items():
                 fault.had_no_effect = not state.had_traffic(counts)
+                fault.impact = state.summary(counts)
             for fault, watch_id in self._watch_ids.items():
                 with switch_must_respond():
                     record_counts(fault, self.hosts.switch.watch_counts(watch_id))

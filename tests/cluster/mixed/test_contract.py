@@ -17,7 +17,7 @@ from typing import get_args
 
 import pytest
 
-from cutheal import Cluster, ConditionNotMet, Node, NodeDied, Schedule, Unsupported
+from cutheal import Cluster, ConditionNotMet, CuthealError, Node, NodeDied, Schedule, Unsupported
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.triggers.triggers import Trigger
 from cutheal.harness.faults import scheduled
@@ -411,6 +411,92 @@ def test_the_exit_of_a_server_behind_a_script_ends_a_wait(mixed: Cluster) -> Non
             mixed.run_for(WITHIN_S)
     mixed.check_alive_now()
     cache.restart()
+
+
+# ---- nothing hides a crash, and nothing depends on an entered host ----
+
+STOPS_AND_STARTS: dict[str, Callable[[Cluster, Node], object]] = {
+    "kill": lambda _, node: node.kill(),
+    "terminate": lambda _, node: node.terminate(),
+    "restart": lambda _, node: node.restart(),
+    "wipe": lambda _, node: node.restart(wipe=True),
+    "upgrade": lambda _, node: node.restart(program=replace(node.program, name="new")),
+    "lose_power": lambda _, node: node.lose_power(),
+    "lose all power": lambda cluster, _: cluster.lose_power(),
+}
+
+
+def crash_the_cache(cluster: Cluster) -> None:
+    """Make the server exit, and wait for that without letting the cluster look at the node."""
+    cache = cluster["cache"]
+    with socket.create_connection((cache.host, cache.port)) as connection:
+        connection.sendall(b"SHUTDOWN NOSAVE\r\n")
+        cache.process.wait(WITHIN_S)
+
+
+@pytest.mark.parametrize("call", STOPS_AND_STARTS)
+def test_no_call_hides_an_earlier_crash(mixed: Cluster, request: pytest.FixtureRequest, call: str) -> None:
+    if "power" in call:
+        request.getfixturevalue("disks")
+    crash_the_cache(mixed)
+    STOPS_AND_STARTS[call](mixed, mixed["cache"])
+    for node in mixed.nodes:
+        if not node.is_running:
+            node.restart()
+    with pytest.raises(NodeDied, match="cache"):
+        mixed.check_alive()
+
+
+@pytest.mark.parametrize("call", ["pause", "resume"])
+def test_pausing_or_resuming_a_crashed_node_fails(mixed: Cluster, call: str) -> None:
+    crash_the_cache(mixed)
+    with pytest.raises(CuthealError):
+        getattr(mixed["cache"], call)()
+    with pytest.raises(NodeDied, match="cache"):
+        mixed.check_alive()
+    mixed["cache"].restart()
+
+
+@covers("Cluster.expect_crash")
+def test_an_expected_crash_is_no_error(mixed: Cluster) -> None:
+    with mixed.expect_crash("cache", within_s=WITHIN_S) as exits:
+        crash_the_cache(mixed)
+    assert [end.status for end in exits] == [1]
+    mixed["cache"].restart()
+
+
+def is_ready(view: object) -> bool:
+    return getattr(view, "ready", False)
+
+
+OBSERVATIONS: dict[str, Callable[[Cluster], object]] = {
+    "Node.api": lambda cluster: cluster["etcd"].api.get("/version").ok,
+    "Node.view": lambda cluster: all(node.view().ready for node in cluster.nodes),
+    "Node.view_or_reason": lambda cluster: all(is_ready(node.view_or_reason()) for node in cluster.nodes),
+    "Node.restart": lambda cluster: cluster["cache"].restart() or cluster.wait_ready(within_s=WITHIN_S),
+    "Cluster.views": lambda cluster: all(map(is_ready, cluster.views().values())),
+    "Cluster.describe": lambda cluster: "not ready" not in cluster.describe().text(),
+    "Cluster.leader": lambda cluster: cluster.leader(among=STORES) is cluster["store1"],
+    "Cluster.wait_leader": lambda cluster: cluster.wait_leader(within_s=WITHIN_S, among=STORES),
+    "Cluster.wait_ready": lambda cluster: cluster.wait_ready(within_s=WITHIN_S),
+    "Cluster.wait_members": lambda cluster: cluster.wait_members(within_s=WITHIN_S) is None,
+    "Cluster.wait_converged": lambda cluster: cluster.wait_converged(within_s=WITHIN_S),
+}
+
+
+@pytest.mark.parametrize("name", OBSERVATIONS)
+def test_each_observation_is_the_same_inside_a_host(mixed: Cluster, mode: Mode, name: str) -> None:
+    if not mode.has_namespaces:
+        with pytest.raises(Unsupported):
+            mixed.host("app")
+        return
+    with mixed.host("app").enter(), mixed.isolate("app", "refuse"):
+        assert not responds(mixed["store1"])
+        if mode.has_containers and name in ("Cluster.wait_members", "Cluster.wait_converged"):
+            with pytest.raises(Unsupported):
+                OBSERVATIONS[name](mixed)
+        else:
+            assert OBSERVATIONS[name](mixed)
 
 
 # ---- completeness ----

@@ -1,0 +1,210 @@
+"""Notices when a node exits by itself, and keeps each such exit until the test has been told about it.
+
+Noticing and reporting are separate steps. Any call may notice a crash, such as a kill that finds the node
+dead already. The record outlives that process, and only an error in the test or `expect_crash` removes it.
+"""
+
+import signal
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from threading import RLock
+
+from msgspec import structs
+
+from cutheal.harness.cluster.nodes.server_watch import (
+    IDLE_REAL_S,
+    LOOK_EVERY_REAL_S,
+    ServerState,
+    ServerWatch,
+)
+from cutheal.harness.cluster.nodes.state import UP, NodeState
+from cutheal.harness.machine.processes import Exit, Process, linux
+from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
+from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.programs import protocol
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+_CRASH_SIGNALS = (signal.SIGSEGV, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL)
+
+_SIGNAL_STATUS_BASE = 128
+"""Shells and container engines add this to the number of the signal that has ended their child."""
+
+
+class NodeCrashes:
+    """The unexpected exits of one node. `on_exit` records that the node is down."""
+
+    def __init__(self, node: NodeState, on_exit: Callable[[ProcessState], None]) -> None:
+        self._node = node
+        self._on_exit = on_exit
+        self._lock = RLock()
+        self._unreported: deque[Exit] = deque()
+        self._expectations: list[list[Exit]] = []
+        self._accounted_for: Process | None = None
+        """The last process whose exit has been examined."""
+        self._watch: ServerWatch | None = None
+
+    def follow(self, command: str | None) -> None:
+        """Begin to watch the server of a new process, if it can die apart from that process."""
+        is_container = bool(protocol.names_of_container(self._node.program))
+        # Listing a container's processes is slow, and its supervisor already watches its start.
+        self._watch = None if is_container else self._new_watch(command)
+
+    def on_ready(self) -> None:
+        """Find the server of a node that is ready, so that its death is noticed without a doubt."""
+        with self._lock:
+            self._watch = self._watch or self._new_watch(None)
+            self._server_state(is_urgent=True)
+            if self._watch and not self._watch.has_seen_server:
+                if protocol.names_of_container(self._node.program):
+                    self._watch = None  # It has no port.
+                else:
+                    self._watch.is_port_optional = True
+
+    def notice(self) -> None:
+        """Mark the node as crashed if it has exited by itself, or if its server has died."""
+        if not self._lock.acquire(blocking=False):  # Another thread is doing this, which can take a while.
+            return
+        try:
+            self._notice()
+        finally:
+            self._lock.release()
+
+    def settle(self, *, includes_start: bool = True) -> None:
+        """Like `notice`, but first wait for the outcome if the node is dying, or seems to have no server.
+
+        Args:
+            includes_start: Whether to wait for a node whose server has not been seen yet, too.
+        """
+        node = self._node
+        with self._lock:
+            if self._watch and (includes_start or self._watch.has_seen_server):
+                self._wait_while_doubtful()
+            # A container's processes are unknown while it is being started or restarted.
+            is_visible = self._is_unstopped() and not protocol.names_of_container(node.program)
+            if is_visible and node.process.is_alive and all(map(linux.is_ending, node.process.live_pids)):
+                node.process.wait(EXIT_REAL_S)
+            self._notice()
+
+    def examine_stop(self, end: Exit, *, was_killed: bool) -> None:
+        """Record a crash if a node that we have signaled did not end because of that signal.
+
+        A program decides how it exits after SIGTERM, so there only a signal such as SIGSEGV is a crash.
+        """
+        cause = end.signal or (end.status or 0) - _SIGNAL_STATUS_BASE
+        is_container = bool(protocol.names_of_container(self._node.program))
+        has_exited_first = was_killed and cause != signal.SIGKILL and not (is_container and end.status == 0)
+        with self._lock:
+            if cause in _CRASH_SIGNALS or has_exited_first:
+                self._record(end)
+            self._accounted_for = self._node.process
+
+    def take(self) -> Exit | None:
+        """Return the oldest crash that has not been reported. The caller has to report it."""
+        self.notice()
+        try:
+            return self._unreported.popleft()
+        except IndexError:
+            return None
+
+    def take_latest(self) -> Exit | None:
+        """Like `take`, but only for the crash of the current process."""
+        with self._lock:
+            self._notice()
+            end = self._node.process.exit
+            if end is not None and self._unreported and self._unreported[-1] is end:
+                return self._unreported.pop()
+            return None
+
+    @contextmanager
+    def expected(self) -> Iterator[list[Exit]]:
+        """Collect the crashes during a block in a list, instead of reporting them."""
+        self.settle(includes_start=False)  # An earlier crash is not the one that the test is about to cause.
+        exits: list[Exit] = []
+        self._expectations.append(exits)
+        try:
+            yield exits
+        finally:
+            self._expectations[:] = [other for other in self._expectations if other is not exits]
+
+    def doubt(self) -> str | None:
+        """Describe a server that has exited, in a node that may have intended that or has replaced it."""
+        node = self._node
+        restarts_itself = protocol.restarts_itself(node.program) and self._is_unstopped()
+        if restarts_itself and (restarts := node.process.restarts):
+            return f"{node.name} has been restarted {restarts}x by its restart policy"
+        with self._lock:
+            if node.condition is ProcessState.DONE and self._watch and self._watch.has_seen_server:
+                return f"{node.name} had an open port, and has exited with status 0"
+            state = self._server_state(is_urgent=True)
+            if self._watch and self._watch.has_seen_server and state is not ServerState.FINE:
+                return f"the server of {node.name} has exited: {self._watch.describe()}"
+        return None
+
+    def _new_watch(self, command: str | None) -> ServerWatch | None:
+        node = self._node
+        start_bytes = node.log_start.offset_bytes
+
+        def logged_bytes() -> int:
+            return node.log.mark().offset_bytes - start_bytes
+
+        is_watched = linux.LINUX and protocol.watches_server(node.program)
+        return ServerWatch(node.process, node.local_plan.port, command, logged_bytes) if is_watched else None
+
+    def _is_unstopped(self) -> bool:
+        node = self._node
+        return node.condition in UP and node.stopping is not node.process and not node.is_closed
+
+    def _server_state(self, *, is_urgent: bool = False) -> ServerState:
+        node = self._node
+        if self._watch is None or not self._is_unstopped() or not node.process.is_alive:
+            return ServerState.FINE
+        if not node.is_running:
+            self._watch.restart_idle_time()
+            return ServerState.FINE
+        return self._watch.state(may_wait_for_peers=not node.links.no_faults_active(), is_urgent=is_urgent)
+
+    def _wait_while_doubtful(self) -> None:
+        wait_for(
+            f"a sign of life from the server of {self._node.name}",
+            lambda: self._server_state(is_urgent=True),
+            lambda state: state is not ServerState.DOUBTFUL,
+            IDLE_REAL_S + EXIT_REAL_S,
+            LOOK_EVERY_REAL_S,
+        )
+
+    def _notice(self) -> None:
+        node = self._node
+        if self._server_state() is ServerState.DOUBTFUL and self._watch and self._watch.is_about_to_decide:
+            self._wait_while_doubtful()
+        if self._server_state() is ServerState.DEAD:
+            self._end_leftovers()
+        end = node.process.exit
+        if end is None or not self._is_unstopped():
+            return
+        if end.status == 0 and protocol.names_of_container(node.program):  # such as a migration job
+            self._accounted_for = node.process
+            node.set_condition(ProcessState.DONE)
+            node.client.close()
+            return
+        self._record(end)
+        self._on_exit(ProcessState.CRASHED)
+
+    def _end_leftovers(self) -> None:
+        """Kill what is left of a node whose server is dead, as happens when a start command fails."""
+        assert self._watch is not None, "only a watch finds a dead server"
+        process, remains = self._node.process, self._watch.describe()
+        process.kill()
+        with self._node.disk_at_full_speed():
+            end = process.wait(EXIT_REAL_S)
+        process.exit = structs.replace(end, status=None, signal=None, without_server=remains)
+
+    def _record(self, end: Exit) -> None:
+        if self._accounted_for is self._node.process:
+            return
+        self._accounted_for = self._node.process
+        for exits in self._expectations:
+            exits.append(end)
+        if not self._expectations:
+            self._unreported.append(end)
