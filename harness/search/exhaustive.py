@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import chain
 
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.catalog import KillNode, PartitionNodes
@@ -31,7 +32,7 @@ def every_partition(plan: SchedulePlan) -> list[Schedule]:
 
     One schedule of each shape comes first, because those suffice if all nodes are alike. The remaining ones
     repeat the shapes with other nodes, which matters in systems with a leader. The nodes that are not targets
-    stay together, and count as one.
+    stay together and count as one, as does each of the plan's groups.
 
     Raises:
         ValueError: There are too many nodes, or there is no fault to inject.
@@ -42,6 +43,7 @@ def every_partition(plan: SchedulePlan) -> list[Schedule]:
     groups: list[Side] = [(name,) for name in targets]
     if bystanders:
         groups.append(bystanders)
+    groups = list(plan.groups) or groups
     if len(groups) > MAX_NODES:
         raise ValueError(
             f"--exhaustive supports up to {MAX_NODES} nodes, but the test has {len(groups)}; "
@@ -49,7 +51,7 @@ def every_partition(plan: SchedulePlan) -> list[Schedule]:
         )
     victims: Sequence[str | None] = (None, *targets) if "kill" in plan.faults else (None,)
     scenarios = [(sides, victim) for sides in _set_partitions(groups) for victim in victims]
-    scenarios.remove((((*targets, *bystanders),), None))  # This one has no partition and no kill.
+    scenarios.remove(((tuple(chain(*groups)),), None))  # This one has no partition and no kill.
     if not scenarios:
         raise ValueError(f"cannot partition the single node {plan.nodes[0]}; add nodes or allow kills")
     occurrences: Counter[Shape] = Counter()

@@ -14,10 +14,10 @@ from pathlib import Path
 from random import Random
 from zlib import crc32
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, RunRequest
+from cutheal.harness.cluster.nemesis.run_request import UNMODIFIED, Focus, RunRequest
 from cutheal.harness.faults.schedule import Schedule, SchedulePlan
 from cutheal.harness.search.run_protocol import RunReport
 
@@ -27,6 +27,10 @@ MUTATION_PROBABILITY = 0.5
 RESTARTS_EVERY = 3
 """Only every third schedule may kill all nodes together or one node repeatedly. Most systems are unavailable
 during those faults, so clients would observe less of what the other faults do."""
+
+FOCUSES: tuple[Focus | UnsetType, ...] = ("restarts", UNSET, "partition")
+"""The kinds to which schedules are limited in turn. A bug often needs one kind several times in a row, which
+a mixed schedule rarely has. The turn of the restarts is that of `RESTARTS_EVERY`."""
 
 LEADER_EVERY = 2
 """Every second schedule aims at the leader, if one is known. The others keep covering the followers."""
@@ -71,15 +75,24 @@ class NoveltySearch:
         """Yield requests lazily, so that each one benefits from all runs that have ended."""
         for number in count(1):
             client_seed = self._client_seeds.randrange(1, 2**32)
-            request = replace(self._template, client_seed=client_seed, aim_at_leader=UNSET)
-            if self._corpus and self._random.random() < MUTATION_PROBABILITY:
-                parent = self._random.choice(self._corpus)
+            # Without learning, a seed gives the same schedules in every release.
+            has_focus = self._learns and self._template.add_restarts
+            request = replace(
+                self._template,
+                client_seed=client_seed,
+                aim_at_leader=UNSET,
+                add_restarts=self._template.add_restarts and number % RESTARTS_EVERY == 0,
+                focus=FOCUSES[number % len(FOCUSES)] if has_focus else UNSET,
+            )
+            # Restarts log the most new lines, so they would crowd the other kinds out of a common corpus.
+            parents = [run for run in self._corpus if run.request.focus == request.focus]
+            if parents and self._random.random() < MUTATION_PROBABILITY:
+                parent = self._random.choice(parents)
                 blocks = zip(parent.played, parent.plans, strict=True)
                 schedules = tuple(_mutate(schedule, plan, self._random) for schedule, plan in blocks)
                 yield replace(request, schedules=schedules, aim_at_leader=parent.request.aim_at_leader)
             else:
-                add_restarts = self._template.add_restarts and number % RESTARTS_EVERY == 0
-                request = replace(request, seed=self._random.getrandbits(32), add_restarts=add_restarts)
+                request = replace(request, seed=self._random.getrandbits(32))
                 yield self._aimed(request) if number % LEADER_EVERY == 1 else request
 
     def _aimed(self, request: RunRequest) -> RunRequest:

@@ -152,6 +152,6 @@ def _actions(plan: SchedulePlan) -> Sequence[LogAction]:
     is_allowed: dict[LogAction, bool] = {
         "kill": any("kill" in kind for kind in plan.faults),
         "pause": any("pause" in kind for kind in plan.faults),
-        "isolate": len(plan.nodes) > 1 and not network_kinds.isdisjoint(plan.faults),
+        "isolate": len(plan.nodes) > 1 and not plan.groups and not network_kinds.isdisjoint(plan.faults),
     }
     return [action for action, allowed in is_allowed.items() if allowed]

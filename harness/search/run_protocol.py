@@ -55,6 +55,8 @@ class RunReport(Struct, frozen=True, kw_only=True):
         is_violation: Whether the run failed because a checker rejected its history.
         is_harness_failure: Whether the run was inconclusive because cutheal itself failed.
         used_shortcuts: Whether the cluster was reused or accelerated.
+        speed: The factor by which the cluster's time was accelerated, by the test or by the search.
+        speed_reason: Why it was accelerated as much, or not at all. It is empty if no cluster was ready.
         age: How the cluster differed from a new one when the run began, if it did.
         bundle: The directory with the run's logs, or "" if there is none.
         played: The schedule of each `cluster.nemesis()` block, in the order in which the blocks began.
@@ -82,6 +84,8 @@ class RunReport(Struct, frozen=True, kw_only=True):
     is_violation: bool = False
     is_harness_failure: bool = False
     used_shortcuts: bool = field(default=False, name="is_quick")
+    speed: float = 1.0
+    speed_reason: str = ""
     age: ClusterAge | None = None
     bundle: str = ""
     played: tuple[Schedule, ...] = ()

@@ -22,6 +22,8 @@ class Tally:
     ended: float | None = None
     runs: int = 0
     faults_by_kind: Counter[str] = field(default_factory=Counter)
+    runs_by_speed: Counter[tuple[float, str]] = field(default_factory=Counter)
+    """The key is the speed of a run and the reason for it."""
     set_aside: SetAside = field(default_factory=SetAside)
     set_aside_runs: int = 0
     last_set_aside_cause: str | None = None
@@ -36,6 +38,8 @@ class Tally:
     def add(self, run: RunReport) -> None:
         """Count a run and its faults."""
         self.runs += 1
+        if run.speed_reason:
+            self.runs_by_speed[run.speed, run.speed_reason] += 1
         self.shortcut_failures.learn(run)
         if run.is_harness_failure:
             self.harness_errors.append(run.message)

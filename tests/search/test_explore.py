@@ -274,10 +274,8 @@ def test_the_first_schedule_is_accelerated_but_the_baseline_is_not(
     inner.prepare(
         test="""
         from cutheal import Command, ForeignProgram, LogLine
-        from cutheal.harness.cluster import reuse
         from cutheal.harness.search.run_protocol import BUNDLES_VARIABLE
 
-        reuse.SLOW_START_REAL_S = 600  # This holds however busy the machine is.
         SCRIPT = f"! printenv {BUNDLES_VARIABLE} && echo up && exec sleep 600"
         IDLE = Command(["sh", "-c", SCRIPT], netns=True)
 

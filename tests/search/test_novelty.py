@@ -1,10 +1,16 @@
 """The novelty search mutates the schedules of runs that showed something new."""
 
+from collections import Counter
 from itertools import islice
 from pathlib import Path
 from unittest.mock import Mock
 
+import pytest
+from msgspec import UNSET
+from msgspec.structs import replace
+
 from cutheal.harness.cli.commands.machines import PeerChannel
+from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import SchedulePlan
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
@@ -62,3 +68,29 @@ def test_features_ignore_numbers_and_include_client_errors(tmp_path: Path) -> No
     history.write_text('{"type": "info", "error": "timed out after 0.5 s"}\n')
     assert len(extract_features([log], [history])) == 2
     assert len(extract_features([log, tmp_path / "never_started.log"], [])) == 1
+
+
+def test_a_search_takes_turns_between_mixed_schedules_partitions_and_restarts() -> None:
+    """A mutation stays with the kinds of its turn, however many novel runs the others have had."""
+    novelty = NoveltySearch(seed=1, template=RunRequest(add_restarts=True))
+    for number in range(10):
+        novelty.learn(replace(passed_run(number, number), request=RunRequest(focus="restarts")))
+    requests = list(islice(novelty, 60))
+    assert Counter(request.focus for request in requests) == {UNSET: 20, "partition": 20, "restarts": 20}
+    assert {request.focus for request in requests if request.schedules} == {"restarts"}
+    assert {request.focus for request in requests if request.add_restarts} == {"restarts"}
+
+
+@pytest.mark.parametrize(
+    ("focus", "faults", "expected"),
+    [
+        ("partition", None, ("partition",)),
+        ("restarts", None, ("all-kill", "kill-often")),
+        ("partition", ["pause"], ("pause",)),
+    ],
+)
+def test_a_focus_narrows_only_the_default_kinds(cluster, focus, faults, expected) -> None:
+    BLOCKS.reset(RunRequest(add_restarts=True, focus=focus))
+    plan = cluster.nemesis(faults=faults).plan
+    BLOCKS.reset()
+    assert plan.faults == expected

@@ -1,5 +1,9 @@
-"""The number of parallel runs follows the machine's scheduling latency and free memory."""
+"""The number of parallel runs follows the machine's idle CPU time, scheduling latency and free memory."""
 
+import os
+import subprocess
+import sys
+from contextlib import ExitStack
 from functools import partial
 from itertools import chain, repeat
 from types import SimpleNamespace
@@ -8,16 +12,17 @@ import psutil
 import pytest
 
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
+from cutheal.harness.machine.processes.waiting import wait_for
 from cutheal.harness.search import run_throttle
 from cutheal.harness.search.pytest_runner import PytestRunner
 from cutheal.harness.search.run_protocol import RunOutcome
-from cutheal.harness.search.run_throttle import RunThrottle
+from cutheal.harness.search.run_throttle import CpuMeter, RunThrottle
 from tests.fixtures.conftest import InnerRun
 
 
-def test_the_limit_follows_stalls_and_free_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_limit_follows_stalls_memory_and_cpu(monkeypatch: pytest.MonkeyPatch) -> None:
     """It starts at two runs per core, and does not grow until a run has finished."""
-    machine = {"now": 0.0, "lost": 0.0, "free": 0.9}
+    machine = {"now": 0.0, "lost": 0.0, "free": 0.9, "busy": 0.5}
 
     def after_a_while() -> float:
         machine["now"] += run_throttle.ADJUST_EVERY_REAL_S / 2
@@ -28,7 +33,9 @@ def test_the_limit_follows_stalls_and_free_memory(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(
         psutil, "virtual_memory", lambda: SimpleNamespace(available=machine["free"], total=1.0)
     )
-    allowed = RunThrottle(5, lambda since: machine["lost"] * (machine["now"] - since))
+    allowed = RunThrottle(
+        5, lambda since: machine["lost"] * (machine["now"] - since), lambda: machine["busy"]
+    )
     assert {allowed(0) for _ in range(20)} == {2}
     allowed(1)
     assert {allowed(0) for _ in range(20)} == {3, 4, 5}
@@ -38,6 +45,20 @@ def test_the_limit_follows_stalls_and_free_memory(monkeypatch: pytest.MonkeyPatc
     assert {allowed(1) for _ in range(20)} == {2, 3, 4}
     machine["lost"], machine["free"] = 0.0, 0.1
     assert {allowed(1) for _ in range(20)} == {2}
+    machine["free"], machine["busy"] = 0.9, (run_throttle.IDLE_BELOW + run_throttle.BUSY_ABOVE) / 2
+    assert {allowed(1) for _ in range(20)} == {2}
+    machine["busy"] = 0.0
+    assert max(allowed(1) for _ in range(20)) == 5
+    machine["busy"] = 1.0
+    assert [allowed(1) for _ in range(20)][-1] == 2
+
+
+def test_the_cpu_meter_sees_processes_that_use_all_cpus() -> None:
+    spin = [sys.executable, "-c", "while True: pass"]
+    with ExitStack() as stack:
+        for _ in os.sched_getaffinity(0):
+            stack.callback(stack.enter_context(subprocess.Popen(spin)).kill)
+        wait_for("busy CPUs", CpuMeter(), lambda busy: busy > run_throttle.BUSY_ABOVE, 60, poll_real_s=0.2)
 
 
 def test_a_second_run_starts_as_soon_as_the_throttle_allows_it(inner: InnerRun) -> None:

@@ -69,9 +69,7 @@ def test_a_violation_on_an_accelerated_cluster_is_replayed_at_that_speed(
         test="""
         from cutheal import Command, ExternalProgram, LogLine, Verdict
         from cutheal.harness.checkers.verdict import Conclusion
-        from cutheal.harness.cluster import reuse
 
-        reuse.SLOW_START_REAL_S = 600  # however busy this machine is
         IDLE = Command(["sh", "-c", "echo up && exec sleep 600"], netns=True)
 
         @pytest.mark.cluster(program=ExternalProgram(IDLE, ready=LogLine("up"), timeout_s=2), nodes=1)

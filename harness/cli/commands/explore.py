@@ -300,4 +300,5 @@ def _severity(result: MachineResult) -> tuple[bool, bool]:
 
 
 def _machine_summary(result: MachineResult) -> str:
-    return f"{result.machine}, in {pluralize(result.document['schedules'], 'schedule')}"
+    summary = f"{result.machine}, in {pluralize(result.document['schedules'], 'schedule')}"
+    return "\n".join([summary, *explore_result.speed_lines(result.document)])

@@ -32,6 +32,10 @@ def result_document(search: FailureSearch) -> Document:
         "schedules": tally.runs,
         "per_minute": round(tally.runs_per_minute, 1),
         "faults": dict(tally.faults_by_kind),
+        "speeds": [
+            {"speed": speed, "schedules": runs, "reason": reason}
+            for (speed, reason), runs in tally.runs_by_speed.most_common()
+        ],
         "unproved": tally.set_aside_runs,
         "why_unproved": tally.last_set_aside_cause or "",
         "set_aside": msgspec.to_builtins(tally.set_aside.causes),
@@ -64,10 +68,14 @@ def result_lines(test: str, search: FailureSearch, *, is_deterministic: bool) ->
     if found is not None:
         yield from fault_lines(found.played, found.starts)
         if added := _added_kinds_played(found):
-            own_kinds = ",".join(_own_kinds(found))
+            # The failing run may have been limited to the added kinds.
+            own_kinds = ",".join(
+                _own_kinds(search.baseline if search.baseline and search.baseline.plans else found)
+            )
             yield f"  explore added {' and '.join(added)}; to use only the test's kinds: --faults {own_kinds}"
         yield from violation_lines(document, found.age)
     yield f"tried {search.tally}"
+    yield from speed_lines(document)
     yield from set_aside_lines(search.tally.set_aside.causes)
     if found is None:
         return
@@ -82,11 +90,18 @@ def result_lines(test: str, search: FailureSearch, *, is_deterministic: bool) ->
     yield from next_steps(document, is_deterministic=is_deterministic)
 
 
+def speed_lines(document: Document) -> Iterator[str]:
+    """Yield at which speeds the schedules ran, and why. An earlier release does not report that."""
+    for entry in document.get("speeds", ()):
+        how = "not accelerated" if entry["speed"] == 1 else f"at speed {entry['speed']:g}"
+        yield f"  {entry['schedules']} {how}: {entry['reason']}"
+
+
 def _own_kinds(run: RunReport) -> list[str]:
     """Return the fault kinds of the test's first block, as they were before the search changed them."""
     replaced = {aimed: kind for kind, aimed in AIMED_AT_LEADER.items() if aimed in run.added_kinds}
     kinds = [replaced.get(kind, kind) for kind in run.plans[0].faults]
-    return [kind for kind in kinds if kind not in run.added_kinds]
+    return [kind for kind in kinds if kind not in run.added_kinds] or ["kill"]
 
 
 def _added_kinds_played(run: RunReport) -> list[str]:
