@@ -19,7 +19,12 @@ jobs:
       - run: cutheal toxiproxy install
       # Needed for netns=True and disk=True, because Ubuntu restricts unprivileged user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: pytest --cutheal-links=toxiproxy --cutheal-bundles=failures
+      - run: pytest --cutheal-links=toxiproxy --cutheal-strict --cutheal-bundles=failures --junitxml=results.xml
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: results
+          path: results.xml
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

@@ -22,11 +22,12 @@ from cutheal.harness.checkers.operation import ABSENT, BadOperation
 from cutheal.harness.report import headline
 from cutheal.harness.report.bundle_reader import Bundle, Load, in_machine_time, load_time_ns, read_bundle
 from cutheal.harness.report.failure_reason import error_lines
+from cutheal.harness.report.fault_effects import fault_effects, passed_headline
 from cutheal.harness.report.fault_timeline import describe_fault, with_downtimes
 from cutheal.harness.report.findings import BUDGET_REAL_S, ReportFinding, find_anomalies
 from cutheal.harness.report.headline import Event, Timeline
 from cutheal.harness.report.lanes import assign_lanes, first_client
-from cutheal.harness.report.leaders import Leadership, leaderships
+from cutheal.harness.report.leaders import Leadership, leaderships, observed_leaderships
 from cutheal.harness.report.node_logs import LoggedLine, SeenMessage
 from cutheal.harness.report.operation_phrases import describe_transaction
 from cutheal.harness.report.run_record import NodeRecord, RequestRecord, Span
@@ -82,16 +83,22 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
     messages = _keep_last(bundle.messages, MAX_MESSAGES, "messages", omitted)
     all_requests = sorted(record.requests, key=lambda request: request.since_ns)
     requests = _keep_last(all_requests, MAX_REQUESTS, "requests of the test", omitted)
+    if record.has_passed:
+        title = passed_headline(record, timeline, bundle.operations)
+    else:
+        title = headline.headline(record, timeline, findings)
     document = {
         "test": record.test or path.name,
         "speed": record.speed,
         "error": record.error,
-        "headline": headline.headline(record, timeline, findings),
+        "headline": title,
+        "passed": timeline.ms(record.failed_ns) if record.has_passed else None,
+        "effects": _event_rows(fault_effects(record, timeline, bundle.operations), timeline),
         "isOfChecker": headline.failed_by_checker(record),
         "command": record.command,
         "seen": error_lines(record.error),
         "code": msgspec.to_builtins(record.code),
-        "failed": timeline.ms(record.failed_ns) if record.failed_ns else None,
+        "failed": timeline.ms(record.failed_ns) if record.failed_ns and not record.has_passed else None,
         "moments": _event_rows(headline.events_before(record.failed_ns, timeline), timeline),
         "nodes": [*(_node(node, timeline) for node in bundle.nodes), *_other_endpoints(bundle)],
         "leaders": [_leader_row(leader, timeline) for leader in timeline.leaders],
@@ -125,6 +132,11 @@ def _leaders(bundle: Bundle) -> list[Leadership]:
         if node.name in bundle.logs:
             peers = {alias for other in bundle.nodes for alias in _aliases(other)} - _aliases(node)
             periods += leaderships(node.name, bundle.logs[node.name].lines, node.states, peers)
+    # A log dates an election exactly, so `leader=` counts only for the groups whose logs name no leader.
+    logged = {node.group for node in bundle.nodes for period in periods if period.node == node.name}
+    for node in bundle.nodes:
+        if node.group not in logged:
+            periods += observed_leaderships(node)
     return sorted(periods, key=lambda period: period.since_ns)
 
 

@@ -86,6 +86,8 @@ def headline(
 
 def failed_by_checker(record: RunRecord) -> bool:
     """Return whether a checker failed the test. If no error was recorded, there is no other candidate."""
+    if record.has_passed:
+        return False
     return record.is_of_checker or not record.error or mentions_checker(record.error)
 
 
@@ -233,7 +235,7 @@ def _new_leader(finding: ReportFinding, timeline: Timeline) -> Leadership | None
 
 def _successor(finding: ReportFinding, leaders_of_group: Sequence[Leadership]) -> Leadership | None:
     observed_ns = _end_ns(finding.culprit)
-    leaders = [leader for leader in leaders_of_group if leader.since_ns <= observed_ns]
+    leaders = [leader for leader in leaders_of_group if leader.is_logged and leader.since_ns <= observed_ns]
     if not leaders:
         return None
     last = leaders[-1]
@@ -254,7 +256,8 @@ def _events_between(timeline: Timeline, since_ns: int, until_ns: int) -> list[Ev
     events = []
     for leader in timeline.leaders:
         term = f" in term {leader.term}" if leader.term else ""
-        events.append(Event(leader.since_ns, f"{leader.node} became leader{term}"))
+        verb = "became leader" if leader.is_logged else "was found to lead"
+        events.append(Event(leader.since_ns, f"{leader.node} {verb}{term}"))
     for span in timeline.faults:
         events.append(Event(span.since_ns, describe_fault(span)))
         if span.until_ns is not None and span.until_ns != span.since_ns:

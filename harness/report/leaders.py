@@ -10,7 +10,9 @@ from typing import NamedTuple
 from cutheal.harness.machine.processes import leader_lines
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.node_logs import LoggedLine
-from cutheal.harness.report.run_record import Span
+from cutheal.harness.report.run_record import NodeRecord, Span
+
+_ALIVE = (ProcessState.RUNNING, ProcessState.PAUSED)
 
 
 class Leadership(NamedTuple):
@@ -20,14 +22,15 @@ class Leadership(NamedTuple):
     since_ns: int
     until_ns: int | None
     term: str = ""
+    is_logged: bool = True
+    """If False, it comes from a call of `leader=`, and may have begun any time before that."""
 
 
 def leaderships(
     node: str, lines: Iterable[LoggedLine], states: Sequence[Span], peers: Collection[str] = ()
 ) -> list[Leadership]:
     """Return the periods in which a node claimed to be the leader. Its exit ends such a period."""
-    alive = (ProcessState.RUNNING, ProcessState.PAUSED)
-    changes = [(state.since_ns, False, "") for state in states if state.what not in alive]
+    changes = [(state.since_ns, False, "") for state in states if state.what not in _ALIVE]
     logged = []
     for line in lines:
         is_leader = None if line.is_continuation else claims_leadership(line, peers)
@@ -43,6 +46,16 @@ def leaderships(
         if is_leader and current is None:
             current = Leadership(node, time_ns, None, term)
     return [*periods, current] if current else periods
+
+
+def observed_leaderships(node: NodeRecord) -> list[Leadership]:
+    """Return the periods in which `leader=` showed that a node leads. Its exit ends such a period."""
+    exits_ns = [state.since_ns for state in node.states if state.what not in _ALIVE]
+    periods = []
+    for since_ns, until_ns in node.seen_leading:
+        ends_ns = [end_ns for end_ns in (until_ns, *exits_ns) if end_ns is not None and end_ns > since_ns]
+        periods.append(Leadership(node.name, since_ns, min(ends_ns, default=None), is_logged=False))
+    return periods
 
 
 def claims_leadership(line: LoggedLine, peers: Collection[str] = ()) -> bool | None:

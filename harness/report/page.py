@@ -72,12 +72,13 @@ def write_page(document: Document, bundle: Path, target: Path | None = None) -> 
 def live_page(*, netns: bool) -> bytes:
     """Return the web UI of a running cluster. It starts empty, and fetches its data from the control API."""
     lists = ["nodes", "faults", "leaders", "messages", "logs", "loads", "lanes", "operations", "findings"]
-    empty = dict.fromkeys([*lists, "requests", "moments", "seen", "open", "leftOut"], ())
+    empty = dict.fromkeys([*lists, "requests", "moments", "seen", "effects", "open", "leftOut"], ())
     settings = {
         "live": True,
         "test": "cutheal up",
         "headline": "Loading the cluster\u2026",
         "failed": None,
+        "passed": None,
         "cuts": kinds_between_nodes(netns=netns),
     }
     return _render_html(empty | settings, (*_SCRIPTS, *_LIVE_SCRIPTS)).encode()

@@ -36,12 +36,18 @@ def summary(record: RunRecord) -> str:
     if len(faults) > MAX_LISTED_FAULTS:
         lines.append(f"{pluralize(len(faults) - MAX_LISTED_FAULTS, 'earlier fault')}, then")
     lines += [f"{period(span)} s: {span.what}" for span in faults[-MAX_LISTED_FAULTS:]]
-    failure = f"{seconds(record.failed_ns)} s: the test failed"
+    failure = f"{seconds(record.failed_ns)} s: the test {'passed' if record.has_passed else 'failed'}"
     active = describe_faults(active_at(faults, record.failed_ns))
     lines.append(f"{failure}; {active}" if active else failure)
     if record.speed > 1:
         lines.append(f"times are on the nodes' clock, which runs at {record.speed:g}x")
     return "\n".join(lines)
+
+
+def effects(document: Document) -> str:
+    """List what each fault of a test affected."""
+    lines = [f"{time_ms / 1000:.2f} s: {text}" for time_ms, text in document["effects"]]
+    return "\n".join([*lines, f"{document['passed'] / 1000:.2f} s: the test passed"])
 
 
 def text_chart(document: Document) -> str:

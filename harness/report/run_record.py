@@ -1,4 +1,4 @@
-"""The `run.json` of a bundle: everything about a failed test that is not in a history or a log.
+"""The `run.json` of a bundle: everything about a test that is not in a history or a log.
 
 All times are this machine's CLOCK_MONOTONIC in nanoseconds. Adding `clock_ns` converts them to the time of
 day, which is what the logs of other programs use. Field names are stored in bundles and must not change.
@@ -17,6 +17,7 @@ from cutheal._compat import prose
 from cutheal.clock import Pace, monotonic_ns, wall_ns
 from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
@@ -87,6 +88,8 @@ class NodeRecord(msgspec.Struct, frozen=True):
     """Samples of (time, size in bytes) of the node's log. They date the lines that have no timestamp."""
     group: str = ""
     """The name of the group with which it elects a leader, if the test has several such groups."""
+    seen_leading: tuple[tuple[int, int | None], ...] = ()
+    """From when `leader=` showed that it leads, until when it showed that of another node."""
 
 
 class CodeExcerpt(msgspec.Struct, frozen=True):
@@ -135,7 +138,9 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     test: str
     failed_ns: int
+    """When the test failed or, if it has passed, when it ended."""
     clock_ns: int
+    has_passed: bool = False
     error: str = ""
     """pytest's full report of the failure."""
     failure: FailureFacts | None = None
@@ -182,6 +187,7 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
     code: CodeExcerpt | None = None,
     began_s: float = 0.0,
     failed_ns: int = 0,
+    has_passed: bool = False,
 ) -> RunRecord:
     """Record what has happened to the clusters of a test. Each comes with a prefix for its nodes' names."""
     utc_offset = datetime.fromtimestamp(wall_ns() / _NS_PER_S, UTC).astimezone().utcoffset() or timedelta()
@@ -191,6 +197,7 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
     stall_warnings = (cluster.stall_warning(began_s) for _, cluster in clusters)
     return RunRecord(
         test=test,
+        has_passed=has_passed,
         error=error,
         failure=_failure_facts(raised),
         command=command,
@@ -345,7 +352,15 @@ def _node_records(prefix: str, cluster: Cluster) -> Iterator[NodeRecord]:
     for node in cluster.nodes:
         # The clusters of one test hold separate elections too.
         group = (prefix + labels.get(node.name, "")).removesuffix("-")
-        yield _node_record(prefix, node, group)
+        seen_leading = tuple(_seen_leading(node.name, cluster.parts.leaders.sightings))
+        yield replace(_node_record(prefix, node, group), seen_leading=seen_leading)
+
+
+def _seen_leading(name: str, sightings: Sequence[Sighting]) -> Iterator[tuple[int, int | None]]:
+    for index, sighting in enumerate(sightings):
+        if sighting.leader == name:
+            successors = (later for later in sightings[index + 1 :] if later.group == sighting.group)
+            yield _to_ns(sighting.at), next((_to_ns(later.at) for later in successors), None)
 
 
 def _node_record(prefix: str, node: Node, group: str) -> NodeRecord:

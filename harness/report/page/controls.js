@@ -208,7 +208,8 @@ function showSummary() {
     .map(([noun, count]) => pluralize(count, noun))
     .join(", ");
   const failureTime = report.failed === null ? "" : `The test failed at ${formatSeconds(report.failed, 2)}`;
-  element("summary").textContent = [failureTime, contents, describeSpeed(report.speed)]
+  const endTime = report.passed === null ? "" : `The test passed at ${formatSeconds(report.passed, 2)}`;
+  element("summary").textContent = [failureTime, endTime, contents, describeSpeed(report.speed)]
     .filter(Boolean)
     .join(". ");
   element("silent").hidden = messages.length > 0 || !report.nodes.length || Boolean(report.packets);

@@ -1,0 +1,78 @@
+"""`--cutheal-report-passed` shows what a test that passed has done."""
+
+import re
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.harness.report.document import build_document
+from cutheal.harness.report.fault_effects import fault_effects, passed_headline
+from cutheal.harness.report.headline import Timeline
+from cutheal.harness.report.leaders import Leadership
+from cutheal.harness.report.run_record import RunRecord, Span
+from tests.fixtures.conftest import InnerRun, inner, link_server
+
+__all__ = ["inner", "link_server"]
+
+S = 1_000_000_000
+RECORD = RunRecord(test="t", failed_ns=20 * S, clock_ns=0, has_passed=True)
+ISOLATION = Span("isolate s1", 2 * S, 5 * S, fault=FaultFacts(FaultKind.ISOLATION, nodes=("s1",)))
+
+TEST = """
+import sys
+from pathlib import Path
+
+from cutheal import Command, ExternalProgram
+
+SERVER = Command([sys.executable, "-m", "http.server", "8000"], netns=True)
+PROGRAM = ExternalProgram(SERVER, connect=lambda node: node, leader=lambda _: "s2", boot_real_s=120)
+
+@pytest.mark.cluster(program=PROGRAM, nodes=2)
+def test_hits_a_follower(cluster):
+    cluster.wait_leader(within_s=60)
+    cluster.isolate("s1")
+    assert not Path("fails").exists()
+
+def test_has_no_cluster():
+    pass
+"""
+
+
+@pytest.mark.parametrize(
+    ("successor_ns", "expected"), [(None, "no new leader"), (3 * S, "after 1.00 s"), (9 * S, "4.00 s after")]
+)
+def test_an_effect_says_who_led_and_when_the_successor_came(successor_ns, expected):
+    leaders = [Leadership("s1", 0, None)] + ([Leadership("s3", successor_ns, None)] if successor_ns else [])
+    timeline = Timeline(faults=[ISOLATION], leaders=leaders)
+    [(time_ns, text)] = fault_effects(RECORD, timeline, [])
+    assert time_ns == 2 * S
+    assert re.search(f"3.00 s.*was s1.*{expected}", text)
+    assert ("once" in passed_headline(RECORD, timeline, [])) == bool(successor_ns)
+
+
+def test_the_faults_of_earlier_tests_on_a_shared_cluster_are_left_out():
+    assert fault_effects(replace(RECORD, began_ns=6 * S), Timeline(faults=[ISOLATION]), []) == []
+
+
+def test_a_passed_test_gets_a_report_that_replaces_no_failure(inner: InnerRun, page):
+    kept = inner.pytester.path / "kept"
+    inner("--cutheal-bundles=kept", test=TEST).assert_outcomes(passed=2)
+    assert not kept.exists()
+    (inner.pytester.path / "fails").touch()
+    inner("--cutheal-bundles=kept").assert_outcomes(passed=1, failed=1)
+    (inner.pytester.path / "fails").unlink()
+
+    result = inner("--cutheal-bundles=kept", "--cutheal-report-passed", "-n1")
+    [path] = map(Path, re.findall(r"report: (\S+)", result.stdout.str()))
+    assert len(list(kept.glob("*/report.html"))) == 2
+    assert {"s1.log", "s2.log", "packets.pcapng"} <= {file.name for file in path.parent.iterdir()}
+    document = build_document(path.parent)
+    assert document["failed"] is None
+    assert [node for _, _, node, _ in document["leaders"]] == ["s2"]
+
+    page.goto(path.as_uri())
+    assert page.inner_text("h1").startswith("passed")
+    assert re.search("isolate s1.*no traffic.*was s2", page.inner_text("#effects"))
+    assert not page.is_visible("#failure")
