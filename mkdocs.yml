@@ -80,6 +80,7 @@ nav:
       - concepts/glossary.md
   - Guides:
       - Set up a system:
+          - guides/failover.md
           - guides/link.md
           - guides/compose.md
           - guides/programs.md
@@ -109,6 +110,7 @@ nav:
       - pytest: reference/pytest.md
       - reference/api.md
       - reference/cuts.md
+      - reference/systems.md
       - reference/programs.md
       - reference/compose-keys.md
       - reference/checkers.md

@@ -12,24 +12,22 @@ search find what that does to the job that is not idempotent, run:
 import os
 import shutil
 import sys
-from pathlib import Path
 
 import pytest
 
 from cutheal import Command, ExternalProgram, HttpOk, LogLine, WorkloadPlan
+from cutheal.systems import Postgres
 
 psycopg = pytest.importorskip("psycopg", reason='no psycopg (pip install "psycopg[binary]")')
 redis = pytest.importorskip("redis", reason="no Python package redis (pip install redis)")
 pytest.importorskip("celery", reason="no Celery (pip install celery)")
 pytest.importorskip("flask", reason="no Flask (pip install flask)")
 
-# Debian and Ubuntu do not put PostgreSQL's servers on PATH.
-PATH = ":".join([*map(str, Path("/usr/lib/postgresql").glob("*/bin")), os.environ["PATH"]])
-if not shutil.which("initdb", path=PATH) or not shutil.which("redis-server"):
-    pytest.skip("no PostgreSQL or Redis (apt install postgresql redis-server)", allow_module_level=True)
+if not shutil.which("redis-server"):
+    pytest.skip("no Redis (apt install redis-server)", allow_module_level=True)
 
 JOBS = '''
-import psycopg
+import os, psycopg
 from celery import Celery
 
 app = Celery("jobs", broker="redis://queue")
@@ -41,7 +39,7 @@ job = app.task(autoretry_for=[psycopg.OperationalError], max_retries=None, defau
 
 
 def connect():
-    return psycopg.connect("host=db user=postgres", autocommit=True)
+    return psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
 
 
 def send_receipt(database, payment):
@@ -82,6 +80,15 @@ import flask, jobs
 
 app = flask.Flask("web")
 
+with jobs.connect() as database:
+    for table in (
+        "payments (job text, account text, payment bigint, queued timestamptz)",
+        "credits (account text, payment bigint)",
+        "receipts (payment bigint)",
+        "seen (payment bigint PRIMARY KEY)",
+    ):
+        database.execute("CREATE TABLE IF NOT EXISTS " + table)
+
 
 @app.post("/<job>/<account>/<int:payment>")
 def submit(job, account, payment):
@@ -98,25 +105,12 @@ def list_payments(account):
         return [payment for (payment,) in rows]
 """
 
-POSTGRESQL = """
-if [ ! -e data ]; then
-    initdb -D data -U postgres --auth trust --no-sync
-    echo 'host all all all trust' >> data/pg_hba.conf
-    postgres --single -F -D data postgres <<END
-CREATE TABLE payments (job text, account text, payment bigint, queued timestamptz)
-CREATE TABLE credits (account text, payment bigint)
-CREATE TABLE receipts (payment bigint)
-CREATE TABLE seen (payment bigint PRIMARY KEY)
-END
-fi
-exec postgres -F -D data -h '*' -k ''
-"""
 
-
-def program(argv, *, port=0, user=None, **options):
+def program(argv, *, port=0, **options):
     files = {"jobs.py": JOBS, "web.py": WEB}
-    env = {"PATH": PATH, "TMPDIR": "{data_dir}"}  # A killed worker cannot remove its temporary files.
-    command = Command(argv, netns=True, port=port, files=files, env=env, user=user)
+    # A killed worker cannot remove its temporary files.
+    env = {"DATABASE_URL": "{url[db]}", "TMPDIR": "{data_dir}"}
+    command = Command(argv, netns=True, port=port, files=files, env=env)
     return ExternalProgram(command, boot_real_s=120, timeout_s=20, **options)
 
 
@@ -125,16 +119,7 @@ BEAT = "-m celery -A jobs beat -l info"
 FLASK = "-m flask -A web run -h 0.0.0.0"
 WORKER = program([sys.executable, *CELERY.split()], ready=LogLine(r"celery@\w+ ready"))
 NODES = {
-    "db": program(
-        ["sh", "-ec", POSTGRESQL],
-        port=5432,
-        user="postgres",
-        ready=LogLine("ready to accept connections"),
-        connect=lambda node: psycopg.connect(
-            host=node.host, port=node.port, user="postgres", autocommit=True
-        ),
-        no_answer=(psycopg.OperationalError,),
-    ),
+    "db": Postgres(nodes=1, settings={"fsync": False}),
     "queue": program(
         ["redis-server", "--protected-mode", "no", "--save", ""],
         port=6379,
@@ -142,7 +127,7 @@ NODES = {
         no_answer=(redis.RedisError,),
     ),
     "web": program([sys.executable, *FLASK.split()], port=5000, ready=HttpOk("/anna")),
-    "beat": program([sys.executable, *BEAT.split()], ready=LogLine("beat: Starting")),
+    "beat": program([sys.executable, *BEAT.split()], ready=LogLine("beat: Starting"), after=["web"]),
     "worker1": WORKER,
     "worker2": WORKER,
 }
@@ -153,14 +138,14 @@ pytestmark = pytest.mark.cluster(nodes=NODES, speed=10)
 
 def unfinished_jobs(cluster):
     """Count the payments without a receipt, and the jobs that are queued or not yet acknowledged."""
-    unpaid = cluster["db"].api.execute("SELECT payment FROM payments EXCEPT SELECT payment FROM receipts")
-    return unpaid.rowcount + sum(cluster["queue"].api.pipeline().llen("celery").hlen("unacked").execute())
+    unpaid = cluster["db-pg1"].api.query("SELECT payment FROM payments EXCEPT SELECT payment FROM receipts")
+    return len(unpaid) + sum(cluster["queue"].api.pipeline().llen("celery").hlen("unacked").execute())
 
 
 @pytest.mark.parametrize(("job", "is_duplicated"), [("credit", True), ("credit_once", False)])
 def test_a_job_runs_again_if_its_worker_dies_before_the_acknowledgement(cluster, job, is_duplicated):
-    web, database = cluster["web"].api, cluster["db"].api
-    with database.transaction():
+    web = cluster["web"].api
+    with psycopg.connect(cluster["db"].url) as database:
         database.execute("LOCK TABLE receipts")  # This holds the job between its two steps.
         web.post(f"/{job}/anna/7")
         cluster.wait_until(lambda: web.get("/anna").json(), bool, within_s=600)

@@ -1,64 +1,30 @@
-"""Redis Cluster: an isolated primary soon rejects writes, the others carry on, and all recover afterwards.
+"""Redis Cluster: a client follows the failover of a shard, and an isolated primary soon rejects writes.
 
-Copy this file as it is. It needs `apt install redis-server` (7.0 or newer) and `pip install redis`.
+Copy this file as it is. It needs `apt install redis-server` and `pip install redis`.
 """
-
-import shutil
 
 import pytest
 
-from cutheal import Command, ExternalProgram
+from cutheal.systems import RedisCluster, ServerError
 
 redis = pytest.importorskip("redis", reason="no redis (pip install redis)")
-pytestmark = pytest.mark.skipif(
-    not shutil.which("redis-server"), reason="no redis-server (apt install redis-server)"
-)
-
-SLOTS = 16_384
-SLOTS_PER_NODE = SLOTS // 3 + 1
-OPTIONS = """
---bind {listen.host} --port {listen.port} --dir {data_dir}
---cluster-enabled yes --cluster-port {listen[bus].port}
---cluster-announce-ip {advertise.host} --cluster-announce-port {advertise.port}
---cluster-announce-bus-port {advertise[bus].port}
---cluster-node-timeout 500 --cluster-require-full-coverage no
-"""
-START = ["redis-server", "--save", "", *OPTIONS.split()]
-SERVER = ExternalProgram(
-    Command(START),
-    connect=lambda node: redis.Redis(node.host, node.port, decode_responses=True, socket_timeout=2),
-    probe=lambda address: redis.Redis(*address).ping(),
-)
 
 
-def form_cluster(nodes):
-    """Assign a third of the hash slots to each node, and introduce the nodes to each other."""
-    for number, node in enumerate(nodes):
-        last = min(SLOTS, (number + 1) * SLOTS_PER_NODE) - 1
-        node.api.execute_command("CLUSTER ADDSLOTSRANGE", number * SLOTS_PER_NODE, last)
-        for advertised in node.plan.doors.values():
-            node.api.execute_command(
-                "CLUSTER MEET", advertised[""].host, advertised[""].port, advertised["bus"].port
-            )
-
-
-def accepts_writes(node, number):
-    key = next(
-        key for key in map(str, range(SLOTS)) if redis.crc.key_slot(key.encode()) // SLOTS_PER_NODE == number
-    )
+def accepts_writes(node):
     try:
-        return node.api.set(key, "value")
-    except redis.ResponseError:  # CLUSTERDOWN
+        return node.api.call("SET", "color", "green") == "OK"
+    except ServerError:  # CLUSTERDOWN, or MOVED
         return False
 
 
-@pytest.mark.cluster(program=SERVER)
-def test_an_isolated_primary_rejects_writes(cluster):
-    def writable_nodes():
-        return [accepts_writes(node, number) for number, node in enumerate(cluster.nodes)]
-
-    form_cluster(cluster.nodes)
-    cluster.wait_until(writable_nodes, [True, True, True], within_s=30)
-    with cluster.isolate(cluster.nodes[2]):
-        cluster.wait_until(writable_nodes, [True, True, False], within_s=30)
-    cluster.wait_until(writable_nodes, [True, True, True], within_s=30)
+@pytest.mark.cluster(program=RedisCluster(), speed=10)
+def test_a_replica_takes_over_from_an_isolated_primary(cluster):
+    with redis.RedisCluster.from_url(cluster.url) as client:
+        client.set("color", "red")
+        old = cluster.leader(key="color")
+        cluster.fail_over(by="partition", key="color")
+        cluster.wait_until(lambda: accepts_writes(old), False, within_s=120)
+        cluster.heal()
+        cluster.wait_ready(within_s=300)
+        assert client.get("color") == b"red"
+        assert cluster.leader(key="color") is not old

@@ -15,8 +15,6 @@ import pytest
 VARIABLE = "CUTHEAL_TEST_FORBID_SKIPS"
 
 EXPECTED_SKIPS = (
-    r"examples/test_kafka\.py",  # Debian has no package for Kafka.
-    r"no nats-server 2\.10",  # Debian 12 has NATS 2.9.
     r"tests/programs/containers/.*podman",  # Rootless Podman needs a user account, and CI creates none.
     r"::1 is",  # IPv6 is optional.
     r"tests/machine/clocks/.*(newer kernel|address space layout)",  # CI does not choose its kernel.

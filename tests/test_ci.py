@@ -39,7 +39,7 @@ SKIPS = {
     "in a subtest": "def test_skips(subtests):\n    with subtests.test(): pytest.skip('no FUSE')",
 }
 HARMLESS = """
-def test_expected_skip(): pytest.skip('no nats-server 2.10 or newer')
+def test_expected_skip(): pytest.skip('::1 is not available')
 @pytest.mark.xfail
 def test_expected_failure(): assert False
 """

@@ -11,6 +11,7 @@ IMPORT_ALL = "import importlib, sys\nfor name in sys.argv[1:]: importlib.import_
 def test_no_module_warns_when_it_is_imported() -> None:
     paths = [path for part in ("fixtures", "harness", "nodecore") for path in (ROOT / part).rglob("*.py")]
     names = [".".join(("cutheal", *path.relative_to(ROOT).with_suffix("").parts)) for path in paths]
+    names.append("cutheal.systems")
     modules = sorted(name.removesuffix(".__init__") for name in names)
     assert "cutheal.harness.load.latencies" in modules
     command = [sys.executable, "-W", "error", "-c", IMPORT_ALL, *modules]

@@ -4,6 +4,7 @@ import ast
 import re
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 from textwrap import dedent
 
@@ -104,10 +105,5 @@ def test_reproductions_of_bugs_import_names_that_exist(path: Path) -> None:
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.ImportFrom):
             names = {alias.name for alias in node.names}
-            if node.module == "cutheal":
-                assert names <= set(cutheal.__all__)
-            elif node.module not in sys.stdlib_module_names:
-                recipe = ROOT.joinpath(*str(node.module).split(".")).with_suffix(".py")
-                assert names <= set(
-                    re.findall(r"^(?:(?:async )?def )?(\w+)", recipe.read_text(), re.MULTILINE)
-                )
+            if node.module not in sys.stdlib_module_names:
+                assert names <= set(import_module(str(node.module)).__all__)

@@ -158,7 +158,9 @@ def test_files_that_the_pages_for_contributors_name_exist(page: str) -> None:
     assert [name for name in named if not any(f"/{name}" in file for file in files)] == []
 
 
-def test_docs_import_only_from_the_top_level_package() -> None:
+def test_docs_import_only_from_the_public_packages() -> None:
     """Readers should not need to know which module defines a class."""
-    elsewhere = re.compile(r"^\s*(from|import) (cutheal\.|harness|nodecore|fixtures)", re.MULTILINE)
+    elsewhere = re.compile(
+        r"^\s*(from|import) (cutheal\.(?!systems\b(?!\.))|harness|nodecore|fixtures)", re.MULTILINE
+    )
     assert [path for path in PAGES if elsewhere.search(path.read_text())] == []

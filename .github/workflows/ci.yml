@@ -66,7 +66,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [test, slow]
+        suite: [test, slow, systems]
         python: ["3.11", "3.12", "3.13", "3.14"]
     container:
       image: python:${{ matrix.python }}-bookworm
@@ -80,5 +80,6 @@ jobs:
         with:
           path: ~/.cache/cutheal/exact
           key: kernel-${{ hashFiles('harness/machine/deterministic/kernel/**') }}
-      - run: bash .ci/run packages install compose nats kernel
+      - uses: mamba-org/setup-micromamba@v2
+      - run: bash .ci/run packages install compose servers kernel
       - run: bash .ci/run ${{ matrix.suite }}

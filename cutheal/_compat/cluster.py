@@ -33,5 +33,12 @@ class ClusterAliases:
         if question and model:
             raise TypeError("judge() takes model= or its old name question=, but not both")
         return cast("Cluster", self).check(
-            model or question, store, plan=plan, nodes=nodes, connect=connect, within_s=within_s, **functions
+            model or question,
+            store,
+            plan=plan,
+            nodes=nodes,
+            connect=connect,
+            within_s=within_s,
+            no_answer=(),
+            **functions,
         )

@@ -8,11 +8,11 @@ import json
 import pytest
 
 from cutheal import HttpClient, Refused, WorkloadPlan
-from examples.test_etcd import ETCD
+from cutheal.systems import Etcd
 
 PLAN = WorkloadPlan(clients=8, keys=["shop"], think_real_s=0.01)
 
-pytestmark = pytest.mark.cluster(program=ETCD)
+pytestmark = pytest.mark.cluster(program=Etcd())
 
 
 def connect(node):
@@ -55,7 +55,7 @@ def test_one_holder_under_random_faults(cluster):
 def test_one_holder_minimized(cluster):
     with cluster.check("holder", plan=PLAN, connect=connect, acquire=acquire, release=release):
         cluster.run_for(1.9)
-        with cluster.partition(["s3"], ["s1", "s2"]):
+        with cluster.partition(["etcd3"], ["etcd1", "etcd2"]):
             cluster.run_for(7)
 
 

@@ -3,16 +3,10 @@
 import pytest
 
 from cutheal import SQL
-from examples.test_galera import GALERA
-
-pymysql = pytest.importorskip("pymysql")
+from cutheal.systems import Galera
 
 
-def connect(node):
-    return pymysql.connect(host=node.host, port=node.port, user="root", database="test", read_timeout=5)
-
-
-@pytest.mark.cluster(program=GALERA)
+@pytest.mark.cluster(program=Galera())
 def test_snapshot_isolation(cluster):
-    with cluster.check("snapshot-isolation", SQL, connect=connect):
+    with cluster.check("snapshot-isolation", SQL):
         cluster.run_for(20)

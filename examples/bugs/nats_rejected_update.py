@@ -12,9 +12,21 @@ from functools import partial
 import pytest
 
 from cutheal import Refused, WorkloadPlan
-from examples.test_nats_orders import NATS, connect, nats
+from cutheal.systems import Nats
 
-pytestmark = pytest.mark.cluster(program=NATS)
+nats = pytest.importorskip("nats")
+
+pytestmark = pytest.mark.cluster(program=Nats())
+
+
+async def connect(node):
+    client = nats.NATS()
+    try:
+        await client.connect(f"nats://{node.address}", connect_timeout=1, allow_reconnect=False)
+    except BaseException:
+        await client.close()  # otherwise its socket stays open
+        raise
+    return client
 
 
 async def setup(client, keys):

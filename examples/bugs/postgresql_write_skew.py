@@ -3,14 +3,14 @@
 import pytest
 
 from cutheal import SQL, WorkloadPlan
-from examples.test_postgresql import DIRECTORIES, SERVE, postgresql
+from cutheal.systems import Postgres
 
 psycopg = pytest.importorskip("psycopg")
 
-DIRECTORIES.insert(0, "/opt/postgresql-12.2/bin")
-SCRIPT = f"[ -e data ] || initdb -D data -U postgres --auth trust --no-sync\n{SERVE}"
+# The bug needs many transactions, and no disk.
+OLD_POSTGRES = Postgres(nodes=1, settings={"fsync": False}, bin_dir="/opt/postgresql-12.2/bin")
 
-pytestmark = pytest.mark.cluster(program=postgresql(SCRIPT, ready="SELECT 1"), nodes=1)
+pytestmark = pytest.mark.cluster(program=OLD_POSTGRES)
 
 
 def connect(node):
@@ -28,9 +28,9 @@ def test_serializable_under_load(cluster):
 
 def test_write_skew_is_rejected(cluster):
     """The order of events that PostgreSQL's developers described when they fixed the bug in 12.4."""
-    s1 = cluster["s1"]
-    s1.api.query("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY, n int)")
-    with connect(s1) as first, connect(s1) as second, connect(s1) as third:
+    server = cluster["pg1"]
+    server.api.query("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY, n int)")
+    with connect(server) as first, connect(server) as second, connect(server) as third:
         first.execute("SELECT * FROM a WHERE id = 1")
         second.execute("INSERT INTO a VALUES (1)")
         first.execute("INSERT INTO b VALUES (1, 0)")

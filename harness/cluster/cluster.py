@@ -23,6 +23,8 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
+from cutheal.harness.cluster.systems.failover import Failover, several_systems
+from cutheal.harness.cluster.systems.running_system import RunningSystem
 from cutheal.harness.cluster.topologies import Topologies
 from cutheal.harness.cluster.triggers.triggers import Trigger, Triggers
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
@@ -39,8 +41,9 @@ from cutheal.harness.nodecore_program.agent import Agent, start_agent
 from cutheal.harness.nodecore_program.checked_instance import CheckedInstance
 from cutheal.harness.nodecore_program.client import grouped_names
 from cutheal.harness.nodecore_program.ownership import name_owned_by
+from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Capability, View, shortest_timeout_s
+from cutheal.harness.programs.protocol import Capability, Unsupported, View, shortest_timeout_s
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
@@ -98,9 +101,46 @@ class Cluster(ClusterAliases):
     def __repr__(self) -> str:
         return f"<cluster {self.nodes} {self.agents}>"
 
-    def __getitem__(self, name: str) -> Node | Agent:
-        """Return the node or agent of this name, as in `cluster["s1"]`."""
-        return cast("Node | Agent", self._deployment[name])
+    def __getitem__(self, name: str) -> Any:
+        """Return the `Node`, `Agent` or `RunningSystem` of this name, as in `cluster["s1"]`."""
+        if part := self._deployment.parts.get(name):
+            return RunningSystem(self.parts, part, self.check)
+        return self._deployment[name]
+
+    @property
+    def url(self) -> str:
+        """The URL of the cluster's ready-made system, in the form that its usual client takes.
+
+        It works from the test, its subprocesses, client hosts and other nodes.
+
+        Example:
+            client = pymongo.MongoClient(cluster.url)
+
+        Raises:
+            Unsupported: The cluster has no such system, or several. Then use `cluster["db"].url`.
+        """
+        return self._only_system("url").url
+
+    @property
+    def addresses(self) -> list[HostPort]:
+        """The `(host, port)` pairs for clients that take a list. Nodes that are down or cut off come last.
+
+        Example:
+            client = redis.Sentinel(cluster.addresses).master_for("mymaster")
+
+        Raises:
+            Unsupported: The cluster has no ready-made system, or several.
+        """
+        return self._only_system("addresses").addresses
+
+    def _only_system(self, member: str) -> RunningSystem:
+        parts = self._deployment.parts
+        if len(parts) > 1:
+            raise several_systems(list(parts), member)
+        if not parts:
+            reason = "only a system such as those in cutheal.systems has this; use node.address instead"
+            raise Unsupported(reason, call=f"cluster.{member}")
+        return RunningSystem(self.parts, next(iter(parts.values())), self.check)
 
     @property
     def nodes(self) -> list[Node]:
@@ -264,6 +304,36 @@ class Cluster(ClusterAliases):
             grudge, cut, description, CutScope(port, matching, times, after, direction)
         )
 
+    def fail_over(
+        self,
+        target: Node | str | None = None,
+        *,
+        by: str = "kill",
+        key: str | None = None,
+        within_s: float | None = None,
+    ) -> Node:
+        """Remove the leader, and return its successor.
+
+        A ready-made system has then accepted a write. For a program of your own, the successor has only
+        reported that it leads. The old leader stays down until you restart it, or cut off until you heal.
+
+        Example:
+            old = cluster.leader()
+            new = cluster.fail_over()
+            old.restart()
+
+        Args:
+            target: The key of a system, if there are several. In a system without a leader, the node.
+            by: "kill", or "partition" to isolate the leader. The test's own connections still reach it then.
+            key: The key, stream, queue or topic whose leader is meant, if each has its own.
+            within_s: The deadline for each step, in scaled seconds. The default suits the system.
+
+        Raises:
+            Unsupported: There is no leader, as in Galera, or several, or no node that could succeed it.
+            ConditionNotMet: No successor took over in time.
+        """
+        return Failover(self.parts, target, by, key, within_s).run()
+
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
     ) -> Trigger:
@@ -420,7 +490,8 @@ class Cluster(ClusterAliases):
     def wait_ready(self, *, within_s: float, converged: bool = True) -> dict[str, View]:
         """Wait until every node is ready and considers the others healthy, and then until all agree.
 
-        The fixtures do this for a new cluster. The result is each node's view when it became ready.
+        The fixtures do this for a new cluster. A ready-made system is then formed: its replicas are in sync,
+        and it has accepted a write. The result is each node's view when it became ready.
 
         Example:
             for node in cluster.nodes:
@@ -460,7 +531,7 @@ class Cluster(ClusterAliases):
         """
         self._waits.wait_members(expected, within_s=within_s)
 
-    def leader(self, *, among: Collection[Node | str] | None = None) -> Node | None:
+    def leader(self, *, among: Collection[Node | str] | None = None, key: str | None = None) -> Node | None:
         """Return the current leader, or None if there is none or it is unclear which of several leads.
 
         cutheal calls the program's `leader=` on each running node, or else reads the nodes' logs. If several
@@ -473,14 +544,17 @@ class Cluster(ClusterAliases):
         Args:
             among: The nodes to query, such as one side of a partition, or one of several groups that each
                 elect a leader. The default is all nodes.
+            key: The key, stream, queue or topic whose leader is meant, if each has its own.
 
         Raises:
             Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
                 has logged a role so far. For nodecore, the cluster was not created with `cp=True`.
         """
-        return self._waits.leader(among=among)
+        return self._waits.leader(among=among, key=key)
 
-    def wait_leader(self, *, within_s: float, among: Collection[Node | str] | None = None) -> Node:
+    def wait_leader(
+        self, *, within_s: float, among: Collection[Node | str] | None = None, key: str | None = None
+    ) -> Node:
         """Wait until there is a leader, and return it. See `leader` for how it is found.
 
         Example:
@@ -491,6 +565,7 @@ class Cluster(ClusterAliases):
             within_s: The deadline, in scaled seconds. An election takes a few.
             among: The nodes to query, such as one side of a partition, or one of several groups that each
                 elect a leader. The default is all nodes.
+            key: The key, stream, queue or topic whose leader is meant, if each has its own.
 
         Raises:
             Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
@@ -498,7 +573,7 @@ class Cluster(ClusterAliases):
             ConditionNotMet: The deadline passed. The message has what each node last reported.
             NodeDied: A node exited unexpectedly.
         """
-        return self._waits.wait_leader(within_s=within_s, among=among)
+        return self._waits.wait_leader(within_s=within_s, among=among, key=key)
 
     def views(self) -> NodeViews:
         """Return each running node's view, or the reason why it has none. The queries bypass all cuts.
@@ -650,11 +725,13 @@ class Cluster(ClusterAliases):
         nodes: Sequence[Node | str] = (),
         connect: Callable[[NodePlan], Any] | None = None,
         within_s: float = 60,
+        no_answer: Sequence[type[Exception]] = (),
         **functions: Callable[..., Any],
     ) -> "CheckedWorkload":
         """Run concurrent clients for the duration of a `with` block, then check their history.
 
         When the block ends, every key is read once more, from one node after another until one responds.
+        A ready-made system has its own clients, and needs neither a store nor functions.
 
         Example:
             with cluster.check("set", REDIS), cluster.nemesis(for_s=20):
@@ -664,9 +741,11 @@ class Cluster(ClusterAliases):
             model: The consistency model, as `cutheal check --model` names it: "set", "map", "serializable".
             store: Ready-made operations for the model: `REDIS`, `SQL` or `http_route(path)`.
             plan: The keys, the number of clients and the mix of operations.
-            nodes: The nodes that the clients connect to. The default is all of them.
+            nodes: The nodes that the clients connect to, or the key of a system. The default is all nodes
+                or, if the cluster has a ready-made system, those at its `addresses`.
             connect: A function that opens a connection to a node. The default is the program's own.
             within_s: How long the final read may take, in scaled seconds.
+            no_answer: Further exceptions after which the outcome of an operation is unknown.
             functions: Your own operations. Each takes a connection, a key and, if it writes, a value:
                 `add=lambda db, key, value: ...`. `setup` takes a connection and all keys, and is called once
                 before the clients start.
@@ -679,18 +758,26 @@ class Cluster(ClusterAliases):
         from cutheal.harness.cluster.checks import (  # noqa: PLC0415 - importing takes 30 ms
             check_plan,
             checked_workload,
+            client_choice,
         )
 
-        targets = [self._deployment.node(node) for node in nodes] or self.nodes
-        from_store = store.get(model) if store else None
-        operations = {**(from_store or {}), **functions}
-        workload = check_plan.plan_for(model, operations, plan, len(targets), self.parts.keys.used)
+        clients = client_choice.choose_clients(self._deployment, model, store, nodes, connect, functions)
+        used_keys = self.parts.keys.used
+        workload = check_plan.plan_for(model, clients.functions, plan, len(clients.nodes), used_keys)
+        if clients.is_log and plan is None:
+            workload = check_plan.for_a_log(workload)
         workload = check_plan.scale_plan(workload, self.parts.mode.speedup)
         if "setup" in functions or check_plan.has_own_keys(plan):
             self.parts.keys.fixed_by_test = True
-        connect = connect or self.program.connect
         return checked_workload.CheckedWorkload(
-            self.parts, model, operations, workload, targets, connect, within_s
+            self.parts,
+            model,
+            clients.functions,
+            workload,
+            clients.nodes,
+            clients.connect,
+            within_s,
+            no_answer,
         )
 
     def record(self) -> Recording:

@@ -17,6 +17,7 @@ from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
 from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
+from cutheal.harness.cluster.systems.membership import SystemMembership
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.active import ActiveFault, FaultCallback
 from cutheal.harness.machine.disks.mount import can_attach_for
@@ -30,7 +31,7 @@ from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, Proce
 from cutheal.harness.machine.processes.slots import ExtraSlots
 from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
-from cutheal.harness.programs.plan import NodePlan, Ports
+from cutheal.harness.programs.plan import Address, NodePlan, Ports
 from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container
 from cutheal.harness.programs.system import program_of
 
@@ -90,7 +91,8 @@ class Deployment(Roster):
 
     def start_nodes(self) -> None:
         """Create the initial nodes, and start all of those at once that wait for no other."""
-        self.start_plan = plan_start({name: program_of(self.spec.program, name) for name in self.spec.names})
+        programs = {name: program_of(self.spec.program, name) for name in self.spec.names}
+        self.start_plan = plan_start(programs, self.parts.values())
         self.links.follow(self._root_pids, self._check_cut)
         self._initial_nodes = self._create_nodes(self.spec.names)
         self._write_members_files(self._initial_nodes)
@@ -297,6 +299,8 @@ class Deployment(Roster):
         state = NodeState(plan, self.spec.program, self.links, log, self._record_fault, self._on_progress)
         node = Node(state, self._launcher)
         node.data_dir.mkdir(parents=True)
+        if state.part:
+            node.injector.membership = SystemMembership(Waits(self), state.part, node)
         if has_disk:
             (address,) = self._ports.reserve(1)
             self._cleanup.callback(self._ports.release, [address])
@@ -318,8 +322,12 @@ class Deployment(Roster):
         """Rewrite the members file of each of these nodes. One that is down or paused reads it later."""
         ring = sorted(members, key=lambda node: node.address)
         addresses = {node.name: node.address for node in ring}
+        in_order = {node.name: node.address for node in members}
+        for_clients = {key: part.client_addresses(in_order) for key, part in self.parts.items()}
+        urls = {key: part.system.url(for_clients[key]) for key, part in self.parts.items()}
+        lists = {key: tuple(map(Address, listed)) for key, listed in for_clients.items()}
         for node in ring:
-            node.plan = self.links.plan_with(node.plan, addresses)
+            node.plan = replace(self.links.plan_with(node.plan, addresses), urls=urls, addresses=lists)
             node.plan.write_members_file()
 
     def _wait_members_read(self, nodes: Sequence[Node], changed: Node, *, is_member: bool) -> None:

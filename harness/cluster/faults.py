@@ -63,7 +63,10 @@ class ClusterFaults:
         return self._inject_shape(PartitionNodes(sides=self.names_of_sides(sides)), cut, scope)
 
     def isolate(self, node: Endpoint, cut: Cut | str, scope: CutScope) -> ActiveCut:
-        """Cut one endpoint off from all others, in both directions."""
+        """Cut one endpoint, or all nodes of a system, off from all others, in both directions."""
+        if (inside := self._deployment.with_systems_expanded([node])) != [node]:
+            outside = [name for name in self._deployment.links.names if name not in inside]
+            return self.partition([inside, outside], cut, scope)
         return self._inject_shape(Isolate(node=self._deployment.name_of(node)), cut, scope)
 
     def cut(self, source: Endpoint, target: Endpoint, cut: Cut | str, scope: CutScope) -> ActiveCut:
@@ -79,7 +82,8 @@ class ClusterFaults:
         """Return the sides of a partition with the name of each endpoint."""
         listed = [list(side) if isinstance(side, Iterator) else side for side in sides]  # read twice
         groups(*listed)  # This rejects a side that is not a list, before a string is split into letters.
-        return tuple(tuple(map(self._deployment.name_of, side)) for side in listed)
+        expanded = map(self._deployment.with_systems_expanded, listed)
+        return tuple(tuple(map(self._deployment.name_of, side)) for side in expanded)
 
     def lose_power(self, seed: int | None = None) -> dict[str, LostPower]:
         """Cut the power of all nodes at once, and return what each one lost."""

@@ -3,7 +3,8 @@
 Waits and snapshots need only this much. `Deployment` extends it with starting and stopping.
 """
 
-from typing import Protocol
+from collections.abc import Iterable
+from typing import Protocol, TypeVar
 
 from cutheal.clock import Pace
 from cutheal.harness.cluster.leaders.role_logs import RoleLogs
@@ -16,9 +17,13 @@ from cutheal.harness.machine.processes.node_log import NodeLog
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
+from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
+from cutheal.harness.programs.system import parts_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+T = TypeVar("T")
 
 Endpoint = EndpointOrName
 """Anything that a cut can target: a node, an agent, a health-checked server, a host, or its name."""
@@ -60,6 +65,8 @@ class Roster:
         self.spec = spec
         self.timeouts = timeouts
         self.links = links
+        self.parts = parts_of(spec.program)
+        """The whole systems, by their keys."""
         self.is_closed = False
         self.nodes: list[Node] = []
         self.removed: list[Node] = []
@@ -109,6 +116,18 @@ class Roster:
             known = ", ".join(map(str, self.endpoints))
             raise ValueError(f"{endpoint} is not in this cluster; there are {known}")
         return endpoint.name
+
+    def with_systems_expanded(self, endpoints: Iterable[T]) -> list[T | str]:
+        """Return the endpoints, with the names of a system's nodes in place of its key."""
+        expanded: list[T | str] = []
+        for endpoint in endpoints:
+            part = self.parts.get(endpoint) if isinstance(endpoint, str) and endpoint else None
+            expanded += part.programs if part else [endpoint]
+        return expanded
+
+    def nodes_of(self, part: Part) -> list[Node]:
+        """Return the nodes of a whole system that have been started."""
+        return [node for node in self.nodes if node.name in part.programs]
 
     def node(self, node_or_name: Node | str) -> Node:
         """Return the node. Raise ValueError if it is not a node of this cluster."""

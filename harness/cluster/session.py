@@ -38,6 +38,7 @@ from cutheal.harness.cluster.reuse.reset import self_verified_links
 from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.start_order import order_hint
+from cutheal.harness.cluster.systems.formation import finish_forming, raise_if_rejected
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_problem
@@ -213,6 +214,8 @@ class Session:
         try:
             views = self._bring_up(cluster)
         except BaseException:
+            for node in deployment.nodes:  # What has kept one node from starting often hits them all.
+                node.lifecycle.crashes.report_no_more()
             if on_created is None:
                 cluster.close()
             raise
@@ -284,7 +287,9 @@ class Session:
         try:
             deployment.finish_start(cluster, within_s)
             views = cluster.wait_ready(within_s=within_s)
+            finish_forming(deployment)
         except NodeDied as died:
+            raise_if_rejected(deployment)
             if hint := order_hint(died, cluster.nodes):
                 died.args = (f"{died}\n    {hint}",)
             raise
@@ -452,7 +457,7 @@ class Session:
         if spec.speed:
             choice = SpeedChoice(spec.speed, "the test sets speed=")
         elif self.options.speed and uses_netns(spec.program):
-            choice = SpeedChoice(self.options.speed, "--cutheal-speed is set")
+            choice = SpeedChoice(min(self.options.speed, spec.max_speed), "--cutheal-speed is set")
         else:
             choice = self.reuse.search_speed(spec, self._requested_time_scale(spec))
         if not uses_netns(spec.program):

@@ -9,17 +9,18 @@ from typing import Any
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.clocks.dilation import SPEED_MAX
 from cutheal.harness.nodecore_program.program import CALLS_PER_PAIR_S, Nodecore
+from cutheal.harness.programs.distributed import DistributedSystem
 from cutheal.harness.programs.protocol import (
-    EXPECTED_PROGRAM,
     Capability,
     Program,
     Unsupported,
     default_time_scale,
+    describe_non_program,
     is_program,
     require,
     uses_netns,
 )
-from cutheal.harness.programs.system import System
+from cutheal.harness.programs.system import System, parts_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -85,7 +86,7 @@ class ClusterSpec:
         for name in ("nodes", "grow_to", "time_scale", "cp", "speed"):
             object.__setattr__(self, name, _builtin_number(getattr(self, name)))
         if not is_program(self.program):
-            raise BadSpec(f"program: {EXPECTED_PROGRAM}, got {self.program!r}")
+            raise BadSpec(f"program: {describe_non_program(self.program)}")
         if self.time_scale is None and self.speed is None:
             object.__setattr__(self, "time_scale", default_time_scale(self.program))
         self._check_count("nodes", self.nodes, minimum=1)
@@ -112,6 +113,8 @@ class ClusterSpec:
     def _check_config(self, config: object) -> None:
         if not isinstance(config, Mapping) or not all(isinstance(name, str) for name in config):
             raise BadSpec(f'config: expected a dict such as {{"timings.verify_s": 10}}, got {config!r}')
+        if config and parts_of(self.program):
+            raise BadSpec(f"config has no effect on {self.program.name}; give the system settings={{...}}")
         if config and isinstance(self.program, System):
             raise BadSpec("config cannot be combined with nodes={...}; configure each program, as with env=")
 
@@ -128,6 +131,12 @@ class ClusterSpec:
                 f"speed={self.speed:g}: expected a program with netns=True, got {self.program.name}; "
                 "for nodecore, use time_scale"
             )
+        for system in (part.system for part in parts_of(self.program).values()):
+            if self.speed > system.max_speed:
+                raise BadSpec(
+                    f"speed={self.speed:g}: expected at most {system.max_speed:g} for {system.name}, "
+                    f"because {system.why_no_faster}"
+                )
 
     def _check_features(self) -> None:
         if self.profile not in ("documented", "corrected"):
@@ -143,6 +152,9 @@ class ClusterSpec:
 
     def require_growth(self, call: str) -> None:
         """Raise Unsupported unless nodes may join and leave. With `grow_to`, a test vouches for that."""
+        if parts_of(self.program):
+            reason = "a system keeps its number of nodes; use kill() and restart(wipe=True) to replace one"
+            raise Unsupported(reason, Capability.GROWTH, call=call)
         if isinstance(self.program, System):
             raise Unsupported(
                 "this needs a cluster of one program, as with program=; in nodes={...}, name every node, and "
@@ -161,6 +173,11 @@ class ClusterSpec:
         return tuple(f"s{number}" for number in range(1, self.nodes + 1))
 
     @property
+    def max_speed(self) -> float:
+        """The highest speed that all of its systems allow."""
+        return min((part.system.max_speed for part in parts_of(self.program).values()), default=SPEED_MAX)
+
+    @property
     def nodes_max(self) -> int:
         """The number of nodes for which slots are reserved at the start."""
         return self.nodes if self.grow_to is None else self.grow_to
@@ -171,13 +188,14 @@ class ClusterSpec:
         return SLOTS_PER_NODE_WITH_CP if self.cp else SLOTS_PER_NODE
 
 
-def spec_of_system(nodes: Mapping[str, Program], **keywords: Any) -> ClusterSpec:
+def spec_of_system(nodes: Mapping[str, Program | DistributedSystem], **keywords: Any) -> ClusterSpec:
     """Return the spec of a cluster with a program for each node name. It uses wall-clock time by default."""
     if "program" in keywords:
         raise BadSpec("program cannot be combined with nodes={...}, which names the program of each node")
     if keywords.get("speed") is None:
         keywords.setdefault("time_scale", 1.0)
-    return ClusterSpec(nodes=len(nodes), program=System(nodes), **keywords)
+    system = System(nodes)
+    return ClusterSpec(nodes=len(system.programs), program=system, **keywords)
 
 
 def _builtin_number(value: object) -> object:

@@ -4,7 +4,7 @@ A node starts as soon as all that it waits for is ready, so independent parts of
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 
@@ -14,6 +14,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_hint, last_log_line, log_tail, with_progress
 from cutheal.harness.cluster.waiting.waits import BOOT_POLL_REAL_S, NodeDied, Waits
 from cutheal.harness.programs import protocol
+from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Program, ProgramError, View
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -31,25 +32,34 @@ FormingStep = Callable[..., object]
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """Starts one node, or forms a system of several if it has a `form`."""
+    """Starts one node, or forms several: with their `form`, or as the system of a `part`."""
 
     names: tuple[str, ...]
     needs_ready: tuple[str, ...] = field(compare=False)
     form: FormingStep | None = field(default=None, compare=False)
+    part: Part | None = field(default=None, compare=False)
     is_forming: bool = False
 
     def __str__(self) -> str:
-        return f"{'forming' if self.form else 'starting'} {', '.join(self.names)}"
+        return f"{'forming' if self.is_forming else 'starting'} {self.part or ', '.join(self.names)}"
 
 
-def plan_start(programs: Mapping[str, Program]) -> dict[Step, list[Step]]:
+def plan_start(programs: Mapping[str, Program], parts: Collection[Part] = ()) -> dict[Step, list[Step]]:
     """Return the steps that bring a cluster up, each with those that have to come before it.
+
+    The nodes that belong to no whole system are its applications, and start when all systems are formed.
 
     Raises:
         ProgramError: A node waits for one that does not exist, or nodes wait for each other.
     """
-    starts = {name: Step((name,), _awaited_by(name, programs)) for name in programs}
     forming: dict[str, Step] = {}
+    for part in parts:
+        names = tuple(part.programs)
+        forming |= dict.fromkeys(names, Step(names, names, part=part, is_forming=True))
+    starts = {}
+    for name in programs:
+        awaited = (*(() if name in forming else forming), *_awaited_by(name, programs, parts))
+        starts[name] = Step((name,), tuple(dict.fromkeys(awaited)))
     for name, program in programs.items():
         if (form := protocol.forming_step(program)) and name not in forming:
             names = tuple(other for other in programs if protocol.forming_step(programs[other]) == form)
@@ -68,8 +78,9 @@ def plan_start(programs: Mapping[str, Program]) -> dict[Step, list[Step]]:
     return plan
 
 
-def _awaited_by(name: str, programs: Mapping[str, Program]) -> tuple[str, ...]:
-    awaited = tuple(protocol.starts_after(programs[name]))
+def _awaited_by(name: str, programs: Mapping[str, Program], parts: Collection[Part]) -> tuple[str, ...]:
+    keys = [part.key for part in parts]
+    awaited = tuple(other for other in protocol.starts_after(programs[name]) if other not in keys)
     if unknown := [other for other in awaited if other not in programs]:
         raise ProgramError(f"after: expected nodes among {', '.join(programs)}, got {unknown[0]!r}")
     if name in awaited:  # Nodes that the rest of their kind waits for do not wait for each other.
@@ -105,7 +116,9 @@ class OrderedStart:
             unblocked = [step for step in pending if not set(self._plan[step]) & set(pending)]
             step = self._wait_for_any(unblocked)
             nodes = [self._nodes[name] for name in step.names]
-            if step.form:
+            if step.part:
+                self._waits.wait_formed(step.part, self._within_s)
+            elif step.form:
                 form(step.form, nodes)
                 self._ready -= set(step.names)  # Forming may have restarted or reconfigured them.
             else:
@@ -158,6 +171,7 @@ def order_hint(error: NodeDied, nodes: Sequence[Node]) -> str | None:
         return None
     awaited = protocol.starts_after(dead.program)
     others = [node for node in nodes if node is not dead and node.name not in awaited]
+    others = [node for node in others if not (node.state.part or dead.state.part)]  # Systems start first.
     # A node more likely needs another program, such as its database, than one of its own kind.
     candidates = [node for node in others if node.program != dead.program] or others
     if not candidates:

@@ -27,6 +27,14 @@ class RemoveNode(NodeCommand, frozen=True, kw_only=True, tag="remove_node"):
         return MethodCall(self.name, (self.node,))
 
 
+class FailOver(ClusterCommand, frozen=True, kw_only=True, tag="fail_over"):
+    """Kill the leader, or isolate it with by=partition, and wait for its successor."""
+
+    target: str | None = None
+    by: str = "kill"
+    key: str | None = None
+
+
 class Heal(ClusterCommand, frozen=True, kw_only=True, tag="heal"):
     """Heal all faults, or the one with the given number."""
 
@@ -35,6 +43,7 @@ class Heal(ClusterCommand, frozen=True, kw_only=True, tag="heal"):
 
 _IN_ORDER_OF_HELP: list[type[ClusterCommand]] = [
     *(fault_type for fault_type in FAULT_TYPES if fault_type.is_command),
+    FailOver,
     RemoveNode,
     Terminate,
     Resume,

@@ -24,7 +24,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import BadSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
-from cutheal.harness.faults.commands import Heal
+from cutheal.harness.faults.commands import FailOver, Heal
 from cutheal.harness.faults.model import Fault
 from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.faults.roles import Assignment, describe_assignment
@@ -183,7 +183,8 @@ class Console:
             case SaveResult():
                 return {"said": str(result), "green": result.passed_runs, "line": result.suspect_line or 0}
             case Node():
-                return {"said": f"{result.name} has joined", "node": result.name}
+                change = "taken over" if isinstance(command, FailOver) else "joined"
+                return {"said": f"{result.name} has {change}", "node": result.name}
             case LostPower():
                 return {"said": describe_loss(result)}
             case _:

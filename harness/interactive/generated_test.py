@@ -4,7 +4,7 @@ import ast
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from cutheal.harness.faults.commands import Heal
+from cutheal.harness.faults.commands import FailOver, Heal
 from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive import response_recorder
 from cutheal.harness.interactive.expected_responses import assertion_source
@@ -100,6 +100,7 @@ class GeneratedTest:
     def _steps(self, pauses_s: Sequence[float], request_sources: Iterator[str]) -> Iterator[CodeStep]:
         """Yield the steps of the test. A step with a fault number but without a call heals that fault."""
         active_faults: list[int] = []
+        is_leader_cut_off = False
         for entry, role_step, pause_s in zip(self._executed, self._role_steps, pauses_s, strict=True):
             yield CodeStep(parse_statements(f"cluster.run_for({pause_s:g})") if pause_s else ())
             yield CodeStep(role_step.assignments)
@@ -110,6 +111,12 @@ class GeneratedTest:
                         if not requested or number == requested:
                             active_faults.remove(number)
                             yield CodeStep(cut=number)
+                    if is_leader_cut_off:  # `fail_over` does not return its fault.
+                        yield CodeStep(parse_statements("cluster.heal()"))
+                        is_leader_cut_off = False
+                case FailOver(by=by) as command:
+                    is_leader_cut_off |= by == "partition"
+                    yield CodeStep(parse_statements(_call_source(command)))
                 case AskNode():
                     yield CodeStep(parse_statements(next(request_sources)))
                 case command if entry.fault_number:

@@ -4,6 +4,7 @@ Its capabilities follow from its arguments. A call that needs a missing one rais
 """
 
 import hashlib
+import inspect
 import json
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -89,7 +90,8 @@ class ExternalProgram:
             is inconclusive if the machine itself stalled for half of that time.
         leader: Whether a node is the leader: a function of `node.api`, or a path for an HTTP GET that returns
             JSON. The result is True or False, or else the name or address of the leader that the node knows
-            of. Without it, cutheal reads the leader from the nodes' logs.
+            of. If each key has its own leader, give the function a second, optional parameter, which gets
+            the `key=` of `cluster.leader`. Without `leader`, cutheal reads the leader from the nodes' logs.
         after: The names of the nodes that must be ready, and formed if they have `form`, before its nodes are
             first started. A node does not wait for itself, so `after=["s1"]` starts s1 before the others.
         form: Joins its nodes into one system, as `replSetInitiate` does for MongoDB. It is called once, with
@@ -114,7 +116,7 @@ class ExternalProgram:
     boot_real_s: float | None = BOOT_REAL_S
     probe: Callable[[tuple[str, int]], object] | None = None
     timeout_s: float = 1.0
-    leader: ApiFunction | str | None = None
+    leader: Callable[..., Any] | str | None = None
     after: Sequence[str] = ()
     form: Callable[[Any, list[Any]], object] | None = None
 
@@ -255,11 +257,16 @@ class ExternalProgram:
                 )
             raise
 
-    def _read_leader(self, api: Any) -> bool | str:
+    def _read_leader(self, api: Any, key: str | None = None) -> bool | str:
         """Return whether a node claims to lead, or the name or address of the leader that it follows."""
         __tracebackhide__ = True
         assert self.leader is not None, "callers check that the program has leader="
-        result = _get_json(api, self.leader) if isinstance(self.leader, str) else self.leader(api)
+        if isinstance(self.leader, str):
+            result = _get_json(api, self.leader)
+        else:
+            result = (
+                self.leader(api, key) if key is not None and _takes_key(self.leader) else self.leader(api)
+            )
         if result is not None and not isinstance(result, bool | str):
             raise ProgramError(
                 f"leader of {self.name}: expected True, False, or a node's name or address, got {result!r}"
@@ -319,6 +326,12 @@ class ScaledTimeProgram(ExternalProgram):
     """
 
     default_time_scale: ClassVar[float | None] = None
+
+
+def _takes_key(leader: Callable[..., Any]) -> bool:
+    """Return whether a `leader=` function has a second parameter. Otherwise one node leads all keys."""
+    function = leader.function if isinstance(leader, SyncWrapper) else leader
+    return len(inspect.signature(function).parameters) > 1
 
 
 def _get_json(api: Any, path: str) -> Any:

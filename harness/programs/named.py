@@ -11,7 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from cutheal.harness.programs.code import CodeNotFound, code_of, load
-from cutheal.harness.programs.protocol import EXPECTED_PROGRAM, Program, ProgramError, is_program
+from cutheal.harness.programs.distributed import DistributedSystem
+from cutheal.harness.programs.protocol import Program, ProgramError, describe_non_program, is_program
 from cutheal.harness.programs.system import System
 from cutheal.text_files import UnreadableFile, read_text, read_toml
 
@@ -21,7 +22,7 @@ _INI_SECTIONS = {"pytest.ini": "pytest", "tox.ini": "pytest", "setup.cfg": "tool
 def program_named(name: str) -> Program:
     """Import a program by its name, "package.module:NAME" or "path/to/file.py:NAME".
 
-    A mapping of node names to programs, as for `nodes=`, becomes a `System`.
+    A mapping of node names to programs, as for `nodes=`, or a `DistributedSystem` becomes a `System`.
 
     Raises:
         ProgramError: The import failed, or the object is not a program.
@@ -40,8 +41,10 @@ def program_named(name: str) -> Program:
         raise ProgramError(f"importing {name!r} raised {type(error).__name__}: {error}") from error
     if isinstance(program, Mapping):
         return System(program)
+    if isinstance(program, DistributedSystem):
+        return System({"": program})
     if not is_program(program):
-        raise ProgramError(f"{name!r}: {EXPECTED_PROGRAM}, got {program!r}")
+        raise ProgramError(f"{name!r}: {describe_non_program(program)}")
     return program
 
 

@@ -28,10 +28,15 @@ PLAN_ATTRIBUTES = (
 
 NAMES = (*PLAN_ATTRIBUTES, "peers", "members", "listen", "advertise", "nodes")
 
+_OF_SYSTEM = r"(?:url|addresses)\[[^][{}]*\]"
+"""The start of `{url[db]}` or `{addresses[db]}`. Without a key, or after `$`, both are shell variables."""
+
 _PORT_NAME = re.compile(r"(?:(?:listen|advertise)|nodes\[[^\]]*\])\[([^\]]*)\]")
 """Captures `gossip` in `listen[gossip]`, `advertise[gossip]` and `nodes[s2][gossip]`."""
 
-_KNOWN_PLACEHOLDER = re.compile(rf"(?<!\{{)(\{{(?:{'|'.join(NAMES)})(?:\[[^][{{}}]*\]|\.\w+)*\}})")
+_KNOWN_PLACEHOLDER = re.compile(
+    rf"(?<!\{{)((?:\{{(?:{'|'.join(NAMES)})|(?<!\$)\{{{_OF_SYSTEM})(?:\[[^][{{}}]*\]|\.\w+)*\}})"
+)
 _POSSIBLE_TYPO = re.compile(r"(?<![${])\{[A-Za-z_]\w*[\w.[\]]*\}")
 """Matches what looks like a placeholder, but not a shell variable such as `${HOME}`."""
 
@@ -56,6 +61,15 @@ class Addresses(Struct, frozen=True):
     def port(self) -> int:
         """The port of the main address."""
         return self[""].port
+
+
+class AddressList(tuple[Address, ...]):
+    """The value of `{addresses[db]}`, which has commas between the addresses unless it is indexed."""
+
+    __slots__ = ()
+
+    def __str__(self) -> str:
+        return ",".join(self)
 
 
 def find(template: str) -> list[str]:
@@ -84,7 +98,8 @@ def named_ports(templates: Iterable[str]) -> dict[str, int]:
 def check(template: str) -> None:
     """Raise ProgramError if a template has an unknown placeholder."""
     for placeholder in find(template):
-        if root(placeholder) not in NAMES:
+        is_of_system = re.match(_OF_SYSTEM, placeholder) and f"${{{placeholder}" not in template
+        if root(placeholder) not in NAMES and not is_of_system:
             raise _unknown_placeholder(f"{{{placeholder}}}", template)
 
 
@@ -102,8 +117,10 @@ def fill(template: str, plan: NodePlan) -> str:
         except (KeyError, AttributeError, IndexError, ValueError, TypeError):
             links = " ".join(f"{{links[{name}]}}" for name in plan.links) or "no links"
             settings = " ".join(f"{{config[{key}]}}" for key in plan.config) or "no config"
+            urls = "".join(f"{{url[{key}]}}, " for key in plan.urls if key)
+            known = f"{urls}{links} and {settings}"
             raise ProgramError(
-                f"{line.rstrip()!r} cannot be filled in for {plan.name}, which has {links} and {settings}"
+                f"{line.rstrip()!r} cannot be filled in for {plan.name}, which has {known}"
             ) from None
     return "".join(lines)
 
@@ -141,7 +158,7 @@ def escape_literal_braces(text: str) -> str:
 
 def _unknown_placeholder(placeholder: str, template: str) -> ProgramError:
     line = next((line for line in template.splitlines() if placeholder in line), template)
-    known = " ".join(f"{{{name}}}" for name in NAMES)
+    known = " ".join(f"{{{name}}}" for name in (*NAMES, "url[KEY]", "addresses[KEY]"))
     problem = f"{line!r} has the unknown placeholder {placeholder}"
     if f"${placeholder[:-1]}" in line:
         return ProgramError(f"{problem}; for a shell variable, double the braces: ${escape(placeholder)}")
@@ -150,6 +167,8 @@ def _unknown_placeholder(placeholder: str, template: str) -> ProgramError:
 
 def _values(plan: NodePlan) -> Mapping[str, object]:
     return {name: getattr(plan, name) for name in PLAN_ATTRIBUTES} | {
+        "url": plan.urls,
+        "addresses": {key: AddressList(addresses) for key, addresses in plan.addresses.items()},
         "peers": ",".join(plan.links.values()),
         "members": ",".join(plan.members),
         "listen": Addresses({"": plan.address, **plan.ports}),

@@ -74,6 +74,10 @@ class NodePlan:
     """Wall-clock seconds per scaled second."""
     links: Mapping[str, Address] = field(default_factory=dict)
     """The link that leads to each other node, by node name: `links["s2"].port`."""
+    urls: Mapping[str, str] = field(default_factory=dict)
+    """The URL of each whole system in the cluster, by its key in `nodes={...}`."""
+    addresses: Mapping[str, tuple[Address, ...]] = field(default_factory=dict)
+    """The addresses for the clients of each whole system, by its key."""
     profile: str = "documented"
     identity: str = ""
     """The cluster's shared secret for calls between nodes."""

@@ -252,6 +252,13 @@ def is_program(candidate: object) -> TypeGuard[Program]:
     return not isinstance(candidate, type) and all(hasattr(candidate, name) for name in _REQUIRED_MEMBERS)
 
 
+def describe_non_program(value: object) -> str:
+    """Return the message for a value that was given in place of a program."""
+    if isinstance(value, type) and hasattr(value, "programs"):
+        return f"expected {value.__name__}(), with parentheses, got the class"
+    return f"{EXPECTED_PROGRAM}, got {value!r}"
+
+
 def require(program: Program, capability: Capability, call: str) -> None:
     """Raise Unsupported if a program lacks a capability. `call` is the user's call, for the message."""
     __tracebackhide__ = True

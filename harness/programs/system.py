@@ -1,17 +1,22 @@
 """A cluster whose nodes run different programs, such as a database, its replica and an application.
 
 `System` delegates each call about one node to that node's program. Nodes that run the same program form a
-group: their data is compared with each other's, and `{members}` lists only them.
+group: their data is compared with each other's, and `{members}` lists only them. A `DistributedSystem` in it
+is expanded into its nodes, which are then one `Part` of the cluster.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from cutheal.harness.faults.node_links import SAFE_NAME
 from cutheal.harness.programs import protocol
+from cutheal.harness.programs.distributed import DistributedSystem, imported_client_errors
+from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, Observed, Program, ProgramError, Start, View
+
+_PROCESS_FAULTS = {Capability.KILL, Capability.PAUSE, Capability.RESTART}
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,16 +31,27 @@ class System:
 
     """
 
-    programs: Mapping[str, Program]
+    described: Mapping[str, Program | DistributedSystem]
+    """What the test has written. The name "" stands for a system that is given as `program=`."""
+    programs: Mapping[str, Program] = field(init=False, compare=False, repr=False)
+    parts: Mapping[str, Part] = field(init=False, compare=False, repr=False)
 
     def __post_init__(self) -> None:
-        if not self.programs:
+        if not self.described:
             raise ProgramError("nodes: expected at least one name and its program, got an empty mapping")
-        for name, program in self.programs.items():
-            if not SAFE_NAME.fullmatch(str(name)):
-                raise ProgramError(f"nodes: expected a name of letters, digits, '_', '.', '-', got {name!r}")
-            if not protocol.is_program(program) or isinstance(program, System):
-                raise ProgramError(f"nodes[{name!r}]: {protocol.EXPECTED_PROGRAM}, got {program!r}")
+        programs: dict[str, Program] = {}
+        parts: dict[str, Part] = {}
+        for key, value in self.described.items():
+            if isinstance(value, DistributedSystem):
+                parts[key] = Part(key, value)
+            for name, program in (parts[key].programs if key in parts else {key: value}).items():
+                if name in programs or (name != key and name in self.described):
+                    raise ProgramError(f"nodes: two nodes or systems would have the name {name!r}")
+                programs[name] = _checked(name, program)
+        if "" in parts and len(self.described) > 1:
+            raise ProgramError("nodes: expected a name for each system, got ''")
+        object.__setattr__(self, "programs", programs)
+        object.__setattr__(self, "parts", parts)
         without_netns = [name for name, program in self.programs.items() if not protocol.uses_netns(program)]
         if 0 < len(without_netns) < len(self.programs):
             raise ProgramError(
@@ -61,13 +77,15 @@ class System:
     @property
     def name(self) -> str:
         """The names of all its programs."""
-        return ", ".join(dict.fromkeys(program.name for program in self.programs.values()))
+        return ", ".join(dict.fromkeys(described.name for described in self.described.values()))
 
     @property
     def capabilities(self) -> frozenset[Capability]:
         """The capabilities for calls about several nodes. Calls about one node consult its own program."""
         programs = list(self.programs.values())
         capabilities = set()
+        if len(self.parts) == len(self.described):  # Any node of a whole system is meant to be expendable.
+            capabilities |= _PROCESS_FAULTS.intersection(*(program.capabilities for program in programs))
         if any(Capability.DIAL_MAP in program.capabilities for program in programs):
             capabilities.add(Capability.DIAL_MAP)
         if all(Capability.RESET in program.capabilities for program in programs):
@@ -111,7 +129,8 @@ class System:
     @property
     def no_answer(self) -> tuple[type[Exception], ...]:
         """The exceptions of all programs, because one observation may contact several nodes."""
-        errors = (error for program in self.programs.values() for error in program.no_answer)
+        errors = [error for program in self.programs.values() for error in program.no_answer]
+        errors += [error for part in self.parts.values() for error in imported_client_errors(part.system)]
         return tuple(dict.fromkeys(errors))
 
     def start(self, plan: NodePlan) -> Start:
@@ -137,6 +156,24 @@ class System:
         """Reset a node."""
         __tracebackhide__ = True
         return self.programs[node.plan.name].begin_again(node)
+
+
+def _checked(name: str, program: object) -> Program:
+    if not SAFE_NAME.fullmatch(str(name)):
+        raise ProgramError(f"nodes: expected a name of letters, digits, '_', '.', '-', got {name!r}")
+    if not protocol.is_program(program) or isinstance(program, System):
+        raise ProgramError(f"nodes[{name!r}]: {protocol.describe_non_program(program)}")
+    return program
+
+
+def parts_of(program: Program) -> Mapping[str, Part]:
+    """Return the whole systems in a cluster's program, by their keys."""
+    return program.parts if isinstance(program, System) else {}
+
+
+def part_of(program: Program, node: str) -> Part | None:
+    """Return the whole system that a node belongs to, if any."""
+    return next((part for part in parts_of(program).values() if node in part.programs), None)
 
 
 def program_of(program: Program, node: str) -> Program:

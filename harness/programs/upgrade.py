@@ -8,23 +8,32 @@ from collections.abc import Callable, Iterator, Mapping
 
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.containers import Container, private_volumes
+from cutheal.harness.programs.distributed import DistributedSystem
+from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, ProgramError
 from cutheal.harness.programs.system import System
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-NewProgram = Program | Mapping[str, Program]
-"""A program, or a program for each node name, such as those of a Compose file."""
+NewProgram = Program | DistributedSystem | Mapping[str, Program | DistributedSystem]
+"""A program or a system, or one for each name of a node or a system, such as those of a Compose file."""
 
 
-def new_program_of(new: NewProgram, node: str) -> Program:
-    """Return the program that is meant for one node. Raise ProgramError if there is none."""
-    if isinstance(new, Mapping) and node not in new:
-        raise ProgramError(f"cannot upgrade {node}: there are new programs only for {list(new)}")
-    program = new[node] if isinstance(new, Mapping) else new
+def new_program_of(new: NewProgram, node: str, part: Part | None = None) -> Program:
+    """Return the program that is meant for one node of a part. Raise ProgramError if there is none."""
+    if isinstance(new, Mapping):
+        name = part.key if part and node not in new else node
+        if name not in new:
+            raise ProgramError(f"cannot upgrade {node}: there are new programs only for {list(new)}")
+        new = new[name]
+    program: object = new
+    if isinstance(new, DistributedSystem):
+        if part is None:
+            raise ProgramError(f"cannot upgrade {node} to {new.name}: it is not a node of such a system")
+        program = part.programs_of(new)[node]
     if not protocol.is_program(program) or isinstance(program, System):
-        raise ProgramError(f"cannot upgrade {node}: {protocol.EXPECTED_PROGRAM}, got {program!r}")
+        raise ProgramError(f"cannot upgrade {node}: {protocol.describe_non_program(program)}")
     return program
 
 

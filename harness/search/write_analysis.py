@@ -14,7 +14,7 @@ from cutheal._compat.signatures import CHECK_METHODS
 _QUERIES = {"nodes", "topology", "minority", "majority", "names", "name", "time_scale", "acknowledged"}
 _WAITS = {"wait_until", "wait_ready", "wait_leader", "leader", "run_for", "is_active", "stop"}
 _NETWORK_FAULTS = {"nemesis", "grudge", "partition", "isolate", "cut", "heal"}
-_PROCESS_FAULTS = {"kill", "terminate", "pause", "resume", "restart"}
+_PROCESS_FAULTS = {"kill", "terminate", "pause", "resume", "restart", "fail_over"}
 _TRIGGERS = {"on_log", "on_message", "has_started"}
 
 SAFE_ATTRIBUTES = _QUERIES | _WAITS | _TRIGGERS | _NETWORK_FAULTS | _PROCESS_FAULTS

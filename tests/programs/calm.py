@@ -40,14 +40,11 @@ INSTABILITY = {
 
 @pytest.mark.parametrize("recipe", INSTABILITY)
 def test_a_fault_free_cluster_stays_stable(recipe, cluster_factory):
-    members = run_path(str(ROOT / "examples" / f"{recipe}.py")).values()
-    [keywords, *_] = [
-        mark.kwargs
-        for member in members
-        if callable(member)
-        for mark in getattr(member, "pytestmark", [])
-        if mark.name == "cluster"
+    module = run_path(str(ROOT / "examples" / f"{recipe}.py"))
+    marks = [
+        mark for member in module.values() if callable(member) for mark in getattr(member, "pytestmark", [])
     ]
+    keywords = next((mark for mark in marks if mark.name == "cluster"), module.get("pytestmark")).kwargs
     cluster = cluster_factory(**keywords)
     names = [node.name for node in cluster.nodes]
 

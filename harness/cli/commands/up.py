@@ -3,10 +3,14 @@
 import argparse
 import json
 import os
+import re
 import signal
 import sys
 import warnings
+from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cutheal import dependencies
 from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
@@ -28,7 +32,12 @@ from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
 from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs import Compose, program_named
 from cutheal.harness.programs.protocol import Capability, Program, ProgramError, require, uses_netns
-from cutheal.harness.programs.system import System
+from cutheal.harness.programs.system import System, parts_of
+
+if TYPE_CHECKING:
+    from cutheal.systems import ReadyMade
+
+NODES_DEFAULT = 3
 
 AGENTS_MAX = 1000
 """There is a limit because each agent is a process."""
@@ -45,14 +54,18 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         "The printed control URL serves a web UI and accepts the same commands as JSON: "
         'POST URL/commands with {"command": "partition", "sides": [["s1"], ["s2", "s3"]]}.',
     )
-    parser.add_argument("files", nargs="*", metavar="COMPOSE_FILE", help="run its services as the nodes")
+    parser.add_argument(
+        "files",
+        nargs="*",
+        metavar="SYSTEM_OR_FILE",
+        help="a ready-made system, such as redis-sentinel, or Compose files whose services are the nodes",
+    )
     parser.add_argument(
         "--nodes",
         type=int,
-        default=3,
         metavar="N",
         help=f"number of nodes, from 1 to {NODES_MAX}, or to {NETNS_NODES_MAX} in namespace mode "
-        "(default: %(default)s)",
+        f"(default: {NODES_DEFAULT}, or what a ready-made system has)",
     )
     add_integer_option(
         parser, "--agents", "nodecore: number of heartbeat clients", 0, least=0, most=AGENTS_MAX
@@ -79,7 +92,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
 
 def _run(arguments: argparse.Namespace) -> int:
     """Run a cluster until SIGINT or SIGTERM, which are the normal way to stop it."""
-    spec = _compose_spec(arguments) if arguments.files else _program_spec(arguments)
+    spec = _spec(arguments)
     for stop_signal in (signal.SIGINT, signal.SIGTERM):  # A shell starts background jobs with SIGINT ignored.
         signal.signal(stop_signal, signal.default_int_handler)
     with command_session(arguments) as session:
@@ -107,6 +120,31 @@ def _run(arguments: argparse.Namespace) -> int:
     return ExitCode.OK
 
 
+def _spec(arguments: argparse.Namespace) -> ClusterSpec:
+    arguments.system = _system_named(arguments.files)
+    if arguments.system is None:
+        return _compose_spec(arguments) if arguments.files else _program_spec(arguments)
+    if arguments.program or arguments.agents or arguments.cp:
+        raise BadSpec("a ready-made system cannot be used with --program, --agents or --cp")
+    system = arguments.system() if arguments.nodes is None else arguments.system(nodes=arguments.nodes)
+    return spec_of_system({"": system}, speed=arguments.speed, disk=arguments.disk)
+
+
+def _system_named(files: Sequence[str]) -> "type[ReadyMade] | None":
+    """Return the ready-made system that the only argument names, as `redis-sentinel` or `RedisSentinel`."""
+    if len(files) != 1 or not re.fullmatch(r"[\w-]+", files[0]) or Path(files[0]).is_file():
+        return None
+    from cutheal.systems import BY_NAME  # noqa: PLC0415 - other commands do not need it
+
+    letters = re.sub(r"[-_]", "", files[0].lower())
+    for name, system in BY_NAME.items():
+        if letters == name.replace("-", ""):
+            return system
+    if Path(files[0]).is_dir():
+        return None
+    raise BadSpec(f"there is no file or system {files[0]!r}; the systems are {', '.join(BY_NAME)}")
+
+
 def _compose_spec(arguments: argparse.Namespace) -> ClusterSpec:
     if arguments.program or arguments.agents or arguments.cp:
         raise BadSpec(
@@ -125,10 +163,10 @@ def _program_spec(arguments: argparse.Namespace) -> ClusterSpec:
     try:
         if isinstance(program, System):
             return spec_of_system(
-                program.programs, cp=arguments.cp, speed=arguments.speed, disk=arguments.disk
+                program.described, cp=arguments.cp, speed=arguments.speed, disk=arguments.disk
             )
         return ClusterSpec(
-            nodes=arguments.nodes,
+            nodes=NODES_DEFAULT if arguments.nodes is None else arguments.nodes,
             program=program,
             cp=arguments.cp,
             speed=arguments.speed,
@@ -160,7 +198,7 @@ def _cluster_setup(arguments: argparse.Namespace, spec: ClusterSpec, cluster: Cl
     time_scale = spec.time_scale or arguments.time_scale
     return ClusterSetup(
         mark_arguments=_mark_arguments(arguments, spec),
-        program=arguments.program,
+        program=f"cutheal.systems:{arguments.system.__name__}" if arguments.system else arguments.program,
         nodes=[node.name for node in cluster.nodes],
         agents={f"C{number}": SERVICES for number in range(1, arguments.agents + 1)},
         netns=uses_netns(spec.program),
@@ -173,18 +211,20 @@ def _cluster_setup(arguments: argparse.Namespace, spec: ClusterSpec, cluster: Cl
 def _mark_arguments(arguments: argparse.Namespace, spec: ClusterSpec) -> dict[str, str]:
     """Translate the options into the arguments of `pytest.mark.cluster`, each as Python source code."""
     mark_arguments = {}
-    if arguments.files:
+    if arguments.system:
+        nodes = "" if arguments.nodes is None else f"nodes={arguments.nodes}"
+        mark_arguments["program"] = f"{arguments.system.__name__}({nodes})"
+    elif arguments.files:
         mark_arguments["nodes"] = f"Compose({', '.join(map(repr, arguments.files))})"
     elif not isinstance(spec.program, System):
-        mark_arguments["nodes"] = str(arguments.nodes)
+        mark_arguments["nodes"] = str(spec.nodes)
     if arguments.cp:
         mark_arguments["cp"] = "True"
     if arguments.disk:
         mark_arguments["disk"] = "True"
     if arguments.program:
-        mark_arguments["nodes" if isinstance(spec.program, System) else "program"] = (
-            arguments.program.rpartition(":")[2]
-        )
+        is_mapping = isinstance(spec.program, System) and "" not in spec.program.parts
+        mark_arguments["nodes" if is_mapping else "program"] = arguments.program.rpartition(":")[2]
     if arguments.speed:
         mark_arguments["speed"] = f"{arguments.speed:g}"
     elif arguments.time_scale != TIME_SCALE_DEFAULT and spec.time_scale is None:
@@ -219,7 +259,12 @@ def _json_summary(session: Session, cluster: Cluster, control_url: str) -> dict[
     ]
     proxy = session.link_server
     links = {"backend": proxy.backend, "version": proxy.version, "api": f"http://{proxy.api_address}"}
-    return {"nodes": nodes, "agents": agents, "links": links, "control": control_url}
+    summary: dict[str, object] = {"nodes": nodes, "agents": agents, "links": links, "control": control_url}
+    systems = [
+        {"key": key, "url": cluster[key].url, "addresses": list(map(str, cluster[key].addresses))}
+        for key in parts_of(cluster.program)
+    ]
+    return summary | {"systems": systems} if systems else summary
 
 
 def _address_lines(session: Session, cluster: Cluster) -> list[str]:
@@ -231,6 +276,7 @@ def _address_lines(session: Session, cluster: Cluster) -> list[str]:
         raft = f"  raft {node.plan.raft_address}" if node.plan.raft_address else ""
         lines.append(f"{node.name}  {scheme}{node.address}{raft}  pid {node.pid}  log {node.log.path}")
     lines += [f"{agent.name}  {agent.instance}  pid {agent.pid}" for agent in cluster.agents]
+    lines += [f"url{key and f' of {key}'}  {cluster[key].url}" for key in parts_of(cluster.program)]
     if uses_proxy:
         lines.append(f"links  {cluster.links.title}  http://{session.link_server.api_address}/proxies")
     return lines

@@ -51,6 +51,12 @@ def plan_for(
     return replace(plan, mix=mix)
 
 
+def for_a_log(plan: WorkloadPlan) -> WorkloadPlan:
+    """Return a plan that only writes, to one key, for a system in which each read replays all data."""
+    writes = {operation: weight for operation, weight in plan.mix.items() if operation != "read"}
+    return replace(plan, keys=plan.keys[:1], mix=writes)
+
+
 def scale_plan(plan: WorkloadPlan, speedup: float) -> WorkloadPlan:
     """Return a plan that sends accelerated nodes as many requests per scaled second as before.
 

@@ -56,6 +56,7 @@ class CheckedWorkload(ThreadedAsyncContext):
         nodes: Sequence[Node],
         connect: Callable[[NodePlan], Any],
         within_s: float,
+        no_answer: Sequence[type[Exception]] = (),
     ) -> None:
         self._recording = Recording(cluster, model)
         self._model = model
@@ -71,7 +72,7 @@ class CheckedWorkload(ThreadedAsyncContext):
 
         def make_client(number: int) -> FunctionClient:
             node = nodes[number % len(nodes)]
-            errors = cluster.deployment.spec.program.no_answer
+            errors = (*cluster.deployment.spec.program.no_answer, *no_answer)
             return FunctionClient(
                 functions,
                 node.plan,

@@ -35,6 +35,9 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 QUERY_WITHIN_REAL_S = 5.0
 """How long the nemesis waits for `leader=`. A node may not respond until the nemesis has healed a fault."""
 
+NO_KNOWN_KEY = "(no known key)"
+"""Stands for the default key while no node responds. The leader of some other key would be a wrong answer."""
+
 
 class AmbiguousLeader(Unsupported):
     """Several groups of nodes elect a leader, and a call does not say which one it means."""
@@ -96,17 +99,21 @@ class LeaderFinder:
         """Whether the nodes respond to a query for their role, so that their logs are not needed."""
         return self._roster.spec.cp or self.is_declared
 
-    def require(self, call: str) -> None:
-        """Raise Unsupported if the cluster certainly has no leader."""
+    def require(self, call: str, among: Collection[str] | None = None) -> None:
+        """Raise Unsupported if the cluster, or these nodes of it, certainly have no leader."""
         if self._reports_raft:
             self._roster.require_raft(call)
+        parts = [node.state.part for node in self._roster.nodes if among is None or node.name in among]
+        if parts and all(part and not part.voters for part in parts):
+            reason = f"{parts[0]} has no leader, because all of its nodes accept writes; name a node instead"
+            raise Unsupported(reason, call=call)
 
-    def require_known(self, call: str) -> None:
+    def require_known(self, call: str, among: Collection[str] | None = None) -> None:
         """Raise Unsupported unless finding no leader would mean that there is none.
 
         Logs count once one of them has named a leader, which shows that their wording is known.
         """
-        self.require(call)
+        self.require(call, among)
         if self.is_reported:
             return
         self._read_logs()
@@ -144,8 +151,23 @@ class LeaderFinder:
         voters = [voter for voter in voters if not is_alone(voter, everyone, all_names)] or voters
         return election_groups(voters) or [tuple(names)]
 
-    def survey(self, among: Collection[str] | None = None, *, from_test_thread: bool = True) -> LeaderSurvey:
-        """Query the group of some nodes, or of all, and return which of those nodes leads.
+    def key_or_default(self, among: Collection[str], key: str | None) -> str | None:
+        """Return the key whose leader is meant. Without one, a system with many leaders chooses."""
+        if key is not None or not self._roster.parts:
+            return key
+        group, *others = self.candidates(among)
+        nodes = [node for node in self._roster.nodes if node.name in group and node.is_running]
+        if others or not nodes or not (part := nodes[0].state.part):
+            return None
+        for start in range(len(nodes)):  # The first node may be cut off, or not ready.
+            with outside_hosts(), suppress(*self._program.no_answer):
+                return part.system.default_key(nodes[start:])
+        return NO_KNOWN_KEY
+
+    def survey(
+        self, among: Collection[str] | None = None, *, from_test_thread: bool = True, key: str | None = None
+    ) -> LeaderSurvey:
+        """Query the group of some nodes, or of all, and return which of those nodes leads, or leads a key.
 
         Another thread gets connections of its own, because `node.api` need not be thread-safe.
 
@@ -155,12 +177,14 @@ class LeaderFinder:
         group, *others = groups = self.candidates(among)
         if others:
             raise AmbiguousLeader(groups)
+        if key is NO_KNOWN_KEY:
+            return LeaderSurvey(details="\n  no node has said which keys there are")
         nodes = [node for node in self._roster.nodes if node.name in group]
         if self._reports_raft:
             views = {node.name: node.raft_or_reason() for node in nodes if node.is_running}
             return _survey(agreed_leader(views), nodes, describe_views(views))
         is_declared = any(map(self._declaring_program, nodes))
-        claim_of = partial(self._claim_or_reason, from_test_thread=from_test_thread)
+        claim_of = partial(self._claim_or_reason, from_test_thread=from_test_thread, key=key)
         if is_declared and not from_test_thread:
             claims = _query_in_parallel(nodes, claim_of)
         else:
@@ -210,9 +234,11 @@ class LeaderFinder:
             program = program_of(self._program, node.name)
             # A node that has not logged a role yet will do so like the others that run its program.
             systems = [logged[name] for name in logged if program_of(self._program, name) == program]
+            part = node.state.part
             if self._declaring_program(node):
-                voters.append(Voter(name=node.name, program=program, is_declared=True))
-            elif systems:
+                system = f"part {part.key}" if part else None
+                voters.append(Voter(name=node.name, program=program, is_declared=True, system=system))
+            elif systems and not part:  # A whole system's other nodes, such as Patroni's etcd, only help.
                 system = next(filter(None, systems), None)
                 has_led = node.name in logs.past_leaders
                 voters.append(Voter(name=node.name, program=program, system=system, has_led=has_led))
@@ -225,7 +251,7 @@ class LeaderFinder:
     def _logged_claim(self, node: Node) -> Claim | None:
         return self._roster.role_logs.claim_of(node, self._roster.nodes)
 
-    def _claim_or_reason(self, node: Node, *, from_test_thread: bool) -> Claim | str:
+    def _claim_or_reason(self, node: Node, *, from_test_thread: bool, key: str | None) -> Claim | str:
         if not node.is_running:
             return str(node.condition)
         program = self._declaring_program(node)
@@ -233,7 +259,7 @@ class LeaderFinder:
             return self._logged_claim(node) or "has logged no role"
         try:
             with outside_hosts():
-                result = _read_leader(program, node, from_test_thread=from_test_thread)
+                result = _read_leader(program, node, key, from_test_thread=from_test_thread)
         except ProgramError:
             raise
         except Exception as error:
@@ -245,7 +271,8 @@ class LeaderFinder:
         if isinstance(result, str) and follows is None:
             return f"leader= returned {result!r}, which is not the name or address of a node"
         is_leader = result is True or follows == node.name
-        logged = self._logged_claim(node)
+        # With several elections in one log, as for streams or shards, its last term may be that of another.
+        logged = None if node.state.part else self._logged_claim(node)
         term = logged.term if logged and logged.is_leader == is_leader else None
         return Claim(is_leader=is_leader, term=term, follows=follows)
 
@@ -270,10 +297,22 @@ class LeaderFinder:
         addresses.update(other.plan.links.get(node.name, "") for other in self._roster.nodes)
         return addresses - {""}
 
+    def connected(self, nodes: Sequence[Node]) -> list[Node]:
+        """Return these nodes, except those that active network faults separate from all of the others."""
+        edges = self._cut_edges()
+
+        def has_peer(node: Node) -> bool:
+            return any(frozenset((node.name, peer.name)) not in edges for peer in nodes if peer is not node)
+
+        return list(filter(has_peer, nodes)) or list(nodes)
+
+    def _cut_edges(self) -> set[frozenset[str]]:
+        cuts = [fault for fault in list(self.faults) if isinstance(fault, ActiveCut) and fault.ended is None]
+        return {frozenset(edge) for cut in cuts for edge in cut.edges}
+
     def _cut_off(self, group: Collection[str]) -> set[str]:
         """Return the nodes of a group that active network faults separate from its majority."""
-        cuts = [fault for fault in list(self.faults) if isinstance(fault, ActiveCut) and fault.ended is None]
-        edges = {frozenset(edge) for cut in cuts for edge in cut.edges}
+        edges = self._cut_edges()
         reachable = {name: sum(frozenset((name, peer)) not in edges for peer in group) for name in group}
         return {name for name, count in reachable.items() if count <= len(group) // 2}
 
@@ -297,10 +336,12 @@ def _query_in_parallel(
     return {name: future.result() if future.done() else no_response for name, future in futures.items()}
 
 
-def _read_leader(program: ExternalProgram, node: Node, *, from_test_thread: bool) -> bool | str:
+def _read_leader(
+    program: ExternalProgram, node: Node, key: str | None, *, from_test_thread: bool
+) -> bool | str:
     api: Any = node.api if from_test_thread else program.connect(node.plan)
     try:
-        return program._read_leader(api)  # noqa: SLF001 - it is not meant for tests
+        return program._read_leader(api, key)  # noqa: SLF001 - it is not meant for tests
     finally:
         if not from_test_thread:
             close_api(api)

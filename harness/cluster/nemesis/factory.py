@@ -65,9 +65,9 @@ class NemesisFactory:
                 `restarts` for both; `join`; `power`, `all-power`, `rot`, `disk`, or `storage` for all of
                 these; `clock`; `kill-leader`, `pause-leader`, `isolate-leader`, or `leader` for all of these.
                 The default is partition, kill and pause, as far as the program supports them, or only
-                partition if the nodes run different programs and `nodes` is not given.
-            nodes: The only nodes that get faults. A partition cuts some of them off, and leaves all other
-                nodes connected. `quorum` and the leader refer to these nodes.
+                partition if `nodes` is not given, and the cluster has different programs of your own.
+            nodes: The only nodes that get faults, or the keys of their systems. A partition cuts some of them
+                off, and leaves all other nodes connected. `quorum` and the leader refer to these nodes.
             groups: Lists of nodes that stay connected among themselves, such as data centers, or a mapping
                 from names to such lists. Network faults then lie only between groups. A node that is in no
                 group keeps all of its links.
@@ -149,7 +149,8 @@ class NemesisFactory:
             return ()
         given = requested or nodes
         listed = given if isinstance(given, Iterable) and not isinstance(given, str) else [given]
-        names = [getattr(node, "name", node) for node in listed]
+        expanded = self._cluster.deployment.with_systems_expanded(listed)
+        names = [getattr(node, "name", node) for node in expanded]
         unknown = [name for name in names if name not in known]
         if unknown or not names:
             problem = (

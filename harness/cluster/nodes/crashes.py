@@ -128,6 +128,11 @@ class NodeCrashes:
         finally:
             self._expectations[:] = [other for other in self._expectations if other is not exits]
 
+    def report_no_more(self) -> None:
+        """Drop all crashes, also future ones, because the test has been told that the cluster is broken."""
+        self._expectations.append([])
+        self._unreported.clear()
+
     def doubt(self) -> str | None:
         """Describe a server that has exited, in a node that may have intended that or has replaced it."""
         node = self._node

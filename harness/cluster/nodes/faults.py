@@ -1,5 +1,7 @@
 """The faults of one node: those of its processes, its clock, its disk and its power."""
 
+from typing import Protocol
+
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import check_ports_closed, server_of
 from cutheal.harness.cluster.nodes.disk import NodeDisk
@@ -21,12 +23,23 @@ from cutheal.harness.programs.upgrade import NewProgram, new_program_of
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
+class Membership(Protocol):
+    """What a whole system does for one of its nodes."""
+
+    def after_wipe(self) -> None:
+        """Prepare the other nodes for the start of this one, which has lost its data."""
+
+    def wait_joined(self) -> None:
+        """Wait until the system is formed again."""
+
+
 class NodeFaults:
     """Injects faults into one node. `Node` documents what each method promises and raises."""
 
     def __init__(self, node: NodeState, lifecycle: NodeLifecycle) -> None:
         self._node = node
         self._lifecycle = lifecycle
+        self.membership: Membership | None = None
 
     def kill(self) -> None:
         """Send SIGKILL to all of the node's processes, and wait until they are gone."""
@@ -68,21 +81,27 @@ class NodeFaults:
     def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready."""
         self.start_again(wipe=wipe, program=program)
-        self._lifecycle.await_restart()
+        is_ready = self._lifecycle.await_restart()
+        if is_ready and self.membership and (wipe or program is not None):
+            self.membership.wait_joined()
 
     def start_again(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Like `restart`, but return as soon as the process is running."""
         node = self._node
         self._require(Capability.RESTART, "restart")
         self._lifecycle.check_disk()
-        new_program = node.program if program is None else new_program_of(program, node.name)
+        new_program = node.program if program is None else new_program_of(program, node.name, node.part)
         if new_program is not node.program:
             self._lifecycle.prepare_upgrade(new_program, keeps_data=not wipe)
         if node.condition in UP:
             self.kill()
         else:
             check_ports_closed(node)
-        self._lifecycle.start(new_program, wipe=wipe)
+        if wipe:
+            self._lifecycle.wipe()
+            if self.membership:
+                self.membership.after_wipe()
+        self._lifecycle.start(new_program)
 
     def skew_clock(self, wrong: str) -> ClockFault:
         """Skew the node's wall clock, until the returned fault is healed or the node exits."""

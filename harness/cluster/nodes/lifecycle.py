@@ -86,14 +86,17 @@ class NodeLifecycle:
         self.crashes.follow(self._command)
         node.set_condition(ProcessState.RUNNING)
 
-    def start(self, program: Program, *, wipe: bool) -> None:
+    def wipe(self) -> None:
+        """Remove all data of a node that is down."""
+        node = self._node
+        node.process.wipe()
+        if node.disk:
+            node.disk.forget()
+        empty_directory(node.data_dir)
+
+    def start(self, program: Program) -> None:
         """Start a node that is down, and return as soon as its process is running."""
         node = self._node
-        if wipe:
-            node.process.wipe()
-            if node.disk:
-                node.disk.forget()
-            empty_directory(node.data_dir)
         if program is not node.program:
             self._replace_program(program)
         node.log_start = node.log.mark()
@@ -205,10 +208,12 @@ class NodeLifecycle:
         node.client.close()
         node.links.node_died(node.name)
 
-    def await_restart(self) -> None:
-        """Wait until the node is ready, unless an active or armed fault may keep it from that."""
-        if self._node.links.no_faults_active() and not self._node.armed_triggers:
-            self.wait_ready()
+    def await_restart(self) -> bool:
+        """Wait until the node is ready. Return False instead if a fault may keep it from that."""
+        if not self._node.links.no_faults_active() or self._node.armed_triggers:
+            return False
+        self.wait_ready()
+        return True
 
     def wait_ready(self) -> None:
         """Wait until the node is ready. Raises ProcessDied and WaitTimeout."""

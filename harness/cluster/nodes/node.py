@@ -298,7 +298,8 @@ class Node(NodeAliases):
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready.
 
         A node may need the others to become ready. So while a link is cut, another node is paused or down, or
-        a trigger is armed, this returns as soon as the process is running.
+        a trigger is armed, this returns as soon as the process is running. Otherwise, a wiped or upgraded
+        node of a ready-made system has also joined the others again.
 
         Example:
             s1.restart(wipe=True)
@@ -312,7 +313,7 @@ class Node(NodeAliases):
                 in memory, and loses it either way.
             program: Another version to run from now on, with the same data directory and addresses. A
                 container is replaced, and keeps only its volumes. From a mapping, such as `Compose(...)`, the
-                node takes the program with its own name.
+                node takes the program with its own name, and likewise from a ready-made system.
 
         Raises:
             ProgramError: `program` needs another network setup than the node has, or its executable is

@@ -18,7 +18,7 @@ from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program
-from cutheal.harness.programs.system import group_of, program_of
+from cutheal.harness.programs.system import group_of, part_of, program_of
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.nodes.disk import NodeDisk
@@ -69,6 +69,7 @@ class NodeState:
         self.local_plan = plan
         """The configuration with the addresses that apply inside the node's own namespace."""
         self.program = program_of(cluster_program, plan.name)
+        self.part = part_of(cluster_program, plan.name)  # the whole system that it belongs to, if any
         self.group = group_of(cluster_program, plan.name)
         """The nodes whose data must agree with this one's have the same group, even after an upgrade."""
         self.upgrade_times: list[float] = []

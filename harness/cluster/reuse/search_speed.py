@@ -52,6 +52,8 @@ def speed_in_search(spec: ClusterSpec, time_scale: float) -> SpeedChoice:
         return SpeedChoice(None, obstacle)
     timeout_s = shortest_timeout_s(spec.program)
     speed = int(timeout_s / MIN_TIMEOUT_REAL_S)
+    if spec.max_speed < min(speed, MAX_SPEED):
+        return SpeedChoice(spec.max_speed if spec.max_speed > 1 else None, "the system allows no more")
     if speed < 2:
         return SpeedChoice(None, f"the program's timeout_s={timeout_s:g} is too short to accelerate it")
     if speed < MAX_SPEED:

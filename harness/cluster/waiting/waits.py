@@ -20,6 +20,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_hint, last_log_line, log_tail, with_progress
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.snapshot import take_snapshot
+from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.waiting.convergence import DisagreementAges, NodeViews, disagreements
 from cutheal.harness.cluster.waiting.observation import Expected, Observation, Observe
 from cutheal.harness.machine.clocks.dilation import SHIM_NOT_PERMITTED
@@ -28,6 +29,7 @@ from cutheal.harness.machine.processes.linux import is_ending
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S, WaitTimeout, wait_for
 from cutheal.harness.programs.container_status import UP, ContainerReport
+from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import (
     Capability,
     Unsupported,
@@ -45,6 +47,9 @@ BOOT_POLL_REAL_S = 0.010
 
 LEADER_POLL_REAL_S = 0.020
 """The interval between polls for a leader. An election takes 0.15 s, and polling slows the voters down."""
+
+FORM_POLL_REAL_S = 0.05
+"""The interval between polls of a system that is forming. Each one queries all of its nodes."""
 
 SHORT_WAIT_REAL_S = 5.0
 """A wait up to this long may be too short for a program's timers, so its error mentions the time scale."""
@@ -88,7 +93,7 @@ class Waits:
     """
 
     def __init__(self, roster: Roster) -> None:
-        self._roster = roster
+        self.roster = self._roster = roster
         self._program = roster.spec.program
         self.leaders = LeaderFinder(roster)
 
@@ -163,7 +168,16 @@ class Waits:
             self.wait_converged(within_s=within_s)
         if self._roster.spec.cp:
             self.wait_leader(within_s=within_s)
+        for part in self._roster.parts.values() if converged else ():
+            self.wait_formed(part, within_s)
         return {name: view for name, view in views.items() if isinstance(view, View)}
+
+    def wait_formed(self, part: Part, within_s: float) -> None:
+        """Wait until all nodes of a whole system have joined it, and it accepts a write."""
+        formation = Formation(self._roster, self.leaders, part)
+        on_progress = formation.nodes[0].state.on_progress
+        is_formed = with_progress(lambda missing: not missing, f"forming {part}", str, on_progress)
+        self.wait(f"{part} to form", formation.advance, is_formed, within_s, str, FORM_POLL_REAL_S)
 
     def wait_members(
         self,
@@ -190,15 +204,18 @@ class Waits:
 
         self.wait("wait_members", poll, lambda members: bool(goal) and members == goal, within_s)
 
-    def leader(self, *, among: Collection[Node | str] | None = None) -> Node | None:
+    def leader(self, *, among: Collection[Node | str] | None = None, key: str | None = None) -> Node | None:
         """Return the current leader, or None if there is none or it is unclear which of several leads."""
-        self.leaders.require_known("cluster.leader()")
-        name = self.leaders.survey(self.names_of(among)).leader
+        names = self.names_of(among)
+        self.leaders.require_known("cluster.leader()", names)
+        name = self.leaders.survey(names, key=self.leaders.key_or_default(names, key)).leader
         return None if name is None else self._roster.node(name)
 
-    def wait_leader(self, *, within_s: float, among: Collection[Node | str] | None = None) -> Node:
+    def wait_leader(
+        self, *, within_s: float, among: Collection[Node | str] | None = None, key: str | None = None
+    ) -> Node:
         """Wait until there is a leader, and return it. See `leader` for how it is found."""
-        leader = self.wait_for_survey(within_s, among).leader
+        leader = self.wait_for_survey(within_s, among, key).leader
         assert leader is not None, "the wait accepts only a survey with a leader"
         return self._roster.node(leader)
 
@@ -291,17 +308,20 @@ class Waits:
         """Return the names of some nodes of this cluster, or of all for None."""
         if isinstance(nodes, str):
             raise TypeError(f"among: expected a list of nodes, such as [{nodes!r}], got a string")
-        return [self._roster.node(node).name for node in (self._roster.nodes if nodes is None else nodes)]
+        listed = self._roster.nodes if nodes is None else self._roster.with_systems_expanded(nodes)
+        return [self._roster.node(node).name for node in listed]
 
-    def wait_for_survey(self, within_s: float, among: Collection[Node | str] | None = None) -> LeaderSurvey:
+    def wait_for_survey(
+        self, within_s: float, among: Collection[Node | str] | None = None, key: str | None = None
+    ) -> LeaderSurvey:
         """Wait until there is a leader, and return the roles of its group."""
         call = "cluster.wait_leader()"
-        self.leaders.require(call)
         candidates = self.names_of(among)
+        self.leaders.require(call, candidates)
         try:
             return self.wait(
                 f"a leader among {', '.join(candidates)}",
-                lambda: self.leaders.survey(candidates),
+                lambda: self.leaders.survey(candidates, key=self.leaders.key_or_default(candidates, key)),
                 lambda survey: survey.leader is not None,
                 within_s,
                 describe=lambda survey: survey.details,

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from cutheal._compat.interfaces import DOCTOR_JSON_NAMES
-from cutheal.harness.cli.commands.doctor import leftovers, limits, tools
+from cutheal.harness.cli.commands.doctor import leftovers, limits, systems, tools
 from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
 from cutheal.harness.cli.commands.doctor.interception import check_sweeps
 from cutheal.harness.cli.commands.output import ExitCode, add_json, print_result
@@ -35,7 +35,10 @@ def run(arguments: argparse.Namespace) -> int:
 
 def run_checks() -> list[MachineFinding]:
     """Return all findings, in the order in which they are printed."""
-    return [*tools.run_checks(), check_sweeps(), *limits.run_checks(), *leftovers.run_checks()]
+    findings = [*tools.run_checks(), check_sweeps(), *limits.run_checks(), *leftovers.run_checks()]
+    namespaces = [finding for finding in findings if finding.name == "network namespaces"]
+    has_namespaces = all(finding.state is FindingState.OK for finding in namespaces)
+    return [*findings, *systems.run_checks(has_namespaces=has_namespaces)]
 
 
 def _as_json(finding: MachineFinding) -> dict[str, str]:

@@ -1,0 +1,155 @@
+"""MariaDB with Galera."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from cutheal import SQL, Clients, Command, ExternalProgram, HostPort, Node, NodePlan
+from cutheal.systems.admin.sql_tools import MariaDbCli
+from cutheal.systems.ready_made import UNPRIVILEGED_USER, ReadyMade, as_lines, free_port, host_of
+from cutheal.systems.software import Installation, Software, client_library
+
+SOFTWARE = Software(
+    name="MariaDB",
+    executables=["mariadbd"],
+    install="apt install mariadb-server galera-4 rsync",
+    oldest=(10, 5),
+    directories=["/usr/sbin", "/usr/libexec"],
+)
+
+PROVIDERS = ("lib*/galera*/libgalera_smm.so", "lib*/libgalera_smm.so")
+"""Where Galera's library is, below the prefix of an installation."""
+
+START = """#!/bin/sh
+set -e
+mkdir -p data tmp
+if [ {name} = "$FIRST" ] && [ ! -e data/mysql ] && [ ! -e joiner ]; then
+    "$INSTALL_DB" --defaults-file={data_dir}/my.cnf --auth-root-authentication-method=normal
+    new=--wsrep-new-cluster
+elif grep -qs 'safe_to_bootstrap: 1' data/grastate.dat; then  # It was the last one to leave.
+    new=--wsrep-new-cluster
+fi
+if [ -e data/mysql ] && grep -qs 'seqno: *-1' data/grastate.dat; then  # It has crashed.
+    position=$("$1" --defaults-file=my.cnf --wsrep-recover 2>&1 | sed -n 's/.*Recovered position: *//p')
+    [ -z "$position" ] || recovered=--wsrep-start-position=$position
+fi
+exec "$1" --defaults-file=my.cnf $new $recovered
+"""
+
+
+@dataclass(frozen=True)
+class Galera(ReadyMade):
+    """Three MariaDB servers that all accept writes. There is no leader, so `fail_over` takes the node.
+
+    `settings` are those of my.cnf. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=Galera(), speed=5)
+        def test_failover(cluster):
+            survivor = cluster.fail_over(cluster.nodes[0])
+            pymysql.connect(host=survivor.host, port=survivor.port, user="root", database="test")
+    """
+
+    name = "Galera"
+    client_errors = ("pymysql:MySQLError", "MySQLdb:MySQLError")
+    rejection = r"unknown (variable|option) '.*|Error while setting value .*|Unrecognized parameter .*"
+    reserved = ("port", "datadir", "socket", "wsrep_on", "wsrep_cluster_address", "wsrep_node_address")
+
+    def installation(self) -> Installation:
+        return SOFTWARE.find(self.bin_dir)
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        names, port, found = self._names(prefix, "galera"), free_port(3306), self.installation()
+        found.tool("rsync")  # It copies the data to a node that joins.
+        settings = {
+            "port": port,
+            "bind-address": "0.0.0.0",
+            "skip-name-resolve": True,
+            "datadir": "{data_dir}/data",
+            "socket": "socket",
+            "tmpdir": "{data_dir}/tmp",  # A starting server deletes the temporary tables of other servers.
+            "binlog_format": "ROW",
+            "innodb_autoinc_lock_mode": 2,
+            "innodb_log_file_size": "8M",
+            "loose-innodb_buffer_pool_size_max": "128M",  # The default reserves 8 TB of addresses.
+            "wsrep_on": True,
+            "wsrep_provider": self.settings.get("wsrep_provider") or _provider(found),
+            "wsrep_cluster_address": f"gcomm://{','.join(map(host_of, names))}",
+            "wsrep_node_address": "{host}",
+            "wsrep_node_name": "{name}",
+            **self.settings,
+        }
+        # A node would give up after 30 s without a majority, and the first has to create its tables.
+        options = ["pc.wait_prim_timeout=P1D", "gcache.size=16M", settings.get("wsrep_provider_options")]
+        settings["wsrep_provider_options"] = f'"{";".join(filter(None, options))}"'
+        command = Command(
+            ["./start", str(found.server)],
+            files={"start": START, "my.cnf": f"[mariadb]\n{as_lines(settings)}"},
+            env={
+                "FIRST": names[0],
+                "INSTALL_DB": found.tool("mariadb-install-db"),
+                "TMPDIR": "{data_dir}/tmp",
+            },
+            netns=True,
+            port=port,
+            user=UNPRIVILEGED_USER,
+        )
+        connect = partial(MariaDbCli, found.tool("mariadb"))
+        return dict.fromkeys(names, self._program(command, connect, ready=_is_synced, timeout_s=5))
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return f"mysql://root@{addresses[0]}/test"
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        for node in nodes:
+            status = node.api.status()
+            state, size = status.get("wsrep_local_state_comment"), status.get("wsrep_cluster_size")
+            if (state, size) != ("Synced", str(len(nodes))):
+                return f"{node.name} is {state} in a cluster of {size}"
+        nodes[0].api.query(
+            "GRANT ALL ON *.* TO root@'%' IDENTIFIED VIA mysql_native_password WITH GRANT OPTION"
+        )
+        for node in nodes:
+            node.api.query("SET wsrep_sync_wait = 1; SELECT count(*) FROM mysql.user")
+        return None
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        for node in (leader, *others):  # Each replicates this statement to all members of its majority.
+            node.api.query("CREATE DATABASE IF NOT EXISTS test")
+
+    def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
+        if others:
+            (node.data_dir / "joiner").touch()
+
+    def clients(self) -> Clients:
+        pymysql = client_library("pymysql", "pymysql")
+
+        def connect(node: NodePlan) -> Any:
+            return pymysql.connect(
+                host=node.host,
+                port=node.port,
+                user="root",
+                database="test",
+                ssl_disabled=True,  # Otherwise each connection loads all of the system's certificates.
+                connect_timeout=2,
+                read_timeout=5,
+                init_command="SET wsrep_sync_wait = 1",  # A read waits for the writes of other nodes.
+            )
+
+        return Clients(connect=connect, store={"set": SQL["set"]})
+
+
+def _provider(found: Installation) -> Path:
+    prefixes = (found.server.resolve().parents[1], Path("/usr"))
+    libraries = [
+        path for prefix in prefixes for pattern in PROVIDERS for path in sorted(prefix.glob(pattern))
+    ]
+    if not libraries:
+        raise SOFTWARE.missing("Galera's library")
+    return libraries[0]
+
+
+def _is_synced(api: MariaDbCli) -> bool:
+    return api.status().get("wsrep_ready") == "ON"

@@ -1,0 +1,236 @@
+"""Kafka in KRaft mode."""
+
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, NotInstalled
+from cutheal.systems import java
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.admin.kafka_wire import KafkaWire
+from cutheal.systems.ready_made import OWN_NAME, ReadyMade, as_lines, free_port, host_of, only_key
+from cutheal.systems.software import Installation, Software, client_library, numbers_in
+
+SOFTWARE = Software(
+    name="Kafka",
+    executables=["kafka-server-start.sh"],
+    install="mkdir /opt/kafka && tar xf kafka_2.13-*.tgz --strip-components=1 -C /opt/kafka",
+    oldest=(3, 3),
+)
+
+CONTROLLER_PORT = 9093
+CLUSTER_ID = "Y3V0aGVhbC1jbHVzdGVyMQ"
+RESPONSE_WITHIN_REAL_S = 3
+
+START = """#!/bin/sh
+set -e
+echo "node.id=$1" | cat kafka.properties - > server.properties
+shift
+if [ ! -e log/meta.properties ]; then
+    "$@" kafka.tools.StorageTool format --cluster-id "$CLUSTER_ID" --config server.properties
+fi
+exec "$@" kafka.Kafka server.properties
+"""
+
+LOG4J = {
+    "log4j.properties": "log4j.rootLogger=INFO, out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n"
+    "log4j.appender.out.layout=org.apache.log4j.SimpleLayout\n"
+}
+LOGGING = (
+    "-Dlog4j.configuration=file:log4j.properties",
+    "-Dlog4j2.configurationFile=none",
+    "-Dlog4j2.level=INFO",
+)
+"""Kafka 3 logs with Log4j 1, and Kafka 4 with Log4j 2. Both are made to write to the node's log."""
+
+
+@dataclass(frozen=True)
+class Kafka(ReadyMade):
+    """Three Kafka servers, each a broker and a controller. The `key` is a topic, or "topic/partition".
+
+    `settings` are those of server.properties. `bin_dir` is the `bin` directory of a release, or a directory
+    with its jars. The default is KAFKA_HOME, or else /opt/kafka. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=Kafka())
+        def test_failover(cluster):
+            producer = confluent_kafka.Producer({"bootstrap.servers": cluster.url})
+            producer.produce("orders", b"first")
+            producer.flush()
+            cluster.fail_over(key="orders")
+    """
+
+    name = "Kafka"
+    client_errors = (
+        "confluent_kafka:KafkaException",
+        "kafka.errors:KafkaError",
+        "aiokafka.errors:KafkaError",
+    )
+    rejection = (
+        r"(?<=ConfigException: ).*|(?<=IllegalArgumentException: )requirement failed.*|^Invalid value .*"
+    )
+    max_speed = 2
+    why_no_faster = "its servers would miss their timeouts while Java loads their classes"
+    reserved = (
+        "listeners",
+        "advertised.listeners",
+        "node.id",
+        "process.roles",
+        "controller.quorum.voters",
+        "log.dirs",
+    )
+
+    def installation(self) -> Installation:
+        """Return the jar of the server. Its scripts are not needed, and Maven does not have them."""
+        script = shutil.which(SOFTWARE.executables[0])
+        usual = [os.environ.get("KAFKA_HOME"), script and Path(script).resolve().parent, "/opt/kafka"]
+        homes = [
+            Path(home).expanduser().absolute()
+            for home in (usual if self.bin_dir is None else [self.bin_dir])
+            if home
+        ]
+        directories = [
+            directory for home in homes for directory in (home, home / "libs", home.parent / "libs")
+        ]
+        jars = [jar for directory in directories for jar in sorted(directory.glob("kafka_2.*-*[0-9].jar"))]
+        if not jars and self.bin_dir is not None:
+            raise NotInstalled(f"bin_dir: there is no kafka_2.*.jar in {self.bin_dir}, or in its libs")
+        if not jars:
+            raise SOFTWARE.missing()
+        return SOFTWARE.checked(Installation(SOFTWARE, jars[0], numbers_in(jars[0].name.partition("-")[2])))
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        names, port = self._names(prefix, "kafka"), free_port(9092)
+        numbered = list(enumerate(names, 1))
+        settings = {
+            "process.roles": "broker,controller",
+            "controller.quorum.voters": ",".join(
+                f"{number}@{host_of(name)}:{CONTROLLER_PORT}" for number, name in numbered
+            ),
+            "controller.listener.names": "CONTROLLER",
+            "listeners": f"PLAINTEXT://:{port},CONTROLLER://:{CONTROLLER_PORT}",
+            "advertised.listeners": "PLAINTEXT://{address}",
+            "log.dirs": "{data_dir}/log",
+            "default.replication.factor": self._replicas,  # With 1, no topic would survive a failure.
+            "offsets.topic.replication.factor": self._replicas,
+            "transaction.state.log.replication.factor": self._replicas,
+            "transaction.state.log.min.isr": self._replicas // 2 + 1,
+            **self.settings,
+        }
+        libraries = self.installation().server.parent
+        run = [str(java.find_java().server), *java.OPTIONS, *LOGGING, "-cp", f"{libraries}/*"]
+        argv_of = {name: ["./start", str(number), *run] for number, name in numbered}
+        command = Command(
+            argv_of[names[0]],
+            argv_of=argv_of,
+            files={"start": START, "kafka.properties": as_lines(settings), **LOG4J},
+            env={"CLUSTER_ID": CLUSTER_ID},
+            netns=True,
+            port=port,
+        )
+        broker = self._program(command, KafkaWire, ready=_is_registered, leader=_leads_partition, timeout_s=2)
+        return dict.fromkeys(names, broker)
+
+    @property
+    def _replicas(self) -> int:
+        return min(self.nodes, 3)
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return ",".join(map(str, addresses))
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        views = {node: node.api.metadata() for node in nodes}
+        for node, view in views.items():
+            if len(view.brokers) < len(nodes):
+                return f"{node.name} knows {len(view.brokers)} brokers"
+        for node, view in views.items():
+            if OWN_NAME not in view.topics:
+                node.api.create_topic(
+                    OWN_NAME, self._replicas, {"min.insync.replicas": self._replicas // 2 + 1}
+                )
+                return f"{node.name} does not know the topic {OWN_NAME}"
+            for topic, partitions in view.topics.items():
+                if any(len(partition.in_sync) < len(partition.replicas) for partition in partitions.values()):
+                    return f"{node.name} knows of a replica of {topic} that is not in sync"
+        return None
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        topic, number = _split(key or OWN_NAME)
+        views = {node: node.api.metadata() for node in (leader, *others)}
+        for node, view in views.items():  # Clients may ask any broker for the leader.
+            partition = view.topics.get(topic, {}).get(number)
+            if partition is None or partition.leader != view.brokers.get(leader.address):
+                raise ServerError(f"{node.name} does not yet send clients there")
+        writers = [node for node in views if _leads_partition(node.api)]
+        if not writers:
+            raise ServerError(f"the topic {OWN_NAME} has no leader")
+        writers[0].api.produce(OWN_NAME)
+
+    def default_key(self, nodes: Sequence[Node]) -> str:
+        return only_key(
+            "topics", [name for name in nodes[0].api.metadata().topics if not name.startswith("__")]
+        )
+
+    def clients(self) -> Clients:
+        client_library("confluent_kafka", "confluent-kafka")
+        return Clients(
+            connect=Producer, store={"set": {"add": Producer.add, "read": Producer.read}}, is_log=True
+        )
+
+
+class Producer:
+    """A connection of `cluster.check`. `producer` is confluent-kafka's, idempotent and with `acks=all`."""
+
+    def __init__(self, node: NodePlan) -> None:
+        self._kafka = client_library("confluent_kafka", "confluent-kafka")
+        self._common = {"bootstrap.servers": node.address, "log_level": 0}
+        timeout_ms = RESPONSE_WITHIN_REAL_S * 1000
+        safe = {"enable.idempotence": True, "acks": "all", "linger.ms": 0, "message.timeout.ms": timeout_ms}
+        self.producer = self._kafka.Producer(self._common | safe)
+
+    def add(self, key: str, value: object) -> int:
+        """Send a record, and return its offset once it is acknowledged."""
+        results: list[tuple[Any, Any]] = []
+        self.producer.produce(
+            OWN_NAME, str(value), key, partition=0, on_delivery=lambda *result: results.append(result)
+        )
+        self.producer.flush(2 * RESPONSE_WITHIN_REAL_S)
+        if not results or results[0][0] or results[0][1].offset() is None:
+            raise ServerError(
+                f"the record was not acknowledged: {results[0][0] if results else 'no response'}"
+            )
+        return int(results[0][1].offset())
+
+    def read(self, key: str) -> list[bytes]:
+        """Read up to a new marker. A deposed leader does not have it, and so cannot end the read early."""
+        end = self.add("marker", "end")
+        consumer = self._kafka.Consumer(self._common | {"group.id": OWN_NAME, "enable.auto.commit": False})
+        try:
+            consumer.assign([self._kafka.TopicPartition(OWN_NAME, 0, self._kafka.OFFSET_BEGINNING)])
+            values: list[bytes] = []
+            while (record := consumer.poll(RESPONSE_WITHIN_REAL_S)) is not None and not record.error():
+                if record.offset() >= end:
+                    return values
+                if record.key() == key.encode():
+                    values.append(record.value())
+        finally:
+            consumer.close()
+        raise ServerError("the topic has not delivered the marker")
+
+
+def _split(key: str) -> tuple[str, int]:
+    topic, _, number = key.partition("/")
+    return topic, int(number or 0)
+
+
+def _is_registered(api: KafkaWire) -> bool:
+    return api.address in api.metadata().brokers
+
+
+def _leads_partition(api: KafkaWire, key: str = OWN_NAME) -> bool:
+    (topic, number), view = _split(key), api.metadata()
+    partition = view.topics.get(topic, {}).get(number)
+    return partition is not None and partition.leader == view.brokers.get(api.address)

@@ -1,0 +1,168 @@
+"""A MongoDB replica set."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, Refused
+from cutheal.systems.admin.mongodb_wire import MongoWire
+from cutheal.systems.ready_made import OWN_NAME, Functions, ReadyMade, flattened, free_port, nested
+from cutheal.systems.software import Installation, Software, client_library
+
+SOFTWARE = Software(
+    name="MongoDB",
+    executables=["mongod"],
+    install="micromamba install --channel conda-forge mongodb",
+    oldest=(5, 0),
+)
+
+REPLICA_SET = "rs0"
+VOTERS_MAX = 7
+WRITE_WITHIN_MS = 2000
+
+REPLICA_SET_SETTINGS = (
+    "catchUpTakeoverDelayMillis",
+    "catchUpTimeoutMillis",
+    "chainingAllowed",
+    "electionTimeoutMillis",
+    "heartbeatIntervalMillis",
+    "heartbeatTimeoutSecs",
+)
+"""The settings that belong in the configuration of the replica set instead of that of a server."""
+
+
+@dataclass(frozen=True)
+class MongoReplicaSet(ReadyMade):
+    """A MongoDB replica set of three members, named "rs0".
+
+    `settings` are those of mongod.conf, nested or with dotted names, and those of the replica set, such as
+    `electionTimeoutMillis`. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=MongoReplicaSet(), speed=5)
+        def test_failover(cluster):
+            orders = pymongo.MongoClient(cluster.url).shop.orders
+            cluster.fail_over()
+            orders.insert_one({"number": 1})
+    """
+
+    name = "MongoDB"
+    client_errors = ("pymongo.errors:PyMongoError",)
+    rejection = r"Unrecognized option.*|Error parsing .*|(Unknown|Illegal) --setParameter.*|^BadValue: .*"
+    reserved = (
+        "net.port",
+        "net.bindip",
+        "storage.dbpath",
+        "replication.replsetname",
+        "security.authorization",
+    )
+
+    def installation(self) -> Installation:
+        return SOFTWARE.find(self.bin_dir)
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        port = free_port(27017)
+        settings = {
+            "net.port": port,
+            "net.bindIp": "{host}",  # Otherwise it would take every loopback address for its own.
+            "net.unixDomainSocket.enabled": False,
+            "storage.dbPath": "{data_dir}",
+            "replication.replSetName": REPLICA_SET,
+            "replication.oplogSizeMB": 990,  # The default is a share of the free space of the disk.
+            **{
+                name: value
+                for name, value in flattened(self.settings).items()
+                if name not in REPLICA_SET_SETTINGS
+            },
+        }
+        command = Command(
+            [str(self.installation().server), "--config", "mongod.conf"],
+            files={"mongod.conf": json.dumps(nested(settings), indent=1)},  # JSON is a subset of YAML.
+            netns=True,
+            port=port,
+        )
+        member = self._program(command, MongoWire, ready=_hello, leader=_is_primary, timeout_s=10)
+        return dict.fromkeys(self._names(prefix, "mongo"), member)
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return f"mongodb://{','.join(map(str, addresses))}/?replicaSet={REPLICA_SET}"
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        hellos = {node: _hello(node.api) for node in nodes}
+        if not any("setName" in hello for hello in hellos.values()):
+            nodes[0].api.command({"replSetInitiate": self._configuration(nodes)})
+            return "the replica set has just been initiated"
+        primary = next((node for node in nodes if hellos[node]["isWritablePrimary"]), None)
+        if primary is None:
+            if nodes[0].api.command({"replSetGetStatus": 1})["term"] == 0:
+                nodes[0].api.command({"replSetStepUp": 1})  # The first election would wait for a timeout.
+            return "there is no primary"
+        if late := [node.name for node in nodes if node is not primary and not hellos[node].get("secondary")]:
+            return f"{late[0]} is not a secondary"
+        _write(primary.api, len(nodes))
+        return None
+
+    def _configuration(self, nodes: Sequence[Node]) -> dict[str, Any]:
+        members: list[dict[str, Any]] = [
+            {"_id": index, "host": node.address} for index, node in enumerate(nodes)
+        ]
+        for member in members[VOTERS_MAX:]:
+            member |= {"votes": 0, "priority": 0}
+        settings = {name: value for name, value in self.settings.items() if name in REPLICA_SET_SETTINGS}
+        return {"_id": REPLICA_SET, "members": members, "settings": settings}
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        _write(leader.api, "majority")
+
+    def clients(self) -> Clients:
+        pymongo = client_library("pymongo", "pymongo")
+
+        def connect(node: NodePlan) -> Any:
+            options = {"w": "majority", "readConcernLevel": "linearizable", "retryWrites": False}
+            return pymongo.MongoClient(node.address, directConnection=True, timeoutMS=2000, **options)
+
+        register: Functions = {"read": _read, "write": _set, "cas": _compare_and_set}
+        return Clients(
+            connect=connect, store={"set": {"add": _add, "read": _read_elements}, "register": register}
+        )
+
+
+def _hello(api: MongoWire) -> dict[str, Any]:
+    return api.command({"hello": 1})
+
+
+def _is_primary(api: MongoWire) -> bool:
+    return bool(_hello(api)["isWritablePrimary"])
+
+
+def _write(api: MongoWire, members: int | str) -> None:
+    """Write an entry to the operation log, which leaves nothing in any database."""
+    concern = {"w": members, "wtimeout": WRITE_WITHIN_MS}
+    api.command({"appendOplogNote": 1, "data": {OWN_NAME: "written"}, "writeConcern": concern})
+
+
+def _add(client: Any, key: str, value: int) -> None:
+    client[OWN_NAME].elements.insert_one({"_id": f"{key}/{value}", "key": key, "value": value})
+
+
+def _read_elements(client: Any, key: str) -> list[int]:
+    return [found["value"] for found in client[OWN_NAME].elements.find({"key": key}, batch_size=1_000_000)]
+
+
+def _read(client: Any, key: str) -> Any:
+    return (client[OWN_NAME].registers.find_one({"_id": key}) or {}).get("value")
+
+
+def _set(client: Any, key: str, value: object) -> None:
+    client[OWN_NAME].registers.update_one({"_id": key}, {"$set": {"value": value}}, upsert=True)
+
+
+def _compare_and_set(client: Any, key: str, values: Sequence[Any]) -> None:
+    old, new = values
+    if (
+        not client[OWN_NAME]
+        .registers.update_one({"_id": key, "value": old}, {"$set": {"value": new}})
+        .matched_count
+    ):
+        raise Refused(f"{key} is not {old!r}")

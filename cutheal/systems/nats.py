@@ -1,0 +1,141 @@
+"""NATS with JetStream."""
+
+import json
+from base64 import b64decode
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.admin.nats_wire import NatsWire
+from cutheal.systems.ready_made import OWN_NAME, ReadyMade, flattened, free_port, host_of, nested, only_key
+from cutheal.systems.software import Installation, Software
+
+SOFTWARE = Software(
+    name="NATS", executables=["nats-server"], install="apt install nats-server", oldest=(2, 9)
+)
+
+ROUTE_PORT = 6222
+REPLICAS_MAX = 5
+NO_SUCH_MESSAGE = 10037
+
+
+@dataclass(frozen=True)
+class Nats(ReadyMade):
+    """Three NATS servers with JetStream. Each stream has its own leader, and its name is the `key`.
+
+    `settings` are those of the configuration file, nested or with dotted names. See `ReadyMade` for the rest.
+
+    Example:
+        @pytest.mark.cluster(program=Nats(settings={"jetstream.sync_interval": "always"}), speed=5)
+        async def test_failover(cluster):
+            jetstream = (await nats.connect(cluster.url)).jetstream()
+            await jetstream.add_stream(name="orders", num_replicas=3)
+            cluster.fail_over(key="orders")
+    """
+
+    name = "NATS"
+    client_errors = ("nats.errors:Error",)
+    rejection = r"(?<=nats\.conf):\d+:\d+: .*|^nats-server: (?!.*nats\.conf).*"
+    reserved = ("port", "host", "listen", "http_port", "server_name", "cluster.routes", "jetstream.store_dir")
+
+    def installation(self) -> Installation:
+        return SOFTWARE.find(self.bin_dir)
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        names, port = self._names(prefix, "nats"), free_port(4222)
+        routes = {
+            "cluster.name": OWN_NAME,
+            "cluster.listen": f"{{host}}:{ROUTE_PORT}",
+            "cluster.routes": [f"nats://{host_of(name)}:{ROUTE_PORT}" for name in names],
+        }
+        settings = {
+            "server_name": "{name}",
+            "port": port,
+            "client_advertise": "{address}",
+            "http_port": free_port(8222),
+            "jetstream.store_dir": "{data_dir}/data",
+            **(routes if self.nodes > 1 else {}),
+            **flattened(self.settings),
+        }
+        command = Command(
+            [str(self.installation().server), "--config", "nats.conf"],
+            files={"nats.conf": json.dumps(nested(settings), indent=1)},
+            netns=True,
+            port=port,
+        )
+        return dict.fromkeys(names, self._program(command, _connect, leader=_leads_stream, timeout_s=4))
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return f"nats://{addresses[0]}"  # The server tells a client about the others.
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        for node in nodes:
+            node.api.monitor.get("/healthz")
+            if len(node.api.monitor.document("/varz").get("connect_urls", [node])) < len(nodes):
+                return f"{node.name} has no route to some server"
+        replicas = min(len(nodes), REPLICAS_MAX)
+        if not any(OWN_NAME in _streams(node.api) for node in nodes):
+            config = {"name": OWN_NAME, "subjects": [f"{OWN_NAME}.>"], "num_replicas": replicas}
+            nodes[0].api.request(f"$JS.API.STREAM.CREATE.{OWN_NAME}", config)
+        for node in nodes:
+            for name, stream in _streams(node.api).items():
+                group = stream.get("cluster", {})
+                if len(nodes) > 1 and not group.get("leader"):
+                    return f"{node.name} knows no leader of the stream {name}"
+                if group.get("leader") == node.name and not all(
+                    peer["current"] for peer in group.get("replicas", [])
+                ):
+                    return f"a replica of the stream {name} is not current"
+        return None
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        for node in (leader, *others):  # Each server has to know the way to the leaders.
+            node.api.request(f"{OWN_NAME}.written", "written")
+            node.api.request(f"$JS.API.STREAM.INFO.{key or OWN_NAME}")
+
+    def default_key(self, nodes: Sequence[Node]) -> str:
+        return only_key("streams", [name for node in nodes for name in _streams(node.api)])
+
+    def clients(self) -> Clients:
+        return Clients(connect=_connect, store={"set": {"add": _publish, "read": _read_all}}, is_log=True)
+
+
+def _connect(node: NodePlan) -> NatsWire:
+    return NatsWire(free_port(8222), node)
+
+
+def _streams(api: NatsWire) -> dict[str, Any]:
+    """Return what a server itself knows about the streams that it has a replica of."""
+    accounts = api.monitor.document("/jsz?streams=true").get("account_details") or []
+    return {stream["name"]: stream for account in accounts for stream in account.get("stream_detail") or []}
+
+
+def _leads_stream(api: NatsWire, stream: str = OWN_NAME) -> bool:
+    found = _streams(api).get(stream)
+    return found is not None and (found.get("cluster") or {"leader": api.name}).get("leader") == api.name
+
+
+def _publish(api: NatsWire, key: str, value: int) -> None:
+    api.request(f"{OWN_NAME}.{key}", value)
+
+
+def _read_all(api: NatsWire, key: str) -> list[int]:
+    """Read up to a marker. Its acknowledgment shows that the leader has every earlier message."""
+    if OWN_NAME not in (api.request("$JS.API.STREAM.NAMES")["streams"] or []):
+        return []  # This is a definite result: the whole stream has been lost.
+    end = api.request(f"{OWN_NAME}.marker", "end")["seq"]
+    numbers = range(end, 0, -1)
+    values = []
+    for number, response in zip(
+        numbers,
+        api.request_each(f"$JS.API.STREAM.MSG.GET.{OWN_NAME}", ({"seq": number} for number in numbers)),
+        strict=True,
+    ):
+        if "error" not in response:
+            if response["message"]["subject"] == f"{OWN_NAME}.{key}":
+                values.append(json.loads(b64decode(response["message"]["data"])))
+        elif number == end or response["error"].get("err_code") != NO_SUCH_MESSAGE:
+            raise ServerError(f"message {number}: {response['error']['description']}")
+    return values

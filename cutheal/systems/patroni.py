@@ -1,0 +1,191 @@
+"""PostgreSQL under Patroni, with etcd as its configuration store."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from cutheal import Command, ExternalProgram, HttpClient, Node, NodePlan, NotInstalled
+from cutheal.systems import etcd, postgres_server
+from cutheal.systems.admin.sql_tools import Psql
+from cutheal.systems.admin.transport import TIMEOUT_REAL_S
+from cutheal.systems.postgres_server import HBA, REJECTION, PostgresServer
+from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port, host_of
+from cutheal.systems.software import Installation, Software, Version
+
+SOFTWARE = Software(
+    name="Patroni",
+    executables=["patroni"],
+    install="apt install patroni python3-etcd etcd-server postgresql",
+    oldest=(2, 1),
+)
+
+TIMEOUTS = {"ttl": 20, "loop_wait": 2, "retry_timeout": 9}
+"""The shortest lease that Patroni allows. `speed=` cannot shorten the wait for it."""
+
+PATRONI_SETTINGS = frozenset(
+    {
+        *TIMEOUTS,
+        "check_timeline",
+        "failsafe_mode",
+        "ignore_slots",
+        "master_start_timeout",
+        "master_stop_timeout",
+        "max_timelines_history",
+        "maximum_lag_on_failover",
+        "maximum_lag_on_syncnode",
+        "member_slots_ttl",
+        "postgresql",
+        "primary_start_timeout",
+        "primary_stop_timeout",
+        "slots",
+        "synchronous_mode",
+        "synchronous_mode_strict",
+        "synchronous_node_count",
+    }
+)
+"""The names in Patroni's dynamic configuration. Any other setting is one of PostgreSQL."""
+
+REJOINING = {
+    "use_pg_rewind": True,
+    "remove_data_directory_on_rewind_failure": True,
+    "remove_data_directory_on_diverged_timelines": True,
+}
+
+START = """#!/bin/sh
+"$1" patroni.yml
+status=$?
+"$2" stop --pgdata=data --mode=immediate  # Without Patroni, the node must not seem to be alive.
+exit $status
+"""
+
+
+class PatroniApi(Psql):
+    """The `node.api` of the PostgreSQL nodes of `Patroni`. `rest` is a client for Patroni's REST API.
+
+    Example:
+        assert node.api.rest.get("/patroni").json()["state"] == "running"
+    """
+
+    def __init__(self, tool: str, node: NodePlan) -> None:
+        super().__init__(tool, node)
+        self.rest = HttpClient(f"http://{node.host}:{free_port(8008)}", TIMEOUT_REAL_S)
+
+    def close(self) -> None:
+        """Close the connections to the REST API."""
+        self.rest.close()
+
+
+@dataclass(frozen=True)
+class Patroni(PostgresServer):
+    """Two PostgreSQL servers that Patroni manages, and three etcd members.
+
+    `settings` are those of Patroni's dynamic configuration, and those of postgresql.conf. `bin_dir` may have
+    Patroni, PostgreSQL, etcd, or several of them. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=Patroni(settings={"synchronous_mode": True}))
+        def test_failover(cluster):
+            cluster.fail_over()
+            with psycopg.connect(cluster.url) as connection:
+                connection.execute("CREATE TABLE orders (id int)")
+    """
+
+    name = "Patroni"
+    rejection = rf"{REJECTION}|Removing (\w+ )+parameter.*|(?<=WARNING: )Value=.* violates the rule.*"
+    max_speed = 1
+    why_no_faster = "Patroni compares PostgreSQL's start time with the real one in /proc"
+
+    def installation(self) -> Installation:
+        parts = (SOFTWARE, postgres_server.SOFTWARE, etcd.SOFTWARE)
+        if self.bin_dir is not None and not any(software.is_in(self.bin_dir) for software in parts):
+            raise NotInstalled(f"bin_dir: there is no executable patroni, postgres or etcd in {self.bin_dir}")
+        return SOFTWARE.find(self._bin_dir_of(SOFTWARE))
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        patroni, postgres = self.installation(), self._postgres()
+        # `cluster.leader()` is PostgreSQL's primary, so etcd does not report its own.
+        store = {name: replace(member, leader=None) for name, member in self._etcd().programs(prefix).items()}
+        command = Command(
+            ["./start", str(patroni.server), postgres.tool("pg_ctl")],
+            # JSON is a subset of YAML.
+            files={"start": START, "patroni.yml": json.dumps(self._config(list(store), postgres), indent=1)},
+            netns=True,
+            port=free_port(5432),
+            sometimes_closed=[""],  # Patroni stops and starts PostgreSQL.
+            user=UNPRIVILEGED_USER,
+        )
+        connect = partial(PatroniApi, postgres.tool("psql"))
+        member = self._program(command, connect, ready=_is_healthy, leader=_is_primary, timeout_s=9)
+        return dict.fromkeys(self._names(prefix, "pg"), member) | store
+
+    def _config(self, etcd_names: Sequence[str], postgres: Installation) -> dict[str, Any]:
+        dynamic = {name: value for name, value in self.settings.items() if name in PATRONI_SETTINGS}
+        own = dict(dynamic.pop("postgresql", {}))
+        parameters = {name: value for name, value in self.settings.items() if name not in PATRONI_SETTINGS}
+        own["parameters"] = {"unix_socket_directories": "", **own.get("parameters", {}), **parameters}
+        rest_port, account = free_port(8008), {"username": "postgres"}
+        return {
+            "scope": "cutheal",
+            "name": "{name}",
+            "restapi": {"listen": f"0.0.0.0:{rest_port}", "connect_address": f"{{host}}:{rest_port}"},
+            "etcd3": {"hosts": [f"{host_of(name)}:{free_port(2379)}" for name in etcd_names]},
+            "watchdog": {"mode": "off"},  # It would reboot the real machine.
+            "bootstrap": {
+                "dcs": {**TIMEOUTS, **dynamic, "postgresql": {**REJOINING, **own}},
+                "initdb": ["no-sync", "data-checksums", {"locale": "C"}, {"encoding": "UTF8"}],
+            },
+            "postgresql": {
+                "listen": "0.0.0.0:{port}",
+                "connect_address": "{address}",
+                "bin_dir": str(Path(postgres.tool("pg_ctl")).resolve().parent),
+                "data_dir": "{data_dir}/data",
+                "pgpass": "{data_dir}/pgpass",
+                "authentication": {"superuser": account, "replication": account},
+                "pg_hba": HBA,
+                "basebackup": [{"checkpoint": "fast"}],
+            },
+        }
+
+    def serves_clients(self, node: str) -> bool:
+        return node.rstrip("0123456789").endswith("pg")
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        servers = [node for node in nodes if self.serves_clients(node.name)]
+        self._require_sync(servers)
+        # A member can win an election only when the configuration store has caught up with its state.
+        members = servers[0].api.rest.document("/cluster")["members"]
+        running = [member for member in members if member.get("state") in ("running", "streaming")]
+        if len(running) < len(servers):
+            return f"Patroni lists {len(running)} of {len(servers)} members as running"
+        needs_sync = self.settings.get("synchronous_mode") and len(servers) > 1
+        if needs_sync and not any(member["role"] in ("sync_standby", "quorum_standby") for member in members):
+            return "Patroni has not chosen a synchronous standby"
+        return self._etcd().form([node for node in nodes if node not in servers])
+
+    def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
+        if not self.serves_clients(node.name):
+            self._etcd().after_wipe(node, [other for other in others if not self.serves_clients(other.name)])
+
+    def _postgres_version(self) -> Version:
+        return self._postgres().version
+
+    def _postgres(self) -> Installation:
+        return postgres_server.SOFTWARE.find(self._bin_dir_of(postgres_server.SOFTWARE))
+
+    def _etcd(self) -> etcd.Etcd:
+        return etcd.Etcd(bin_dir=self._bin_dir_of(etcd.SOFTWARE))
+
+    def _bin_dir_of(self, software: Software) -> str | Path | None:
+        return self.bin_dir if software.is_in(self.bin_dir) else None
+
+
+def _is_healthy(api: PatroniApi) -> bool:
+    return api.rest.get("/health").ok
+
+
+def _is_primary(api: PatroniApi) -> bool:
+    status = api.rest.document("/patroni")
+    return status.get("state") == "running" and status.get("role") in ("master", "primary")

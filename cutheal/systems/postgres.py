@@ -1,0 +1,133 @@
+"""PostgreSQL with streaming replication, and with cutheal in the role of its operator."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from cutheal import Command, ExternalProgram, Node
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.admin.sql_tools import Psql
+from cutheal.systems.postgres_server import HBA, REJECTION, SOFTWARE, PostgresServer
+from cutheal.systems.ready_made import UNPRIVILEGED_USER, as_text, free_port, host_of
+from cutheal.systems.software import Installation
+
+START = """#!/bin/sh
+set -e
+if [ -e replaced ]; then  # It may have commits that its successor lacks, so it begins anew.
+    rm -rf data && mv replaced standby
+fi
+if [ ! -e data ]; then
+    rm -rf new
+    if [ {name} = "$FIRST" ] && [ ! -e standby ]; then
+        "$INITDB" --pgdata=new --username=postgres --locale=C --encoding=UTF8 --auth=trust --no-sync
+    else
+        until "$BASEBACKUP" --pgdata=new --checkpoint=fast --dbname="$PRIMARY"; do sleep 0.2; done
+        touch new/standby.signal && sync new/standby.signal new
+    fi
+    mv new data && sync .
+fi
+exec "$@" -D data -c hba_file={data_dir}/pg_hba.conf -c primary_conninfo="$PRIMARY"
+"""
+
+FENCE = (
+    "ALTER SYSTEM SET default_transaction_read_only = on",
+    "SELECT pg_reload_conf()",
+    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+    "WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()",
+)
+
+RECEIVED_BYTES = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'"
+
+
+@dataclass(frozen=True)
+class Postgres(PostgresServer):
+    """A PostgreSQL primary with one standby. Nothing but `cluster.fail_over()` promotes a standby.
+
+    `settings` are those of postgresql.conf. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=Postgres())
+        def test_failover(cluster):
+            cluster.fail_over()
+            with psycopg.connect(cluster.url) as connection:
+                connection.execute("CREATE TABLE orders (id int)")
+    """
+
+    name = "PostgreSQL"
+    rejection = REJECTION
+
+    def installation(self) -> Installation:
+        return SOFTWARE.find(self.bin_dir)
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        names, port, found = self._names(prefix, "pg"), free_port(5432), self.installation()
+        # A standby that was away needs the log that it has missed.
+        kept_log: dict[str, Any] = (
+            {"wal_keep_size": "256MB"} if found.version >= (13,) else {"wal_keep_segments": 16}
+        )
+        settings = {
+            "port": port,
+            "listen_addresses": "*",
+            "unix_socket_directories": "",
+            **kept_log,
+            **self.settings,
+        }
+        options = [f"--{name}={as_text(value, 'on', 'off')}" for name, value in settings.items()]
+        hosts = ",".join(map(host_of, names))
+        command = Command(
+            ["./start", str(found.server), *options],
+            files={"start": START, "pg_hba.conf": "\n".join(HBA)},
+            env={
+                "FIRST": names[0],
+                "INITDB": found.tool("initdb"),
+                "BASEBACKUP": found.tool("pg_basebackup"),
+                # Standbys follow whichever server accepts writes.
+                "PRIMARY": f"host={hosts} port={port} user=postgres application_name={{name}} "
+                "target_session_attrs=read-write connect_timeout=2",
+            },
+            netns=True,
+            port=port,
+            user=UNPRIVILEGED_USER,
+        )
+        connect = partial(Psql, found.tool("psql"))
+        server = self._program(command, connect, ready=_responds, leader=Psql.is_primary, timeout_s=60)
+        return dict.fromkeys(names, server)
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        for node in nodes:
+            if (node.data_dir / "replaced").exists() and not node.api.is_primary() and not _is_standby(node):
+                node.restart()  # A partition has deposed it, and has healed.
+        self._require_sync(nodes)
+        return None
+
+    def promote(self, old: Node, others: Sequence[Node]) -> None:
+        """Make the old primary read-only if it still runs, and promote the standby that has received most."""
+        (old.data_dir / "replaced").touch()
+        for statement in FENCE if old.is_running else ():
+            old.api.query(statement)
+        _promote_one(others)
+
+    def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
+        if others:
+            (node.data_dir / "standby").touch()
+        if others and len(others) == self.nodes - 1:  # Otherwise the primary may only be down.
+            _promote_one(others)
+
+
+def _promote_one(servers: Sequence[Node]) -> None:
+    if any(node.api.is_primary() for node in servers):
+        return
+    standbys = list(filter(_is_standby, servers))
+    if not standbys:
+        raise ServerError("no standby is running")
+    best = max(standbys, key=lambda node: int(node.api.value(RECEIVED_BYTES) or 0))
+    best.api.query("SELECT pg_promote()")
+
+
+def _is_standby(node: Node) -> bool:
+    return bool(node.api.value("SELECT pg_is_in_recovery()") == "t")
+
+
+def _responds(api: Psql) -> bool:
+    return api.value("SELECT 1") == "1"

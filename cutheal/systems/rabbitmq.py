@@ -1,0 +1,244 @@
+"""RabbitMQ with quorum queues."""
+
+import json
+import secrets
+from base64 import b64encode
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from cutheal import Clients, Command, ExternalProgram, File, HostPort, HttpClient, Node, NodePlan
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.admin.transport import TIMEOUT_REAL_S
+from cutheal.systems.ready_made import OWN_NAME, ReadyMade, as_lines, free_port, only_key
+from cutheal.systems.software import Installation, Software, client_library, numbers_in
+
+SOFTWARE = Software(
+    name="RabbitMQ",
+    executables=["rabbitmq-server"],
+    install="apt install rabbitmq-server",
+    oldest=(3, 9),
+    directories=["/usr/lib/rabbitmq/bin"],
+)
+
+START = """#!/bin/sh
+if [ -e rejoin ]; then  # It has been wiped, and the file names a node that still counts it as a member.
+    "$CTL" --node "rabbit@$(cat rejoin)" forget_cluster_node "$RABBITMQ_NODENAME"
+    rm rejoin
+    ("$CTL" wait --pid $$ --timeout 86400 && "$QUEUES" grow "$RABBITMQ_NODENAME" all) &
+fi
+exec "$1"
+"""
+
+ENVIRONMENT = {
+    "HOME": "{data_dir}",
+    "RABBITMQ_NODENAME": "rabbit@{name}",
+    "RABBITMQ_CONF_ENV_FILE": "{data_dir}/rabbitmq-env.conf",
+    "RABBITMQ_CONFIG_FILE": "{data_dir}/rabbitmq.conf",
+    "RABBITMQ_CONFIG_FILES": "{data_dir}/conf.d",
+    "RABBITMQ_ADVANCED_CONFIG_FILE": "{data_dir}/advanced.config",
+    "RABBITMQ_ENABLED_PLUGINS_FILE": "{data_dir}/enabled_plugins",
+    "RABBITMQ_MNESIA_BASE": "{data_dir}/data",
+    "RABBITMQ_LOG_BASE": "{data_dir}/log",
+    "RABBITMQ_LOGS": "-",
+    "ERL_CRASH_DUMP_SECONDS": "0",
+}
+
+AUTHORIZATION = {
+    "Authorization": f"Basic {b64encode(b'guest:guest').decode()}",
+    "Content-Type": "application/json",
+}
+
+DELIVERIES_MAX = 1_000_000
+"""Each read of `cluster.check` returns all messages to the queue, and version 4 would drop them after 20."""
+
+
+class Management(HttpClient):
+    """The `node.api` of `RabbitMQ`, which is a client for its management API.
+
+    Example:
+        assert node.api.request("GET", "queues/%2F/orders")["type"] == "quorum"
+    """
+
+    def __init__(self, node: NodePlan) -> None:
+        super().__init__(f"http://{node.host}:{free_port(15672)}", TIMEOUT_REAL_S)
+        self.node_name = f"rabbit@{node.name}"
+
+    def request(self, method: str, path: str, body: object = None) -> Any:
+        """Send JSON to a path below /api/, and return the response."""
+        reply = self.ask(
+            method, f"/api/{path}", {}, AUTHORIZATION, None if body is None else json.dumps(body)
+        )
+        return json.loads(reply.body) if reply.body else None
+
+    def queues(self) -> dict[str, Any]:
+        """Return the queues of the default virtual host, by name. Statistics would be seconds old."""
+        return {queue["name"]: queue for queue in self.request("GET", "queues/%2F?disable_stats=true")}
+
+
+@dataclass(frozen=True)
+class RabbitMQ(ReadyMade):
+    """Three RabbitMQ nodes. Each quorum queue has its own leader, and its name is the `key`.
+
+    `settings` are those of rabbitmq.conf. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=RabbitMQ())
+        def test_failover(cluster):
+            orders = kombu.Queue("orders", queue_arguments={"x-queue-type": "quorum"})
+            with kombu.Connection(cluster.url) as connection:
+                orders.declare(channel=connection.channel())
+            cluster.fail_over(key="orders")
+    """
+
+    name = "RabbitMQ"
+    client_errors = ("pika.exceptions:AMQPError", "aiormq:AMQPError", "amqp:AMQPError")
+    rejection = r"You've tried to set .*|Error transforming datatype for: .*|\S+ invalid, .*"
+    reserved = (
+        "listeners.tcp.default",
+        "management.tcp.port",
+        "default_user",
+        "default_pass",
+        "default_vhost",
+    )
+
+    def installation(self) -> Installation:
+        """Return the real start script. The one that packages put on PATH works only for one user."""
+        packaged = Path(SOFTWARE.directories[0])
+        server = SOFTWARE.locate(
+            packaged if self.bin_dir is None and SOFTWARE.is_in(packaged) else self.bin_dir
+        )
+        # The script cannot print a version, but the name of the server's own plugin has it.
+        prefix = server.resolve().parents[1]
+        plugins = [*prefix.glob("plugins/rabbit-[0-9]*"), *prefix.glob("lib/rabbitmq/plugins/rabbit-[0-9]*")]
+        if not plugins:
+            raise SOFTWARE.missing(f"The server that belongs to {server}")
+        return SOFTWARE.checked(Installation(SOFTWARE, server, numbers_in(plugins[0].name)[:3]))
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        names, port, found = self._names(prefix, "rabbit"), free_port(5672), self.installation()
+        peers = enumerate(names, 1)
+        settings = {
+            "listeners.tcp.default": port,
+            "management.tcp.port": free_port(15672),
+            "loopback_users": "none",
+            "cluster_partition_handling": "autoheal",  # Otherwise a partition may last until a restart.
+            "cluster_formation.peer_discovery_backend": "classic_config",
+            "cluster_formation.discovery_retry_limit": 1,
+            **{
+                f"cluster_formation.classic_config.nodes.{number}": f"rabbit@{name}" for number, name in peers
+            },
+            **self.settings,
+        }
+        tools = {"CTL": found.tool("rabbitmqctl"), "QUEUES": found.tool("rabbitmq-queues")}
+        command = Command(
+            ["./start", str(found.server)],
+            files={
+                "start": START,
+                "rabbitmq.conf": as_lines(settings),
+                "enabled_plugins": "[rabbitmq_management].\n",
+                ".erlang.cookie": File(_COOKIE, mode=0o400),
+            },
+            env={**ENVIRONMENT, **tools, "PATH": found.path_with("erl")},
+            netns=True,
+            port=port,
+        )
+        node = self._program(command, Management, ready=_serves, leader=_leads_queue, timeout_s=5)
+        return dict.fromkeys(names, node)
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return f"amqp://guest:guest@{addresses[0]}/%2F"
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        for node in nodes:
+            running = [member for member in node.api.request("GET", "nodes") if member["running"]]
+            if len(running) < len(nodes):
+                return f"{node.name} sees {len(running)} running nodes"
+        if OWN_NAME not in nodes[0].api.queues():
+            arguments = {
+                "x-queue-type": "quorum",
+                "x-quorum-initial-group-size": len(nodes),
+                "x-delivery-limit": DELIVERIES_MAX,
+            }
+            nodes[0].api.request("PUT", f"queues/%2F/{OWN_NAME}", {"durable": True, "arguments": arguments})
+        for name, queue in nodes[0].api.queues().items():
+            expected = len(nodes) if name == OWN_NAME else len(queue.get("members", []))
+            if len(queue.get("online", [])) < expected:
+                return f"the queue {name} has only the members {queue.get('online')}"
+        return None
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        message = {
+            "routing_key": OWN_NAME,
+            "payload": "written",
+            "payload_encoding": "string",
+            "properties": {},
+        }
+        for node in (leader, *others):  # The response waits for the queue's confirmation.
+            if not node.api.request("POST", "exchanges/%2F/amq.default/publish", message)["routed"]:
+                raise ServerError(f"{node.name} does not route to the queue")
+
+    def default_key(self, nodes: Sequence[Node]) -> str:
+        queues = nodes[0].api.queues()
+        return only_key("queues", [name for name, queue in queues.items() if queue["type"] != "classic"])
+
+    def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
+        if others:
+            (node.data_dir / "rejoin").write_text(others[0].name, encoding="utf-8")
+
+    def clients(self) -> Clients:
+        client_library("amqp", "amqp")
+        return Clients(
+            connect=Channel, store={"set": {"add": Channel.add, "read": Channel.read}}, is_log=True
+        )
+
+
+_COOKIE = secrets.token_hex(16)
+"""Whoever knows this can run code in a node, and other users of this machine can reach its ports."""
+
+
+class Channel:
+    """A connection of `cluster.check`. `channel` is one of py-amqp, with publisher confirms."""
+
+    def __init__(self, node: NodePlan) -> None:
+        self._amqp = client_library("amqp", "amqp")
+        timeouts = dict.fromkeys(["connect_timeout", "read_timeout", "write_timeout"], TIMEOUT_REAL_S)
+        self._connection = self._amqp.Connection(node.address, confirm_publish=True, **timeouts)
+        try:
+            self._connection.connect()
+            self.channel = self._connection.channel()
+        except BaseException:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Close the socket without a handshake, to which a node that is cut off may not respond."""
+        self._connection.collect()
+
+    def add(self, key: str, value: object) -> None:
+        """Publish a persistent message, and wait for its confirmation."""
+        message = self._amqp.Message(f"{key} {value}", delivery_mode=2)
+        self.channel.basic_publish(message, "", OWN_NAME, mandatory=True, confirm_timeout=TIMEOUT_REAL_S)
+
+    def read(self, key: str) -> list[str]:
+        """Return the values before a new marker. Closing the channel puts the messages back."""
+        marker = secrets.token_hex(8)
+        self.add("marker", marker)
+        bodies: list[str] = []
+        reader = self._connection.channel()
+        reader.basic_consume(OWN_NAME, callback=lambda message: bodies.append(message.body))
+        while bodies[-1:] != [f"marker {marker}"]:
+            self._connection.drain_events(TIMEOUT_REAL_S)
+        reader.close()
+        return [body.partition(" ")[2] for body in bodies if body.startswith(f"{key} ")]
+
+
+def _serves(api: Management) -> bool:
+    return bool(api.request("GET", "health/checks/protocol-listener/amqp"))
+
+
+def _leads_queue(api: Management, queue: str = OWN_NAME) -> bool:
+    found = api.request("GET", f"queues/%2F/{quote(queue, safe='')}?disable_stats=true")
+    return bool(found.get("leader", found.get("node")) == api.node_name)

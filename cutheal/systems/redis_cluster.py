@@ -1,0 +1,198 @@
+"""Redis Cluster, or Valkey in cluster mode."""
+
+import re
+from binascii import crc_hqx
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from itertools import count
+from typing import Any, NamedTuple
+
+from cutheal import REDIS, Clients, Command, ExternalProgram, HostPort, Node, NodePlan
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.admin.redis_cli import RedisCli
+from cutheal.systems.ready_made import OWN_NAME, free_port
+from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options
+from cutheal.systems.software import client_library
+
+SLOTS = 16_384
+SHARDS = 3
+"""Only primaries vote, so a majority needs three of them."""
+
+
+class Member(NamedTuple):
+    """A line of `CLUSTER NODES`."""
+
+    id: str
+    flags: frozenset[str]
+    primary_id: str
+    slots: tuple[range, ...]
+
+    def owns(self, slot: int) -> bool:
+        """Return whether it is the primary of a slot."""
+        return any(slot in slots for slots in self.slots)
+
+
+@dataclass(frozen=True)
+class RedisCluster(RedisServer):
+    """Three Redis or Valkey primaries, each with a replica. Further nodes become further replicas.
+
+    `settings` are those of redis.conf. Each key has its own leader. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=RedisCluster(), speed=10)
+        def test_failover(cluster):
+            client = redis.RedisCluster.from_url(cluster.url)
+            client.set("color", "red")
+            cluster.fail_over(key="color")
+    """
+
+    nodes: int = 2 * SHARDS
+
+    name = "Redis Cluster"
+    fewest_nodes = 2 * SHARDS
+    reserved = (*RedisServer.reserved, "cluster-enabled", "cluster-announce-ip", "cluster-announce-port")
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        port = free_port(6379)
+        own = {"port": port, "cluster-enabled": True, "cluster-announce-ip": "{host}"}
+        argv = [str(self.installation().server), *as_options({**own, **self.settings})]
+        server = self._redis(Command(argv, netns=True, port=port), leader=_owns_key, timeout_s=15)
+        return dict.fromkeys(self._names(prefix, "redis"), server)
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return f"redis://{addresses[0]}"
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        views = {node: _members(node.api) for node in nodes}
+        selves = {node: _myself(view) for node, view in views.items()}
+        missing = (
+            _assign_slots(views)
+            or _introduce(views, selves)
+            or _assign_replica(selves)
+            or _disagreement(views, selves)
+        )
+        if missing is None:
+            _sync_replicas(selves)
+        return missing
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        myself = _myself(_members(leader.api))
+        leader.api.write(_key_of(myself))
+        for node in others:  # Clients may ask any node where the slots are.
+            if not any(
+                member.id == myself.id and member.slots == myself.slots for member in _members(node.api)
+            ):
+                raise ServerError(f"{node.name} does not yet send clients there")
+            if "cluster_state:ok" not in node.api.call("CLUSTER", "INFO"):
+                raise ServerError(f"{node.name} still considers the cluster down")
+
+    def default_key(self, nodes: Sequence[Node]) -> str:
+        """Return a key of the first shard that has data, because an empty one's failover shows little."""
+        selves = {node: _myself(_members(node.api)) for node in nodes}
+        primaries = sorted(
+            (node for node in nodes if selves[node].slots), key=lambda node: selves[node].slots[0].start
+        )
+        filled = (node for node in primaries if node.api.call("DBSIZE") != "0")
+        return next((_key_of(selves[node]) for node in filled), OWN_NAME)
+
+    def clients(self) -> Clients:
+        redis = client_library("redis", "redis")
+
+        def connect(node: NodePlan) -> Any:
+            return redis.RedisCluster(node.host, node.port, socket_timeout=2, require_full_coverage=False)
+
+        def add(cluster: Any, key: str, value: int) -> None:
+            primary = cluster.get_redis_connection(cluster.get_node_from_key(key))
+            add_and_wait(self.nodes // SHARDS - 1, primary, key, value)
+
+        return Clients(connect=connect, store={"set": {**REDIS["set"], "add": add}})
+
+
+def _assign_slots(views: Mapping[Node, Sequence[Member]]) -> str | None:
+    known = [member for view in views.values() for member in view]
+    for shard, node in enumerate(list(views)[:SHARDS]):
+        slots = range(shard * SLOTS // SHARDS, (shard + 1) * SLOTS // SHARDS)
+        if not any(member.owns(slots[0]) for member in known):
+            node.api.call("CLUSTER", "ADDSLOTS", *slots)
+            return f"{node.name} has just got its slots"
+    return None
+
+
+def _introduce(views: Mapping[Node, Sequence[Member]], selves: Mapping[Node, Member]) -> str | None:
+    """Make every node know exactly the others. A wiped node has a new ID, so its old one is forgotten."""
+    nodes = {member.id: node for node, member in selves.items()}
+    missing = None
+    for node, view in views.items():
+        if any("handshake" in member.flags for member in view):
+            missing = f"{node.name} is meeting another node"
+            continue
+        for member in view:
+            if member.id not in nodes:
+                missing = f"{node.name} still lists a node that has been wiped"
+                if not member.slots and member.id != selves[node].primary_id:  # Else a failover comes first.
+                    node.api.call("CLUSTER", "FORGET", member.id)
+        for unknown in nodes.keys() - {member.id for member in view}:
+            missing = f"{node.name} does not know {nodes[unknown].name}"
+            node.api.call("CLUSTER", "MEET", nodes[unknown].host, nodes[unknown].port)
+    return missing
+
+
+def _assign_replica(selves: Mapping[Node, Member]) -> str | None:
+    idle = [node for node, member in selves.items() if "master" in member.flags and not member.slots]
+    replicas = Counter(member.primary_id for member in selves.values())
+    for node in idle:
+        primary = min(
+            (member for member in selves.values() if member.slots), key=lambda member: replicas[member.id]
+        )
+        node.api.call("CLUSTER", "REPLICATE", primary.id)
+        replicas[primary.id] += 1
+    return f"{idle[0].name} has just become a replica" if idle else None
+
+
+def _disagreement(views: Mapping[Node, Sequence[Member]], selves: Mapping[Node, Member]) -> str | None:
+    """Primaries vote only for a node that they know as a replica, so all must have the same picture."""
+    for node, view in views.items():
+        for other, truth in selves.items():
+            seen = next(member for member in view if member.id == truth.id)
+            if seen._replace(flags=seen.flags | {"myself"}) != truth:
+                return f"{node.name} has an outdated view of {other.name}: {','.join(sorted(seen.flags))}"
+    return None
+
+
+def _sync_replicas(selves: Mapping[Node, Member]) -> None:
+    replicas = Counter(member.primary_id for member in selves.values())
+    for node, member in selves.items():
+        if member.slots:
+            node.api.write(_key_of(member), replicas[member.id])
+
+
+def _members(api: RedisCli) -> list[Member]:
+    members = []
+    for line in api.call("CLUSTER", "NODES").splitlines():
+        node_id, _address, flags, primary_id, _ping, _pong, _epoch, _link, *slots = line.split()
+        bounds = [slot.split("-") for slot in slots if not slot.startswith("[")]  # Others are migrating.
+        ranges = tuple(range(int(bound[0]), int(bound[-1]) + 1) for bound in bounds)
+        members.append(Member(node_id, frozenset(flags.split(",")), primary_id, ranges))
+    return members
+
+
+def _myself(members: Sequence[Member]) -> Member:
+    return next(member for member in members if "myself" in member.flags)
+
+
+def _owns_key(api: RedisCli, key: str = OWN_NAME) -> bool:
+    return _myself(_members(api)).owns(_slot_of(key))
+
+
+def _slot_of(key: str) -> int:
+    """Return a key's slot. If the key has a part in braces, only that counts."""
+    tag = re.search(r"\{(.*?)\}", key)
+    return crc_hqx((tag[1] if tag and tag[1] else key).encode(), 0) % SLOTS
+
+
+def _key_of(primary: Member) -> str:
+    """Return a key of cutheal's own in one of a primary's slots."""
+    if not primary.slots:
+        raise ServerError("the node has just lost its slots")
+    return next(key for number in count() if primary.owns(_slot_of(key := f"{OWN_NAME}{number}")))

@@ -1,0 +1,164 @@
+"""Redis or Valkey with Sentinel."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from hashlib import sha1
+from typing import Any
+
+from cutheal import Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.admin.redis_cli import RedisCli
+from cutheal.systems.ready_made import OWN_NAME, Functions, as_text, free_port, host_of
+from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options
+from cutheal.systems.software import client_library
+
+SERVICE = "mymaster"
+SENTINELS = 3
+
+SENTINEL_DEFAULTS = {
+    "down-after-milliseconds": 5000,
+    "failover-timeout": 10_000,
+    "parallel-syncs": 1,
+    "quorum": 2,
+}
+"""With Redis's 30 s and 180 s, one split vote in a few dozen would delay a failover by six minutes."""
+
+START_SERVER = """#!/bin/sh
+# Sentinel has the servers rewrite this file, so that they keep their roles across a restart.
+[ -e redis.conf ] || echo "$1" > redis.conf
+server=$2; shift 2
+exec "$server" redis.conf "$@"
+"""
+
+
+@dataclass(frozen=True)
+class RedisSentinel(RedisServer):
+    """A Redis or Valkey primary with one replica, and three sentinels that monitor it as "mymaster".
+
+    `settings` are those of redis.conf, and Sentinel's `down-after-milliseconds`, `failover-timeout`,
+    `parallel-syncs` and `quorum`. `cluster.addresses` are the sentinels. See `ReadyMade` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=RedisSentinel(), speed=5)
+        def test_failover(cluster):
+            client = redis.Sentinel(cluster.addresses).master_for("mymaster")
+            client.set("color", "red")
+            cluster.fail_over()
+    """
+
+    nodes: int = 2
+
+    name = "Redis Sentinel"
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        servers = self._names(prefix, "redis")
+        sentinels = [f"{prefix}sentinel{number}" for number in range(1, SENTINELS + 1)]
+        watching = {name: self.settings.get(name, default) for name, default in SENTINEL_DEFAULTS.items()}
+        timeout_s = _as_seconds(watching["down-after-milliseconds"])
+        programs = dict.fromkeys(
+            servers, self._redis(self._server(servers), leader=_is_primary, timeout_s=timeout_s)
+        )
+        for name in sentinels:
+            # A sentinel keeps its state in its configuration.
+            config = File(_sentinel_config(name, sentinels, servers, watching), overwrite=False)
+            argv = [str(self.installation().server), "sentinel.conf", "--sentinel"]
+            command = Command(argv, files={"sentinel.conf": config}, netns=True, port=free_port(26379))
+            programs[name] = self._redis(command, timeout_s=timeout_s, after=servers)
+        return programs
+
+    def _server(self, names: Sequence[str]) -> Command:
+        port = free_port(6379)
+        settings = {name: value for name, value in self.settings.items() if name not in SENTINEL_DEFAULTS}
+        argv = [str(self.installation().server), *as_options({"port": port, **settings})]
+        return Command(
+            ["./start", f"replicaof {host_of(names[0])} {port}", *argv],
+            argv_of={names[0]: ["./start", "", *argv]},
+            files={"start": START_SERVER},
+            netns=True,
+            port=port,
+        )
+
+    def serves_clients(self, node: str) -> bool:
+        return node.rstrip("0123456789").endswith("sentinel")
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return f"redis+sentinel://{','.join(map(str, addresses))}/{SERVICE}"
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        servers = [node for node in nodes if not self.serves_clients(node.name)]
+        primaries = [node for node in servers if _is_primary(node.api)]
+        if len(primaries) != 1:
+            return f"{len(primaries)} servers are primaries"
+        primaries[0].api.write(OWN_NAME, replicas=len(servers) - 1)
+        expected = {
+            "MASTERS": ["master"],
+            "REPLICAS": ["slave"] * (len(servers) - 1),
+            "SENTINELS": ["sentinel"] * (SENTINELS - 1),
+        }
+        for sentinel in nodes[len(servers) :]:
+            if sentinel.api.info("sentinel")["sentinel_tilt"] != "0":
+                return f"{sentinel.name} is in TILT mode"
+            for kind, healthy in expected.items():
+                words = sentinel.api.call("SENTINEL", kind, *([] if kind == "MASTERS" else [SERVICE])).split(
+                    "\n"
+                )
+                flags = [
+                    value for name, value in zip(words[::2], words[1::2], strict=False) if name == "flags"
+                ]
+                if flags != healthy:
+                    return f"{sentinel.name} sees these {kind.lower()}: {flags}"
+        return None
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        leader.api.write(OWN_NAME)
+        for sentinel in (node for node in others if self.serves_clients(node.name)):
+            # Clients may ask any sentinel, and one that is still busy reconfiguring names the old primary.
+            if f"address={leader.address}," not in sentinel.api.info("sentinel")["master0"]:
+                raise ServerError(f"{sentinel.name} does not yet send clients there")
+
+    def clients(self) -> Clients:
+        redis = client_library("redis", "redis")
+
+        def connect(sentinel: NodePlan) -> Any:
+            found = redis.Redis(sentinel.host, sentinel.port, socket_timeout=1, retry=no_retry)
+            with found:
+                host, port = found.sentinel_get_master_addr_by_name(SERVICE)
+            return redis.Redis(host.decode() if isinstance(host, bytes) else host, port, socket_timeout=2)
+
+        no_retry = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
+        elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": _read_from_primary}
+        return Clients(connect=connect, store={"set": elements})
+
+
+def _read_from_primary(client: Any, key: str) -> Any:
+    with client.pipeline() as transaction:
+        role, elements = transaction.role().smembers(key).execute()
+    if role[0] != b"master":
+        raise ServerError("the server has become a replica, which may be behind")
+    return elements
+
+
+def _is_primary(api: RedisCli) -> bool:
+    return api.info("replication")["role"] == "master"
+
+
+def _as_seconds(milliseconds: object) -> float:
+    """Convert a setting. The server gets to reject one that is not a number."""
+    return max(1, int(str(milliseconds))) / 1000 if str(milliseconds).isdecimal() else 1.0
+
+
+def _sentinel_config(
+    name: str, sentinels: Sequence[str], servers: Sequence[str], settings: Mapping[str, Any]
+) -> str:
+    """Return a configuration that lists all nodes, so that no sentinel has to wait until it hears of them."""
+    ids = {sentinel: sha1(sentinel.encode(), usedforsecurity=False).hexdigest() for sentinel in sentinels}
+    port, own_port = free_port(6379), free_port(26379)
+    directives = [
+        f"monitor {SERVICE} {host_of(servers[0])} {port} {settings['quorum']}",
+        f"myid {ids.pop(name)}",
+    ]
+    directives += [f"{key} {SERVICE} {as_text(value)}" for key, value in settings.items() if key != "quorum"]
+    directives += [f"known-replica {SERVICE} {host_of(replica)} {port}" for replica in servers[1:]]
+    directives += [f"known-sentinel {SERVICE} {host_of(other)} {own_port} {ids[other]}" for other in ids]
+    return f"port {own_port}\nprotected-mode no\n" + "".join(f"sentinel {line}\n" for line in directives)

@@ -1,0 +1,27 @@
+"""Checks which ready-made systems can start on this machine."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+from cutheal.harness.cli.commands.doctor.finding import MachineFinding, warning
+from cutheal.harness.programs.distributed import NotInstalled
+from cutheal.harness.programs.protocol import ProgramError
+
+
+def run_checks(*, has_namespaces: bool) -> list[MachineFinding]:
+    """Return a finding for each system. Few projects need all, so one that is missing is no warning."""
+    from cutheal.systems import BY_NAME  # noqa: PLC0415 - other commands do not need it
+
+    def check(name: str) -> MachineFinding:
+        system, title = BY_NAME[name](), f"system {name}"
+        try:
+            system.programs("")
+        except NotInstalled as missing:
+            return MachineFinding(title, f"cannot start: {missing}")
+        except ProgramError as unusable:
+            seen, _, advice = str(unusable).partition("; ")
+            return warning(title, f"cannot start: {seen}", advice or "repair its installation")
+        verdict = "can start" if has_namespaces else "cannot start without network namespaces"
+        return MachineFinding(title, f"{verdict}: {system.installation()}")
+
+    with ThreadPoolExecutor() as pool:  # Some servers take a second to print their version.
+        return list(pool.map(check, BY_NAME))

@@ -1,0 +1,1 @@
+"""Whole systems in a running cluster: forming them, their addresses, and failovers."""

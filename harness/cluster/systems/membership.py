@@ -1,0 +1,40 @@
+"""Brings a node back into its whole system after a wipe or an upgrade."""
+
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.startup import boot_timeout_s
+from cutheal.harness.cluster.systems.formation import BEING_FORMED, Formation
+from cutheal.harness.cluster.waiting.waits import FORM_POLL_REAL_S, Waits
+from cutheal.harness.programs.part import Part
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+class SystemMembership:
+    """The `Membership` of one node."""
+
+    def __init__(self, waits: Waits, part: Part, node: Node) -> None:
+        self._waits = waits
+        self._part = part
+        self._node = node
+
+    def after_wipe(self) -> None:
+        """Prepare the other nodes for the start of this one, which has lost its data."""
+        formation = Formation(self._waits.roster, self._waits.leaders, self._part)
+        others = [node for node in formation.nodes if node is not self._node and node.is_running]
+        self._waits.wait(
+            f"{self._part} to let {self._node.name} join again without its data",
+            lambda: formation.attempt(lambda: self._part.system.after_wipe(self._node, others)),
+            lambda refusal: not refusal,
+            self._within_s,
+            str,
+            FORM_POLL_REAL_S,
+        )
+
+    def wait_joined(self) -> None:
+        """Wait until the system is formed again."""
+        if self._node not in BEING_FORMED:
+            self._waits.wait_formed(self._part, self._within_s)
+
+    @property
+    def _within_s(self) -> float:
+        return boot_timeout_s(self._node.program, self._waits.roster.timeouts.time_scale)

@@ -1,0 +1,185 @@
+"""`DistributedSystem` describes a system as a whole: its nodes, its URL, and how it is formed and operated.
+
+A `Program` knows only one node. The classes in `cutheal.systems` are all built on this module.
+"""
+
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Any, ClassVar, NamedTuple, Self
+
+from cutheal.harness.machine.clocks.dilation import SPEED_MAX
+from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.protocol import Program, ProgramError
+
+
+class NotInstalled(ProgramError):
+    """A server or a client library is missing. The message has the command that installs it.
+
+    Example:
+        with pytest.raises(NotInstalled):
+            cluster_factory(program=Etcd(bin_dir="/nowhere"))
+    """
+
+
+class HostPort(NamedTuple):
+    """An address for clients. It is a pair, as most libraries take it, and its `str` is `host:port`.
+
+    Example:
+        redis.Sentinel(cluster.addresses)
+        servers = [f"nats://{address}" for address in cluster.addresses]
+    """
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Clients:
+    """The clients with which `cluster.check` tests a system when it is given no functions.
+
+    Example:
+        Clients(connect=lambda node: redis.Redis(node.host, node.port), store=REDIS)
+
+    Args:
+        connect: Opens a connection to one node.
+        store: The functions for each model, by its name.
+        is_log: Whether a read replays all data. The clients then only write, to one key, until the end.
+    """
+
+    connect: Callable[[NodePlan], Any]
+    store: Mapping[str, Mapping[str, Callable[..., Any]]]
+    is_log: bool = False
+
+
+class DistributedSystem(ABC):
+    """The base class for a description of a whole system. Pass one as `program=`, or in `nodes={...}`.
+
+    Equal descriptions share a cluster in a search, so make a subclass a frozen dataclass. The methods that
+    get nodes bypass all cuts. If one raises an exception of the programs' `no_answer`, it is called again.
+
+    Example:
+        @dataclass(frozen=True)
+        class Boards(DistributedSystem):
+            name = "boards"
+
+            def programs(self, prefix):
+                return {f"{prefix}board{number}": BOARD for number in (1, 2, 3)}
+
+            def url(self, addresses):
+                return f"http://{addresses[0]}"
+
+            def write(self, leader, others, key):
+                leader.api.post("/messages", "hello")
+    """
+
+    name: ClassVar[str]
+    """The name that messages use."""
+    client_errors: ClassVar[Sequence[str]] = ()
+    """The base exceptions of its usual clients, as "module:Class". Waits and checks tolerate them."""
+    rejection: ClassVar[str] = ""
+    """A regular expression for the words in its log with which a starting server rejects a setting."""
+    max_speed: ClassVar[float] = SPEED_MAX
+    """The highest `speed=` at which it works."""
+    why_no_faster: ClassVar[str] = "its description says so"
+    """The reason for `max_speed`, worded to follow "because"."""
+
+    @abstractmethod
+    def programs(self, prefix: str) -> Mapping[str, Program]:
+        """Return the program of each node, by a name that begins with `prefix`. All need `netns=True`.
+
+        Example:
+            return {f"{prefix}etcd{number}": ETCD for number in (1, 2, 3)}
+
+        Raises:
+            NotInstalled: The server is missing.
+        """
+
+    @abstractmethod
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        """Return the URL that its usual client takes. Addresses that are likely to work come first.
+
+        Example:
+            return ",".join(f"http://{address}" for address in addresses)
+        """
+
+    @abstractmethod
+    def write(self, leader: Any, others: Sequence[Any], key: str | None) -> None:
+        """Make one write at the node that leads `key`, or raise. `others` are the nodes that it can reach.
+
+        This shows that the system is formed, and that a failover is complete.
+
+        Example:
+            leader.api.put("/keys/cutheal", "written")
+        """
+
+    def serves_clients(self, node: str) -> bool:  # noqa: ARG002 - subclasses use it
+        """Return whether the node of this name is among `cluster.addresses`. By default, all are.
+
+        Example:
+            return "sentinel" in node
+        """
+        return True
+
+    def form(self, nodes: Sequence[Any]) -> str | None:  # noqa: ARG002 - subclasses use it
+        """Take the next step to join the ready nodes. Return what is still missing, or None if nothing is.
+
+        It is polled at the start, by `cluster.wait_ready`, after a wipe, and before a failover.
+
+        Example:
+            lagging = [node.name for node in nodes if not node.api.document("/status")["in_sync"]]
+            return f"{lagging[0]} is not in sync" if lagging else None
+        """
+        return None
+
+    def promote(self, old: Any, others: Sequence[Any]) -> None:  # noqa: B027 - most systems do it themselves
+        """Replace the leader, which has just been killed or cut off. By default, the system does that.
+
+        Example:
+            others[0].api.post("/promote")
+        """
+
+    def after_wipe(self, node: Any, others: Sequence[Any]) -> None:  # noqa: B027 - most systems need nothing
+        """Prepare the running `others` for a node that is about to start with an empty data directory.
+
+        Example:
+            others[0].api.delete(f"/members/{node.name}")
+        """
+
+    def default_key(self, nodes: Sequence[Any]) -> str | None:  # noqa: ARG002 - subclasses use it
+        """Return the key whose leader a call without `key=` means, if each key has its own.
+
+        Example:
+            return nodes[0].api.document("/topics")[0]
+        """
+        return None
+
+    def clients(self) -> Clients | None:
+        """Return the default clients of `cluster.check`, or None if there are none.
+
+        Example:
+            return Clients(connect=connect, store=REDIS)
+
+        Raises:
+            NotInstalled: They need a library that is missing.
+        """
+        return None
+
+    def upgrade_problem(self, new: Self) -> str | None:  # noqa: ARG002 - subclasses use it
+        """Return why its nodes cannot be restarted as those of `new`, or None if they can.
+
+        Example:
+            return "the data format differs" if new.major != self.major else None
+        """
+        return None
+
+
+def imported_client_errors(system: DistributedSystem) -> list[type[Exception]]:
+    """Return the `client_errors` of the libraries that are in use. No other can raise, so none is loaded."""
+    names = (name.partition(":") for name in system.client_errors)
+    return [attrgetter(error)(sys.modules[module]) for module, _, error in names if module in sys.modules]

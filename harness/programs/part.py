@@ -1,0 +1,65 @@
+"""`Part`: one `DistributedSystem` as a part of a cluster, with the names and programs of its nodes."""
+
+from collections.abc import Mapping
+
+from cutheal.harness.programs import protocol
+from cutheal.harness.programs.distributed import DistributedSystem, HostPort
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.plan import Address
+from cutheal.harness.programs.protocol import Program, ProgramError
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+class Part:
+    """A system under its key in `nodes={...}`, or under "" if it is the cluster's `program=`.
+
+    Raises:
+        ProgramError: The description is invalid, or its server is not installed.
+    """
+
+    def __init__(self, key: str, system: DistributedSystem) -> None:
+        self.key = key
+        self.system = system
+        self._prefix = f"{key}-" if key else ""
+        self.programs = system.programs(self._prefix)
+        self._versions = [(system, self.programs)]
+        """Programs are compared by identity, so each version of the system is expanded only once."""
+        for name, program in self.programs.items():
+            if not name.startswith(self._prefix) or not protocol.uses_netns(program):
+                raise ProgramError(
+                    f"{system.name}: programs() has to return programs with netns=True, under names that "
+                    f"begin with its argument, but {name!r} is not such a node"
+                )
+        if not any(map(system.serves_clients, self.programs)):
+            raise ProgramError(f"{system.name}: expected at least one node that serves clients, got none")
+
+    def __str__(self) -> str:
+        return f"{self.key} ({self.system.name})" if self.key else self.system.name
+
+    @property
+    def voters(self) -> list[str]:
+        """The nodes that can lead it."""
+        programs = self.programs.items()
+        return [name for name, program in programs if isinstance(program, ExternalProgram) and program.leader]
+
+    def client_addresses(self, addresses: Mapping[str, str]) -> list[HostPort]:
+        """Return those of some nodes' addresses that its clients use, in the same order."""
+        names = [name for name in addresses if name in self.programs and self.system.serves_clients(name)]
+        return [HostPort(Address(addresses[name]).host, Address(addresses[name]).port) for name in names]
+
+    def programs_of(self, new: DistributedSystem) -> Mapping[str, Program]:
+        """Return the programs of its nodes in another version. Raises ProgramError if that does not fit."""
+        for version, programs in self._versions:
+            if version == new:
+                return programs
+        if type(new) is not type(self.system):
+            raise ProgramError(f"cannot upgrade {self} to {new.name}, which is another system")
+        programs = new.programs(self._prefix)
+        problem = self.system.upgrade_problem(new)
+        if programs.keys() != self.programs.keys():
+            problem = f"it has {len(self.programs)} nodes, and the new version would have {len(programs)}"
+        if problem:
+            raise ProgramError(f"cannot upgrade {self}: {problem}")
+        self._versions.append((new, programs))
+        return programs

@@ -1,0 +1,178 @@
+"""The contract that every ready-made system keeps. Each test file subclasses `Contract` for its systems.
+
+The tests of one system share a cluster, and each leaves it formed. Run them with `tox -e systems`.
+"""
+
+import sys
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import replace
+from itertools import count
+from typing import Any, ClassVar
+
+import pytest
+
+from cutheal import BadSpec, Command, ExternalProgram, LogLine, Node, NotInstalled, ProgramError, Unsupported
+from cutheal.systems import ReadyMade
+from tests.systems import applications
+
+WITHIN_REAL_S = 180
+NUMBERS = count(1)
+FIRST_NUMBER = 0
+
+
+def require(system: ReadyMade) -> ReadyMade:
+    try:
+        system.programs("")
+    except NotInstalled as missing:
+        pytest.skip(str(missing))
+    return system
+
+
+def within_s(cluster) -> float:
+    return WITHIN_REAL_S / cluster.time_scale
+
+
+def wait_for_writes(cluster, clients) -> None:
+    enough = clients.acknowledged + 10
+    cluster.wait_until(lambda: clients.acknowledged, lambda seen: seen >= enough, within_s=within_s(cluster))
+
+
+@pytest.mark.slow
+@pytest.mark.systems
+class Contract:
+    system: ClassVar[ReadyMade]
+    """It has the settings with which no acknowledged write is lost."""
+    speed: ClassVar[float]
+    application: ClassVar[type[applications.Application]]
+    setting: ClassVar[tuple[str, Any]]
+    """A harmless setting, and a value that is not its default."""
+    read_setting: ClassVar[Callable[[Node], object]]
+    rejected: ClassVar[dict[str, Any]]
+    is_linearizable = False
+    has_leader = True
+    syncs_each_write = True
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def cluster(cls, cluster_factory_class):
+        script = [sys.executable, applications.__file__, cls.application.__name__, str(FIRST_NUMBER)]
+        command = Command([*script, "{url[db]}", "{addresses[db]}"], netns=True)
+        app = ExternalProgram(command, ready=LogLine("stored"), boot_real_s=WITHIN_REAL_S)
+        return cluster_factory_class(nodes={"app": app, "db": require(cls.system)}, speed=cls.speed)
+
+    @pytest.fixture
+    def client(self, cluster):
+        with closing(self.application(cluster.url, cluster.addresses)) as application:
+            yield application
+
+    def target(self, cluster) -> Node:
+        """Return the node that a failover removes."""
+        return cluster.wait_leader(within_s=within_s(cluster)) if self.has_leader else cluster["db"].nodes[0]
+
+    def fail_over(self, cluster, **options) -> tuple[Node, Node]:
+        old = self.target(cluster)
+        return old, cluster.fail_over(None if self.has_leader else old, **options)
+
+    def store(self, cluster, client) -> int:
+        number = next(NUMBERS)
+        cluster.wait_until(lambda: client.add(number), None, within_s=within_s(cluster))
+        return number
+
+    def wait_for_numbers(self, cluster, client, *numbers: int) -> None:
+        cluster.wait_until(client.numbers, {FIRST_NUMBER, *numbers}.issubset, within_s=within_s(cluster))
+
+    def test_an_application_can_write_as_soon_as_it_starts(self, cluster, client):
+        assert all(node.name.startswith("db-") for node in cluster["db"].nodes)
+        assert cluster["db"].url == cluster.url
+        assert FIRST_NUMBER in client.numbers()
+
+    def test_the_leader_is_known_or_the_system_says_that_it_has_none(self, cluster):
+        if self.has_leader:
+            assert cluster.wait_leader(within_s=within_s(cluster)) in cluster["db"].nodes
+            return
+        for call in (cluster["db"].leader, cluster.fail_over):
+            with pytest.raises(Unsupported, match="no leader"):
+                call()
+
+    def test_an_unmodified_client_follows_a_failover_by_a_kill(self, cluster, client):
+        before = self.store(cluster, client)
+        old, new = self.fail_over(cluster)
+        assert (old.condition, new.condition) == ("killed", "running")
+        assert not self.has_leader or cluster.leader() is new
+        self.wait_for_numbers(cluster, client, before, self.store(cluster, client))
+        old.restart()
+        cluster.wait_ready(within_s=within_s(cluster))
+
+    def test_no_acknowledged_write_is_lost_in_a_failover_by_a_partition(self, cluster):
+        with cluster.check("set", within_s=within_s(cluster)) as clients:
+            wait_for_writes(cluster, clients)
+            old, new = self.fail_over(cluster, by="partition")
+            assert old.is_running
+            assert new is not old
+            assert old.name in cluster.faults[-1].description
+            cluster.heal()
+            cluster.wait_ready(within_s=within_s(cluster))
+            wait_for_writes(cluster, clients)
+
+    def test_a_wiped_node_joins_again(self, cluster, client):
+        number = self.store(cluster, client)
+        cluster.wait_ready(within_s=within_s(cluster))
+        if helpers := [node for node in cluster["db"].nodes if node.name.endswith(("sentinel1", "etcd1"))]:
+            helpers[0].restart(wipe=True)
+        old, _ = self.fail_over(cluster)
+        (old.data_dir / "trace").touch()
+        old.restart(wipe=True)
+        assert not (old.data_dir / "trace").exists()
+        self.wait_for_numbers(cluster, client, number)
+
+    def test_the_default_workload_passes_under_random_faults(self, cluster):
+        model = "register" if self.is_linearizable else "set"
+        with cluster.check(model, within_s=within_s(cluster)) as clients:
+            wait_for_writes(cluster, clients)
+            with cluster.nemesis(nodes=["db"], for_s=20):
+                pass
+            cluster.wait_ready(within_s=within_s(cluster))
+        if not self.is_linearizable:
+            with pytest.raises(Unsupported, match="set"):
+                cluster.check("register")
+
+    def test_a_speed_that_does_not_work_is_refused(self, cluster_factory):
+        with pytest.raises(BadSpec, match="speed"):
+            cluster_factory(program=require(self.system), speed=self.system.max_speed + 1)
+
+    def test_a_rejected_setting_gets_one_line(self, cluster_factory):
+        with pytest.raises(ProgramError) as caught:
+            cluster_factory(program=replace(require(self.system), settings=self.rejected))
+        ((name, value),) = self.rejected.items()
+        assert "\n" not in str(caught.value)
+        assert name in str(caught.value) or str(value) in str(caught.value)
+
+    def test_a_missing_server_gets_one_line(self, tmp_path):
+        require(self.system)
+        with pytest.raises(NotInstalled, match=f"^bin_dir: .*{tmp_path}.*$"):
+            replace(self.system, bin_dir=tmp_path).programs("")
+
+    def test_it_survives_a_rolling_upgrade_a_skewed_clock_and_a_power_loss(self, cluster_factory):
+        cluster = cluster_factory(program=require(self.system), speed=self.speed, disk=True)
+        name, value = self.setting
+        new = replace(self.system, settings={**self.system.settings, name: value})
+        first = cluster.nodes[0]
+        assert str(type(self).read_setting(first)) != str(value)
+        with cluster.check("set", within_s=within_s(cluster)) as clients:
+            wait_for_writes(cluster, clients)
+            with first.clock("+1s"):
+                wait_for_writes(cluster, clients)
+            clients.stop()
+            cluster.wait_ready(within_s=within_s(cluster))
+            for node in () if self.syncs_each_write else cluster.nodes:
+                node.pause()
+                node.disk.sync()
+            cluster.lose_power()
+            for node in cluster.nodes:
+                node.restart()
+            cluster.wait_ready(within_s=within_s(cluster))
+            for node in cluster.nodes:
+                node.terminate()
+                node.restart(program=new)
+        assert str(type(self).read_setting(first)) == str(value)

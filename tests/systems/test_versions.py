@@ -1,0 +1,57 @@
+"""The contract also holds for other versions, which `.ci/run servers` installs."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from cutheal import ProgramError
+from cutheal.systems import Etcd, Postgres, RedisSentinel
+from tests.systems import test_etcd, test_postgres, test_redis
+from tests.systems.contract import require, wait_for_writes
+
+pytestmark = [pytest.mark.slow, pytest.mark.systems]
+
+SERVERS = Path("/opt/cutheal-servers")
+NEWER, VALKEY, ETCD = SERVERS / "newer" / "bin", SERVERS / "valkey" / "bin", SERVERS / "etcd"
+
+
+class TestNewerRedisSentinel(test_redis.TestRedisSentinel):
+    system = replace(test_redis.TestRedisSentinel.system, bin_dir=NEWER)
+
+
+class TestValkeyCluster(test_redis.TestRedisCluster):
+    system = replace(test_redis.TestRedisCluster.system, bin_dir=VALKEY)
+
+
+class TestNewerPostgres(test_postgres.TestPostgres):
+    system = Postgres(nodes=3, bin_dir=NEWER)
+
+
+class TestNewerEtcd(test_etcd.TestEtcd):
+    system = Etcd(bin_dir=ETCD)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (Etcd(), Etcd(bin_dir=ETCD)),
+        (RedisSentinel(settings=test_redis.SAFE), RedisSentinel(settings=test_redis.SAFE, bin_dir=VALKEY)),
+    ],
+    ids=["etcd", "redis-to-valkey"],
+)
+def test_a_nemesis_rolls_an_upgrade_to_another_version(cluster_factory, old, new):
+    assert require(old).installation().version < require(new).installation().version
+    cluster = cluster_factory(nodes={"db": old}, speed=2)
+    with cluster.check("set", within_s=200) as clients:
+        wait_for_writes(cluster, clients)
+        with cluster.nemesis(upgrade_to={"db": new}, faults=[], for_s=10, dwell_s=1):
+            pass
+    assert all(str(new.installation().server) in node.program.runs.argv for node in cluster.nodes)
+
+
+def test_an_upgrade_to_another_major_version_of_postgres_is_refused_at_once(cluster_factory):
+    cluster = cluster_factory(program=Postgres())
+    with pytest.raises(ProgramError, match="replicate"):
+        cluster["pg2"].restart(program=require(Postgres(bin_dir=NEWER)))
+    assert not cluster["pg2"].disturbed
