@@ -114,8 +114,9 @@ def test_runs_with_different_numbers_of_workers_are_compared_and_marked(
     before: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     paths = [str(tmp_path / f"{count}.json") for count in (1, 2)]
-    write_results(Path(paths[0]), [result(workers=("gw0",))], xdist_workers=1)
-    write_results(Path(paths[1]), [result(workers=("gw0", "gw1"))], xdist_workers=2)
+    for path, workers in zip(paths, [("gw0",), ("gw0", "gw1")], strict=True):
+        spread = result(workers=workers, conditions=CONDITIONS | {"workers": len(workers)})
+        write_results(Path(path), [spread], xdist_workers=len(workers))
     assert cli.main(["compare", *paths]) == ExitCode.OK
     assert "1, then 2" in capsys.readouterr().out.splitlines()[0]
     assert cli.main(["compare", *paths, "--json"]) == ExitCode.OK

@@ -41,7 +41,7 @@ def compare_runs(before: JsonObject, now: JsonObject, subject: str) -> list[dict
     if not pairs:
         raise ConditionsDiffer(f"{subject} cannot be compared: no test ran a load in both")
     for old, new in pairs:
-        require_same_conditions(old["conditions"], new["conditions"], f"{subject}: {new['test']}")
+        require_same_conditions(_conditions(old), _conditions(new), f"{subject}: {new['test']}")
     return [_row(old, new) for old, new in pairs]
 
 
@@ -54,6 +54,11 @@ def _run(arguments: argparse.Namespace) -> int:
         text = f"the runs differ in their number of xdist workers: {workers[0]}, then {workers[1]}\n{text}"
     print_result(arguments, {"compared": rows, "xdist_workers": workers}, text)
     return ExitCode.OK
+
+
+def _conditions(load: JsonObject) -> dict[str, Any]:
+    """Return the conditions that must be equal, which the number of workers need not be."""
+    return {name: value for name, value in load["conditions"].items() if name != "workers"}
 
 
 def _row(old: JsonObject, new: JsonObject) -> dict[str, Any]:
