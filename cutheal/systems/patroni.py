@@ -145,6 +145,7 @@ class Patroni(PostgresServer):
                 "pgpass": "{data_dir}/pgpass",
                 "authentication": {"superuser": account, "replication": account},
                 "pg_hba": HBA,
+                "parameters": parameters,  # Unlike those above, these can change in an upgrade.
                 "basebackup": [{"checkpoint": "fast"}],
             },
         }

@@ -37,6 +37,8 @@ FENCE = (
     "WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()",
 )
 
+DIVERGED = "forked off current database system timeline"
+
 RECEIVED_BYTES = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'"
 
 
@@ -96,8 +98,11 @@ class Postgres(PostgresServer):
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         for node in nodes:
-            if (node.data_dir / "replaced").exists() and not node.api.is_primary() and not _is_standby(node):
-                node.restart()  # A partition has deposed it, and has healed.
+            marker = node.data_dir / "replaced"
+            if node.has_logged(DIVERGED):
+                marker.touch()
+            if marker.exists():  # It has received more than the new primary, or a partition has deposed it.
+                node.restart()
         self._require_sync(nodes)
         return None
 

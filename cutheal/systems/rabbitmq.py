@@ -51,6 +51,8 @@ AUTHORIZATION = {
     "Content-Type": "application/json",
 }
 
+PREFETCH_MAX = 65_535
+
 DELIVERIES_MAX = 1_000_000
 """Each read of `cluster.check` returns all messages to the queue, and version 4 would drop them after 20."""
 
@@ -191,7 +193,9 @@ class RabbitMQ(ReadyMade):
     def clients(self) -> Clients:
         client_library("amqp", "amqp")
         return Clients(
-            connect=Channel, store={"set": {"add": Channel.add, "read": Channel.read}}, is_log=True
+            connect=Channel,
+            store={"set": {"setup": Channel.purge, "add": Channel.add, "read": Channel.read}},
+            is_log=True,
         )
 
 
@@ -217,6 +221,10 @@ class Channel:
         """Close the socket without a handshake, to which a node that is cut off may not respond."""
         self._connection.collect()
 
+    def purge(self, _keys: Sequence[str]) -> None:
+        """Remove the messages of earlier checks, because a read can hold only so many."""
+        self.channel.queue_purge(OWN_NAME)
+
     def add(self, key: str, value: object) -> None:
         """Publish a persistent message, and wait for its confirmation."""
         message = self._amqp.Message(f"{key} {value}", delivery_mode=2)
@@ -228,7 +236,9 @@ class Channel:
         self.add("marker", marker)
         bodies: list[str] = []
         reader = self._connection.channel()
-        reader.basic_consume(OWN_NAME, callback=lambda message: bodies.append(message.body))
+        reader.auto_decode = False
+        reader.basic_qos(0, PREFETCH_MAX, a_global=False)  # By default, a quorum queue stops after 2,000.
+        reader.basic_consume(OWN_NAME, callback=lambda message: bodies.append(message.body.decode()))
         while bodies[-1:] != [f"marker {marker}"]:
             self._connection.drain_events(TIMEOUT_REAL_S)
         reader.close()

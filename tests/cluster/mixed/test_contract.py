@@ -308,6 +308,17 @@ def test_roles_follow_the_leader_of_the_stores(mixed: Cluster) -> None:
     ask(mixed["store3"], "/role/follows/1")
 
 
+@covers("Cluster.fail_over")
+def test_a_failover_kills_the_leader_of_the_stores_and_takes_no_other_program_for_its_successor(
+    mixed: Cluster,
+) -> None:
+    leader = mixed.wait_leader(within_s=WITHIN_S)
+    with pytest.raises(ConditionNotMet, match="among store"):  # The stores hold no election.
+        mixed.fail_over(within_s=0.1)
+    assert down(mixed) == {leader.name}
+    leader.restart()
+
+
 # ---- triggers ----
 
 ACTIONS: dict[str, tuple[tuple, Callable[[Cluster], bool]]] = {
