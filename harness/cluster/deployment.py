@@ -300,7 +300,7 @@ class Deployment(Roster):
         node = Node(state, self._launcher)
         node.data_dir.mkdir(parents=True)
         if state.part:
-            node.injector.membership = SystemMembership(Waits(self), state.part, node)
+            node.injector.membership = SystemMembership(self, state.part, node)
         if has_disk:
             (address,) = self._ports.reserve(1)
             self._cleanup.callback(self._ports.release, [address])

@@ -2,6 +2,7 @@
 
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
+from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.systems.formation import BEING_FORMED, Formation
 from cutheal.harness.cluster.waiting.waits import FORM_POLL_REAL_S, Waits
 from cutheal.harness.programs.part import Part
@@ -12,14 +13,15 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 class SystemMembership:
     """The `Membership` of one node."""
 
-    def __init__(self, waits: Waits, part: Part, node: Node) -> None:
-        self._waits = waits
+    def __init__(self, roster: Roster, part: Part, node: Node) -> None:
+        self._roster = roster
+        self._waits = Waits(roster)
         self._part = part
         self._node = node
 
     def after_wipe(self) -> None:
         """Prepare the other nodes for the start of this one, which has lost its data."""
-        formation = Formation(self._waits.roster, self._waits.leaders, self._part)
+        formation = Formation(self._roster, self._waits.leaders, self._part)
         others = [node for node in formation.nodes if node is not self._node and node.is_running]
         self._waits.wait(
             f"{self._part} to let {self._node.name} join again without its data",
@@ -37,4 +39,4 @@ class SystemMembership:
 
     @property
     def _within_s(self) -> float:
-        return boot_timeout_s(self._node.program, self._waits.roster.timeouts.time_scale)
+        return boot_timeout_s(self._node.program, self._roster.timeouts.time_scale)

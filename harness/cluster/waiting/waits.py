@@ -93,7 +93,7 @@ class Waits:
     """
 
     def __init__(self, roster: Roster) -> None:
-        self.roster = self._roster = roster
+        self._roster = roster
         self._program = roster.spec.program
         self.leaders = LeaderFinder(roster)
 

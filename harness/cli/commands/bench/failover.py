@@ -7,6 +7,7 @@ from functools import partial
 from typing import NamedTuple
 
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair
+from cutheal.harness.cli.commands.output import print_diagnostic
 from cutheal.harness.cluster.spec import spec_of_system
 from cutheal.harness.programs.distributed import DistributedSystem, NotInstalled
 
@@ -56,7 +57,8 @@ def form_and_fail_over(run: BenchRun, system: DistributedSystem, speed: float) -
     """Start a system, and kill its leader."""
     spec = spec_of_system({"": system}, speed=speed)
     started_at = time.monotonic()
-    with closing(run.session.cluster(spec, owner=f"cutheal bench {run.bench}")) as cluster:
+    cluster = run.session.cluster(spec, owner=f"cutheal bench {run.bench}", on_progress=print_diagnostic)
+    with closing(cluster):
         formed_at = time.monotonic()
         cluster.fail_over(None if cluster.parts.leaders.is_declared else cluster.nodes[0])
         return Timing(formed_at - started_at, time.monotonic() - formed_at)
