@@ -15,6 +15,7 @@ from cutheal.harness.cli.commands.doctor import command, leftovers, limits, tool
 from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
 from cutheal.harness.machine.processes import run_directories
 from cutheal.harness.network.proxies.backends import ServerSearch, ToxiproxyLocation
+from cutheal.systems import BY_NAME
 
 JSON_NAMES = (
     "Toxiproxy, Go, Python, pytest-xdist, death with the parent, own hosts, disks, speed, clock skew, "
@@ -42,7 +43,7 @@ def test_json_has_every_check_and_names_the_leftovers_of_killed_runs(tmp_path: P
         leftover.communicate()
     assert done.returncode == 1, done.stderr
     seen = {finding["name"]: finding for finding in json.loads(done.stdout)["findings"]}
-    assert ", ".join(seen) == JSON_NAMES
+    assert ", ".join(seen) == ", ".join([JSON_NAMES, *(f"system {name}" for name in BY_NAME)])
     assert all(finding["seen"] for finding in seen.values())
     assert all(bool(finding["advice"]) == (finding["state"] != "ok") for finding in seen.values())
     assert f"{os.cpu_count()}: " in seen["cores"]["seen"]

@@ -128,3 +128,15 @@ def test_an_expectation_covers_only_its_node_and_its_block(cluster):
     with pytest.raises(NodeDied, match="s1"):
         cluster.check_alive()
     assert_reported_once(cluster, "s2")
+
+
+@pytest.mark.parametrize("is_noticed", [False, True])
+def test_a_kill_that_the_test_has_begun_itself_is_no_crash(cluster, is_noticed):
+    s1 = cluster["s1"]
+    s1.process.kill()
+    s1.process.wait(20)
+    if is_noticed:
+        assert s1.condition == "crashed"
+    s1.kill()
+    cluster.check_alive_now()
+    assert s1.condition == "killed"

@@ -100,6 +100,17 @@ class NodeCrashes:
                 self._record(end)
             self._accounted_for = self._node.process
 
+    def accept_own_kill(self) -> None:
+        """Do not count it as a crash that the test has called `process.kill()`, to kill nodes all at once."""
+        with self._lock:
+            process = self._node.process
+            end = process.exit
+            if not process.was_killed_alive or (end is not None and end.signal != signal.SIGKILL):
+                return
+            self._node.stopping = process
+            if end is not None and end in self._unreported:
+                self._unreported.remove(end)
+
     def take(self) -> Exit | None:
         """Return the oldest crash that has not been reported. The caller has to report it."""
         self.notice()

@@ -262,6 +262,7 @@ class Node(NodeAliases):
             ProcessesSurvived: Something is still listening on one of the node's ports.
             WaitTimeout: A process did not exit. The message names it.
         """
+        self.lifecycle.crashes.accept_own_kill()
         self.injector.kill()
 
     def terminate(self) -> Exit:

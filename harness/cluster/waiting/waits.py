@@ -55,7 +55,7 @@ SHORT_WAIT_REAL_S = 5.0
 """A wait up to this long may be too short for a program's timers, so its error mentions the time scale."""
 
 _STOP_SIGNALS = (signal.SIGKILL, signal.SIGTERM)
-"""An agent ends in no other way unless it has a bug."""
+"""Unless it has a bug, an agent ends only by one of these, or with status 0 after SIGTERM."""
 
 _MISSING_FILE = re.compile(
     r"^(?!cannot execute).*(no such file or directory|ENOENT|cannot find (module|the file)"
@@ -233,7 +233,8 @@ class Waits:
                 raise self._error_for_exit(end, node.state.working_directory)
         for agent in roster.agents:
             end = agent.process.exit
-            if end and end.signal not in _STOP_SIGNALS and agent.condition is not ProcessState.CRASHED:
+            is_stopped = end is None or end.signal in _STOP_SIGNALS or end.status == 0
+            if end and not is_stopped and agent.condition is not ProcessState.CRASHED:
                 agent.condition = ProcessState.CRASHED
                 raise self._error_for_exit(end, None)
 

@@ -78,6 +78,8 @@ class Process:
         self.name = launch.name
         self.pid = spawned.pid
         self.exit: Exit | None = None
+        self.was_killed_alive = False
+        """Whether `kill` was called before the process was known to have exited."""
         self.log = Log(launch.log_path, interrupt=self.raise_if_dead)
 
     def __repr__(self) -> str:
@@ -113,6 +115,7 @@ class Process:
 
     def kill(self) -> None:
         """Send SIGKILL to the whole tree. This does nothing if it has already exited."""
+        self.was_killed_alive |= self.exit is None
         self._owner.signal_process(self._number, signal.SIGKILL)
 
     def end(self) -> None:
