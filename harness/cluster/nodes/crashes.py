@@ -92,7 +92,7 @@ class NodeCrashes:
 
         A program decides how it exits after SIGTERM, so there only a signal such as SIGSEGV is a crash.
         """
-        cause = end.signal or (end.status or 0) - _SIGNAL_STATUS_BASE
+        cause = _signal_of(end)
         is_container = bool(protocol.names_of_container(self._node.program))
         has_exited_first = was_killed and cause != signal.SIGKILL and not (is_container and end.status == 0)
         with self._lock:
@@ -105,7 +105,7 @@ class NodeCrashes:
         with self._lock:
             process = self._node.process
             end = process.exit
-            if not process.was_killed_alive or (end is not None and end.signal != signal.SIGKILL):
+            if not process.was_killed_alive or (end is not None and _signal_of(end) != signal.SIGKILL):
                 return
             self._node.stopping = process
             if end is not None and end in self._unreported:
@@ -224,3 +224,8 @@ class NodeCrashes:
             exits.append(end)
         if not self._expectations:
             self._unreported.append(end)
+
+
+def _signal_of(end: Exit) -> int:
+    """Return the signal that has ended a process or its child, or a number that is no signal's."""
+    return end.signal or (end.status or 0) - _SIGNAL_STATUS_BASE

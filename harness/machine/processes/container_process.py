@@ -55,6 +55,7 @@ class ContainerProcess(Process):
         """Kill the container. If it has not started yet, kill the command that would start it."""
         if not self.is_alive:
             return
+        self.was_killed_alive = True
         try:
             self._engine.output_of("kill", self._container)
         except EngineRefused:
