@@ -32,15 +32,8 @@ class TestNewerEtcd(test_etcd.TestEtcd):
     system = Etcd(bin_dir=ETCD)
 
 
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        (Etcd(), Etcd(bin_dir=ETCD)),
-        (RedisSentinel(settings=test_redis.SAFE), RedisSentinel(settings=test_redis.SAFE, bin_dir=VALKEY)),
-    ],
-    ids=["etcd", "redis-to-valkey"],
-)
-def test_a_nemesis_rolls_an_upgrade_to_another_version(cluster_factory, old, new):
+def test_a_nemesis_rolls_an_upgrade_to_another_version(cluster_factory):
+    old, new = Etcd(), Etcd(bin_dir=ETCD)
     assert require(old).installation().version < require(new).installation().version
     cluster = cluster_factory(nodes={"db": old}, speed=2)
     with cluster.check("set", within_s=200) as clients:
@@ -48,6 +41,18 @@ def test_a_nemesis_rolls_an_upgrade_to_another_version(cluster_factory, old, new
         with cluster.nemesis(upgrade_to={"db": new}, faults=[], for_s=10, dwell_s=1):
             pass
     assert all(str(new.installation().server) in node.program.runs.argv for node in cluster.nodes)
+
+
+def test_redis_is_replaced_by_valkey_with_the_replica_first(cluster_factory):
+    """Redis cannot load the snapshots of Valkey, so the primary has to come last."""
+    valkey = require(RedisSentinel(settings=test_redis.SAFE, bin_dir=VALKEY))
+    cluster = cluster_factory(program=RedisSentinel(settings=test_redis.SAFE), speed=2)
+    with cluster.check("set", within_s=200) as clients:
+        for node in reversed(cluster.nodes):
+            wait_for_writes(cluster, clients)
+            node.terminate()
+            node.restart(program=valkey)
+    assert all("valkey_version" in node.api.info("server") for node in cluster.nodes)
 
 
 def test_an_upgrade_to_another_major_version_of_postgres_is_refused_at_once(cluster_factory):
