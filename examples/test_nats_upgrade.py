@@ -9,7 +9,7 @@ import os
 
 import pytest
 
-from cutheal import WorkloadPlan
+from cutheal import NotInstalled, WorkloadPlan
 from cutheal.systems import Nats
 
 OLD = Nats()
@@ -18,7 +18,10 @@ NEW = Nats(bin_dir=os.environ.get("NEW_NATS", "~/go/bin"))
 
 @pytest.fixture
 def new_version():
-    return ".".join(map(str, NEW.installation().version))
+    try:
+        return ".".join(map(str, NEW.installation().version))
+    except NotInstalled as missing:
+        pytest.skip(str(missing))
 
 
 def version_of(node):
