@@ -59,10 +59,10 @@ class RedisSentinel(RedisServer):
         programs = dict.fromkeys(
             servers, self._redis(self._server(servers), leader=_is_primary, timeout_s=timeout_s)
         )
+        argv = [str(self.installation().server), "sentinel.conf", "--sentinel"]
         for name in sentinels:
             # A sentinel keeps its state in its configuration.
             config = File(_sentinel_config(name, sentinels, servers, watching), overwrite=False)
-            argv = [str(self.installation().server), "sentinel.conf", "--sentinel"]
             command = Command(argv, files={"sentinel.conf": config}, netns=True, port=free_port(26379))
             programs[name] = self._redis(command, timeout_s=timeout_s, after=servers)
         return programs

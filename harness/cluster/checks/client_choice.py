@@ -37,10 +37,11 @@ def choose_clients(
     targets = _targets(roster, nodes)
     given = {**((store.get(model) if store else None) or {}), **functions}
     part = targets[0].state.part
-    if part is None or any(node.state.part is not part for node in targets):
-        return ClientChoice(targets, connect or roster.spec.program.connect, given)
-    # A system's functions fit only the connections of its own library, which the test may not have at all.
-    clients = None if connect and given else part.system.clients()
+    if part is None or any(node.state.part is not part for node in targets) or (connect and given):
+        # A system's functions fit only the connections of its own library, which the test may not have.
+        clients = None
+    else:
+        clients = part.system.clients()
     if clients is None:
         return ClientChoice(targets, connect or roster.spec.program.connect, given)
     if store or (given and model not in clients.store):

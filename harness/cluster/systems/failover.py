@@ -96,13 +96,8 @@ class Failover:
         formation = Formation(self._roster, self._cluster.leaders, part)
         connected = self._cluster.leaders.connected(formation.nodes)
         others = [node for node in connected if node is not old and node.is_running]
-        self._waits.wait(
-            f"{part} to replace {old.name}",
-            lambda: formation.attempt(lambda: part.system.promote(old, others)),
-            lambda refusal: not refusal,
-            self._within_s,
-            str,
-            FORM_POLL_REAL_S,
+        self._waits.repeat_step(
+            f"{part} to replace {old.name}", part, lambda: part.system.promote(old, others), self._within_s
         )
         successor = self._waits.wait(
             f"a successor of {old.name} to accept writes",

@@ -3,8 +3,8 @@
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.cluster.systems.formation import BEING_FORMED, Formation
-from cutheal.harness.cluster.waiting.waits import FORM_POLL_REAL_S, Waits
+from cutheal.harness.cluster.systems.formation import BEING_FORMED
+from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.programs.part import Part
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -21,15 +21,13 @@ class SystemMembership:
 
     def after_wipe(self) -> None:
         """Prepare the other nodes for the start of this one, which has lost its data."""
-        formation = Formation(self._roster, self._waits.leaders, self._part)
-        others = [node for node in formation.nodes if node is not self._node and node.is_running]
-        self._waits.wait(
+        nodes = self._roster.nodes_of(self._part)
+        others = [node for node in nodes if node is not self._node and node.is_running]
+        self._waits.repeat_step(
             f"{self._part} to let {self._node.name} join again without its data",
-            lambda: formation.attempt(lambda: self._part.system.after_wipe(self._node, others)),
-            lambda refusal: not refusal,
+            self._part,
+            lambda: self._part.system.after_wipe(self._node, others),
             self._within_s,
-            str,
-            FORM_POLL_REAL_S,
         )
 
     def wait_joined(self) -> None:

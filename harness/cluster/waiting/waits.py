@@ -179,6 +179,11 @@ class Waits:
         is_formed = with_progress(lambda missing: not missing, f"forming {part}", str, on_progress)
         self.wait(f"{part} to form", formation.advance, is_formed, within_s, str, FORM_POLL_REAL_S)
 
+    def repeat_step(self, name: str, part: Part, step: Callable[[], None], within_s: float) -> None:
+        """Call a method of a whole system until its nodes have responded to it."""
+        attempt = partial(Formation(self._roster, self.leaders, part).attempt, step)
+        self.wait(name, attempt, lambda refusal: not refusal, within_s, str, FORM_POLL_REAL_S)
+
     def wait_members(
         self,
         expected: Mapping[Node, Collection[Node]] | Mapping[str, Collection[str]] | None = None,
