@@ -200,7 +200,7 @@ class RabbitMQ(ReadyMade):
 
 
 _COOKIE = secrets.token_hex(16)
-"""Whoever knows this can run code in a node, and other users of this machine can reach its ports."""
+"""The cookie is random, because it allows running code in a node, whose ports other users can reach."""
 
 
 class Channel:
