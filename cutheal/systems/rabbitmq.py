@@ -96,7 +96,12 @@ class RabbitMQ(ReadyMade):
     """
 
     name = "RabbitMQ"
-    client_errors = ("pika.exceptions:AMQPError", "aiormq:AMQPError", "amqp:AMQPError")
+    client_errors = (
+        "pika.exceptions:AMQPError",
+        "aiormq:AMQPError",
+        "amqp:AMQPError",
+        "amqp.exceptions:MessageNacked",  # It is no AMQPError. A queue that changes its leader sends nacks.
+    )
     rejection = r"You've tried to set .*|Error transforming datatype for: .*|\S+ invalid, .*"
     reserved = (
         "listeners.tcp.default",
