@@ -7,7 +7,7 @@ commits from the text of the requests, so this module offers a key for every pla
 from collections.abc import Iterator, Sequence
 
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
-from cutheal.harness.sweep.call_sites import (
+from cutheal.harness.sweep.recording.call_sites import (
     DATA_LAYERS,
     SITE_KEY_LENGTH,
     Location,
@@ -18,8 +18,8 @@ from cutheal.harness.sweep.call_sites import (
     stable_key,
     statement_of,
 )
+from cutheal.harness.sweep.recording.runs import SentRequest
 from cutheal.harness.sweep.results import Frame, Server
-from cutheal.harness.sweep.runs import SentRequest
 
 _LABELS_IN_TEST_TRANSACTION = ("SAVEPOINT", "RELEASE")
 _DRIVER = Location(Frame("psycopg/connection.py", 0, "", in_project=False), Owner.LIBRARY, "", "")

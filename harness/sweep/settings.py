@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from cutheal.harness.sweep.findings import ReproduceCommand
-from cutheal.harness.sweep.worker_process import WorkerSettings
+from cutheal.harness.sweep.findings.descriptions import ReproduceCommand
+from cutheal.harness.sweep.workers.worker_process import WorkerSettings
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,20 +12,20 @@ from rich.console import Console
 
 from cutheal.clock import monotonic
 from cutheal.harness.machine.processes.run_directories import temporary_directory
-from cutheal.harness.sweep.call_sites import Project, server_of
 from cutheal.harness.sweep.errors import SweepInconclusive
-from cutheal.harness.sweep.fault_phase import FaultPhase
+from cutheal.harness.sweep.experiments.fault_phase import FaultPhase
 from cutheal.harness.sweep.interception.records import ServerRecord
 from cutheal.harness.sweep.output.terminal import print_line
-from cutheal.harness.sweep.plan import Plan, PlannedSite
-from cutheal.harness.sweep.reference import explain_no_sites, run_reference
+from cutheal.harness.sweep.planning.plan import Plan, PlannedSite
+from cutheal.harness.sweep.planning.reference import explain_no_sites, run_reference
+from cutheal.harness.sweep.recording.call_sites import Project, server_of
 from cutheal.harness.sweep.results import (
     ServerTraffic,
     SweepResult,
 )
 from cutheal.harness.sweep.settings import SweepSettings
-from cutheal.harness.sweep.worker_pool import WorkerPool
-from cutheal.harness.sweep.worker_process import Worker, WorkerSettings
+from cutheal.harness.sweep.workers.worker_pool import WorkerPool
+from cutheal.harness.sweep.workers.worker_process import Worker, WorkerSettings
 
 
 def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.sweep.call_sites import Owner, Project, call_site, fault_at, parse_fault_id
 from cutheal.harness.sweep.in_process import django_orm
+from cutheal.harness.sweep.recording.call_sites import Owner, Project, call_site, fault_at, parse_fault_id
 from cutheal.harness.sweep.results import CallSite, Server
 
 REDIS = Server("Redis", "127.0.0.1:6379")

@@ -7,8 +7,8 @@ from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.network.protocols.sql import sql_commands
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
-from cutheal.harness.sweep.messages import Phase, Response
-from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.workers.messages import Phase, Response
 
 
 def operation_with(response: Response) -> Operation:

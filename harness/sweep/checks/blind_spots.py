@@ -5,10 +5,10 @@ import re
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.checks.effects import is_session_write
 from cutheal.harness.sweep.effects.changes import Store
-from cutheal.harness.sweep.messages import BODY, Phase
+from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.recording.site_finder import OPAQUE_TURNS_MAX
 from cutheal.harness.sweep.results import EFFECT_CHECKS, STATUS_CHECKS, BlindSpot, FindingKind
-from cutheal.harness.sweep.runs import Operation, Run, SentRequest
-from cutheal.harness.sweep.site_finder import OPAQUE_TURNS_MAX
+from cutheal.harness.sweep.workers.messages import BODY, Phase
 
 _UNREADABLE_PROTOCOLS = {
     WireProtocol.TLS: "encrypted requests",

@@ -12,16 +12,16 @@ from functools import cached_property
 
 from cutheal.harness.faults.sweep_faults import ERROR_STATUSES
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
-from cutheal.harness.sweep.call_sites import Location, project_callers
 from cutheal.harness.sweep.checks.effects import is_log, is_session_write, without_schema
 from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, enclosing_frame, lost_write_cause
 from cutheal.harness.sweep.effects.changes import Change, Effect, Store
 from cutheal.harness.sweep.effects.comparison import Comparison, compare, describe, select
 from cutheal.harness.sweep.effects.return_values import features_of
 from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES
-from cutheal.harness.sweep.messages import BODY
+from cutheal.harness.sweep.recording.call_sites import Location, project_callers
+from cutheal.harness.sweep.recording.runs import Call, Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import Call, Run, SentRequest
+from cutheal.harness.sweep.workers.messages import BODY
 
 _TAKES_FROM_QUEUE = re.compile(r"^B?[LRZ]M?(POP|MOVE)|^XREADGROUP$")
 _ERROR_BODIES = {

@@ -5,8 +5,8 @@ from collections.abc import Collection, Sequence
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import calls, effects, pacing, recovery, retries
 from cutheal.harness.sweep.checks.suspects import Suspect
+from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import Run
 
 
 def check_run(run: Run, controls: Sequence[Run], housekeeping: Collection[str]) -> list[Suspect]:

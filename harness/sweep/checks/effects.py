@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
-from cutheal.harness.sweep.call_sites import Location
 from cutheal.harness.sweep.checks import responses
 from cutheal.harness.sweep.checks.retries import describe_retry, find_repeated_write
 from cutheal.harness.sweep.checks.suspects import (
@@ -21,9 +20,10 @@ from cutheal.harness.sweep.checks.suspects import (
 )
 from cutheal.harness.sweep.effects.changes import Action, Effect, Store
 from cutheal.harness.sweep.effects.comparison import Comparison, compare, describe, describe_excess, select
-from cutheal.harness.sweep.messages import BODY, Phase, Response
+from cutheal.harness.sweep.recording.call_sites import Location
+from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.workers.messages import BODY, Phase, Response
 
 _SESSION_TABLE = re.compile(r"[ .](web_|user_|django_|flask_)?sessions?$")
 _LOG_TABLE = re.compile(r"(?<![a-z])(log|logs|logentry|errors?|audit)(?![a-z])")

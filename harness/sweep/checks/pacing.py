@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.sweep.call_sites import Location, project_callers
 from cutheal.harness.sweep.checks.retries import find_resend
 from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, place_of, shared_frame
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
+from cutheal.harness.sweep.recording.call_sites import Location, project_callers
+from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import Run, SentRequest
 
 STORM_ATTEMPTS_MIN = 20
 """A few immediate retries do no harm."""

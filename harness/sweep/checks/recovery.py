@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
-from cutheal.harness.sweep.call_sites import Location, project_callers
 from cutheal.harness.sweep.checks.suspects import Suspect, describe_fault, shared_frame
 from cutheal.harness.sweep.effects.key_value_stores import claimed_key
 from cutheal.harness.sweep.interception.records import ClientReaction
-from cutheal.harness.sweep.messages import Background
+from cutheal.harness.sweep.recording.call_sites import Location, project_callers
+from cutheal.harness.sweep.recording.runs import KeyState, Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import KeyState, Run, SentRequest
+from cutheal.harness.sweep.workers.messages import Background
 
 
 def misdelivered_reply(late: Run, second_run: Run | None, other_faults: Sequence[Run]) -> Suspect | None:

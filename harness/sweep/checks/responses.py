@@ -5,9 +5,9 @@ from collections.abc import Sequence
 
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, describe_fault
-from cutheal.harness.sweep.messages import Phase, Response
+from cutheal.harness.sweep.recording.runs import Operation, Run
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import Operation, Run
+from cutheal.harness.sweep.workers.messages import Phase, Response
 
 RETRYABLE_CLIENT_ERRORS = (408, 424, 429)
 """These 4xx statuses do not blame the request: Request Timeout, Failed Dependency and Too Many Requests."""

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from cutheal.excerpt import pluralize
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, WireProtocol
-from cutheal.harness.sweep.call_sites import Location, statement_of
 from cutheal.harness.sweep.checks.suspects import (
     FAULT_PHRASES,
     Suspect,
@@ -14,9 +13,10 @@ from cutheal.harness.sweep.checks.suspects import (
     place_of,
     shared_frame,
 )
-from cutheal.harness.sweep.messages import BODY
+from cutheal.harness.sweep.recording.call_sites import Location, statement_of
+from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.workers.messages import BODY
 
 RESTART_WINDOW = 50
 """How many requests of other threads may come between a fault and the first step of its retry."""

@@ -7,11 +7,11 @@ from itertools import takewhile
 import msgspec
 
 from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
-from cutheal.harness.sweep.call_sites import Location, Owner, project_callers
-from cutheal.harness.sweep.error_handlers import guards_at
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
+from cutheal.harness.sweep.recording.call_sites import Location, Owner, project_callers
+from cutheal.harness.sweep.recording.error_handlers import guards_at
+from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.runs import Operation, Run, SentRequest
 
 _VIEW_CALLERS = ("BaseHandler._get_response", "Flask.full_dispatch_request", "run_endpoint_function")
 _CALLBACK_RUNNER = "Handle._run"

@@ -12,10 +12,10 @@ from types import CodeType, FrameType
 from typing import Any
 
 from cutheal.clock import monotonic
-from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Owner
 from cutheal.harness.sweep.in_process.calling import Method, hook
 from cutheal.harness.sweep.in_process.reporter import Reporter
+from cutheal.harness.sweep.recording.call_sites import Owner
+from cutheal.harness.sweep.workers import messages
 
 __tracebackhide__ = True
 

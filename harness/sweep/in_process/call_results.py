@@ -13,11 +13,11 @@ from types import FrameType
 from typing import cast
 
 from cutheal.clock import monotonic_ns
-from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Owner
 from cutheal.harness.sweep.effects.return_values import features_of
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.interception.journal_writer import CallId
+from cutheal.harness.sweep.recording.call_sites import Owner
+from cutheal.harness.sweep.workers import messages
 
 _SUSPENDING_OPERATIONS = ("YIELD_VALUE", "RESUME")
 

@@ -8,10 +8,10 @@ from typing import Any, TypeVar
 from weakref import WeakSet
 
 from cutheal.harness.network.protocols.commands import WireProtocol
-from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.effects.changes import Effect
 from cutheal.harness.sweep.effects.sql_tables import Query, TableReader
 from cutheal.harness.sweep.in_process.reporter import Reporter
+from cutheal.harness.sweep.workers import messages
 
 T = TypeVar("T")
 

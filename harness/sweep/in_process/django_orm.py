@@ -12,7 +12,6 @@ from types import ModuleType
 from typing import Any
 
 from cutheal.harness.network.protocols.commands import WireProtocol
-from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.effects.tables import Row
 from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking
 from cutheal.harness.sweep.in_process.databases import Databases
@@ -26,6 +25,7 @@ from cutheal.harness.sweep.in_process.sql_connections import (
     SqliteConnection,
     Statement,
 )
+from cutheal.harness.sweep.workers import messages
 
 __tracebackhide__ = True
 

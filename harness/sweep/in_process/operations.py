@@ -10,7 +10,6 @@ from threading import active_count, current_thread, main_thread
 
 import msgspec
 
-from cutheal.harness.sweep import messages
 from cutheal.harness.sweep.in_process.background import BackgroundWork
 from cutheal.harness.sweep.in_process.call_results import CallResults
 from cutheal.harness.sweep.in_process.calling import run_blocking
@@ -18,7 +17,8 @@ from cutheal.harness.sweep.in_process.databases import Databases, Observation
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.in_process.responses import ResponseParts
 from cutheal.harness.sweep.interception.hooks import observe
-from cutheal.harness.sweep.messages import BODY, Phase
+from cutheal.harness.sweep.workers import messages
+from cutheal.harness.sweep.workers.messages import BODY, Phase
 
 __tracebackhide__ = True
 

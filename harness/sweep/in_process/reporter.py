@@ -12,9 +12,9 @@ from typing import NamedTuple
 from cutheal.clock import monotonic_ns
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, Reply, WireProtocol
-from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Owner, Project, project_callers
 from cutheal.harness.sweep.interception.hooks import capture_stack, set_scope
+from cutheal.harness.sweep.recording.call_sites import Owner, Project, project_callers
+from cutheal.harness.sweep.workers import messages
 
 PREVIEW_CHARS_MAX = 200
 BUFFERED_EVENTS_MAX = 1000

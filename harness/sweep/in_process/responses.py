@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from cutheal.harness.network.protocols.http1 import path_template
-from cutheal.harness.sweep.messages import Response
+from cutheal.harness.sweep.workers.messages import Response
 
 BODY_BYTES_MAX = 512 * 1024
 

@@ -11,7 +11,7 @@ from typing import Any
 from cutheal.harness.network.protocols.http1 import path_template
 from cutheal.harness.sweep.in_process.calling import Method, after_init, hook, run_blocking
 from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations, WebRequest
-from cutheal.harness.sweep.messages import Phase
+from cutheal.harness.sweep.workers.messages import Phase
 
 __tracebackhide__ = True
 

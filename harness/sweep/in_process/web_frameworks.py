@@ -15,7 +15,7 @@ from typing import Any
 from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking
 from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations
 from cutheal.harness.sweep.in_process.web_applications import names_of
-from cutheal.harness.sweep.messages import Phase
+from cutheal.harness.sweep.workers.messages import Phase
 
 __tracebackhide__ = True
 

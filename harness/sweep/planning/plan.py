@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 import msgspec
 
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
-from cutheal.harness.sweep.call_sites import SITE_KEY_LENGTH, Owner, client_library, stable_key
 from cutheal.harness.sweep.checks.effects import is_session_write, without_schema
 from cutheal.harness.sweep.checks.responses import is_refusal
 from cutheal.harness.sweep.checks.suspects import catching_frame
-from cutheal.harness.sweep.messages import BODY, Phase, Watch
+from cutheal.harness.sweep.recording.call_sites import SITE_KEY_LENGTH, Owner, client_library, stable_key
+from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import CallSite, ExcludedTest, Server
-from cutheal.harness.sweep.runs import Operation, Run, SentRequest
+from cutheal.harness.sweep.workers.messages import BODY, Phase, Watch
 
 CANDIDATES_MAX = 3
 """How many tests are kept for a call site, in case the best one cannot be repeated."""

@@ -10,17 +10,17 @@ from cutheal.clock import monotonic, monotonic_ns
 from cutheal.harness.faults.sweep_faults import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, WireProtocol
 from cutheal.harness.network.protocols.exchange import Exchange
-from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Owner, Project
-from cutheal.harness.sweep.connection_faults import ConnectionFaults
 from cutheal.harness.sweep.effects.key_value_stores import KeyWatch, RedisCommands
-from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.injection import Injection
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
-from cutheal.harness.sweep.messages import BODY, Phase
-from cutheal.harness.sweep.runs import KeyState, Operation, Run, SentRequest
-from cutheal.harness.sweep.site_finder import SiteFinder
+from cutheal.harness.sweep.recording.call_sites import Owner, Project
+from cutheal.harness.sweep.recording.connection_faults import ConnectionFaults
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.injection import Injection
+from cutheal.harness.sweep.recording.runs import KeyState, Operation, Run, SentRequest
+from cutheal.harness.sweep.recording.site_finder import SiteFinder
+from cutheal.harness.sweep.workers import messages
+from cutheal.harness.sweep.workers.messages import BODY, Phase
 
 AWAITED_REQUESTS_MAX = 20
 """How far back to look for the request that a server inside the worker is responding to."""

@@ -10,10 +10,11 @@ from typing import Literal
 
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.call_sites import Location, Owner, is_background_stack
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.interception.records import Request
-from cutheal.harness.sweep.messages import (
+from cutheal.harness.sweep.recording.call_sites import Location, Owner, is_background_stack
+from cutheal.harness.sweep.results import CallSite
+from cutheal.harness.sweep.workers.messages import (
     BODY,
     Background,
     CallResult,
@@ -22,7 +23,6 @@ from cutheal.harness.sweep.messages import (
     PytestOutcome,
     Response,
 )
-from cutheal.harness.sweep.results import CallSite
 
 SAFE_METHODS = ("GET ", "HEAD ", "OPTIONS ")
 _COMMIT_VERBS = ("COMMIT", "EXEC")

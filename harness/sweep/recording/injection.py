@@ -9,13 +9,13 @@ from collections import defaultdict
 
 from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
 from cutheal.harness.network.protocols.commands import WireProtocol
-from cutheal.harness.sweep.call_sites import is_called_by_test
 from cutheal.harness.sweep.checks.pacing import has_pauses
-from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.runs import Run, SentRequest
+from cutheal.harness.sweep.recording.call_sites import is_called_by_test
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.runs import Run, SentRequest
+from cutheal.harness.sweep.workers.messages import BODY
 
 OUTAGE_REAL_S = 1.0
 STORM_OUTAGE_REAL_S = 5.0

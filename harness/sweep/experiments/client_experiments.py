@@ -2,10 +2,10 @@
 
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
-from cutheal.harness.sweep.experiments import CONFIRMATIONS, Evidence, SiteExperiments
-from cutheal.harness.sweep.fault_selector import FaultSelector
+from cutheal.harness.sweep.experiments.site_experiments import CONFIRMATIONS, Evidence, SiteExperiments
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.results import AdviceKind
-from cutheal.harness.sweep.runs import Run
 
 
 class ClientExperiments(SiteExperiments):

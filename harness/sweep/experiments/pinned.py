@@ -9,11 +9,11 @@ from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
 from cutheal.harness.sweep.checks.suspects import Suspect
-from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.messages import BODY, Watch
-from cutheal.harness.sweep.repetition import keeps_failing, repeat_fault
-from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.worker_process import RunOptions, Worker
+from cutheal.harness.sweep.experiments.repetition import keeps_failing, repeat_fault
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.runs import Run
+from cutheal.harness.sweep.workers.messages import BODY, Watch
+from cutheal.harness.sweep.workers.worker_process import RunOptions, Worker
 
 
 @dataclass(frozen=True)

@@ -26,15 +26,15 @@ from cutheal.errors import CuthealError
 from cutheal.harness.faults.sweep_faults import IN_PROCESS_FAULTS, SweepFault
 from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.machine.processes.run_directories import temporary_directory
-from cutheal.harness.sweep import messages
-from cutheal.harness.sweep.call_sites import Owner, Project
-from cutheal.harness.sweep.connection_faults import PATIENCE_REAL_S
 from cutheal.harness.sweep.errors import OutOfTime, SweepInconclusive, SweepInterrupted
-from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
-from cutheal.harness.sweep.progress import Activity
-from cutheal.harness.sweep.recorder import Recorder, Recording
-from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.recording.call_sites import Owner, Project
+from cutheal.harness.sweep.recording.connection_faults import PATIENCE_REAL_S
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.recorder import Recorder, Recording
+from cutheal.harness.sweep.recording.runs import Run
+from cutheal.harness.sweep.workers import messages
+from cutheal.harness.sweep.workers.progress import Activity
 
 FIXTURE_LIMIT_REAL_S = 600.0
 """How long collection and fixtures may take, which may pull images and run migrations."""

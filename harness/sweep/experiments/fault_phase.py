@@ -10,22 +10,27 @@ from rich.console import Console
 
 from cutheal.clock import monotonic
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.sweep.call_sites import Project
 from cutheal.harness.sweep.checks.blind_spots import blind_spots
 from cutheal.harness.sweep.checks.suspects import Suspect
-from cutheal.harness.sweep.client_experiments import ClientExperiments
 from cutheal.harness.sweep.errors import OutOfTime
-from cutheal.harness.sweep.experiments import SiteExperiments
-from cutheal.harness.sweep.findings import FindingList, FindingWriter
-from cutheal.harness.sweep.plan import Candidate, Occasion, Plan, PlannedSite
-from cutheal.harness.sweep.progress import show_progress
-from cutheal.harness.sweep.repetition import ForkedOperation, NotRepeatable, RepeatedTest, RunHistory
+from cutheal.harness.sweep.experiments.client_experiments import ClientExperiments
+from cutheal.harness.sweep.experiments.repetition import (
+    ForkedOperation,
+    NotRepeatable,
+    RepeatedTest,
+    RunHistory,
+)
+from cutheal.harness.sweep.experiments.screening import Screened, screen
+from cutheal.harness.sweep.experiments.site_experiments import SiteExperiments
+from cutheal.harness.sweep.findings.descriptions import FindingList, FindingWriter
+from cutheal.harness.sweep.planning.plan import Candidate, Occasion, Plan, PlannedSite
+from cutheal.harness.sweep.recording.call_sites import Project
+from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.results import Advice, BlindSpot, OperationResult, SiteResult, SiteStatus
-from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.screening import Screened, screen
 from cutheal.harness.sweep.settings import SweepSettings
-from cutheal.harness.sweep.worker_pool import WorkerPool
-from cutheal.harness.sweep.worker_process import ForkFailed, RunOptions, Worker
+from cutheal.harness.sweep.workers.progress import show_progress
+from cutheal.harness.sweep.workers.worker_pool import WorkerPool
+from cutheal.harness.sweep.workers.worker_process import ForkFailed, RunOptions, Worker
 
 Task = TypeVar("Task")
 

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 
 from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, SQL_PROTOCOLS, CommandEffect
-from cutheal.harness.sweep.call_sites import (
+from cutheal.harness.sweep.interception.records import CONNECT_LABEL
+from cutheal.harness.sweep.recording.call_sites import (
     SITE_KEY_LENGTH,
     Location,
     Owner,
@@ -24,11 +25,10 @@ from cutheal.harness.sweep.call_sites import (
     server_of,
     stable_key,
 )
-from cutheal.harness.sweep.error_handlers import guards_at
-from cutheal.harness.sweep.interception.records import CONNECT_LABEL
-from cutheal.harness.sweep.messages import BODY, Phase
+from cutheal.harness.sweep.recording.error_handlers import guards_at
+from cutheal.harness.sweep.recording.runs import Operation, SentRequest
 from cutheal.harness.sweep.results import CallSite
-from cutheal.harness.sweep.runs import Operation, SentRequest
+from cutheal.harness.sweep.workers.messages import BODY, Phase
 
 NO_GUARDS = stable_key()
 """`SentRequest.guards`, if the project has none."""

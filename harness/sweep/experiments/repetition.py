@@ -8,10 +8,10 @@ from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.processes import waiting
 from cutheal.harness.network.protocols.commands import WireProtocol
-from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.plan import Occasion
-from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.worker_process import RunInFork, RunOptions, Worker
+from cutheal.harness.sweep.planning.plan import Occasion
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.runs import Run
+from cutheal.harness.sweep.workers.worker_process import RunInFork, RunOptions, Worker
 
 RECOVERY_REAL_S = 3.0
 """How long a client may take to recover, for example because its pool backs off before it reconnects."""

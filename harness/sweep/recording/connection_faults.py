@@ -2,11 +2,11 @@
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.sweep.fault_selector import FaultSelector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ClientReaction, Request
-from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.runs import Run
+from cutheal.harness.sweep.workers.messages import BODY
 
 PATIENCE_REAL_S = 10.0
 """How long a client may wait on a silent connection before the sweep resets it."""

@@ -10,12 +10,12 @@ from rich.console import Console
 
 from cutheal.harness.sweep.errors import SweepInconclusive
 from cutheal.harness.sweep.interception.records import ServerRecord
-from cutheal.harness.sweep.messages import CollectedTest
-from cutheal.harness.sweep.plan import Plan
-from cutheal.harness.sweep.progress import show_progress
-from cutheal.harness.sweep.runs import Run
-from cutheal.harness.sweep.worker_pool import WorkerPool
-from cutheal.harness.sweep.worker_process import RunOptions, Worker
+from cutheal.harness.sweep.planning.plan import Plan
+from cutheal.harness.sweep.recording.runs import Run
+from cutheal.harness.sweep.workers.messages import CollectedTest
+from cutheal.harness.sweep.workers.progress import show_progress
+from cutheal.harness.sweep.workers.worker_pool import WorkerPool
+from cutheal.harness.sweep.workers.worker_process import RunOptions, Worker
 
 
 def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Plan:

@@ -8,9 +8,9 @@ from contextlib import AbstractContextManager
 from typing import TypeVar
 
 from cutheal.harness.sweep.errors import SweepInterrupted
-from cutheal.harness.sweep.messages import CollectedTest
-from cutheal.harness.sweep.progress import Activity
-from cutheal.harness.sweep.worker_process import Worker
+from cutheal.harness.sweep.workers.messages import CollectedTest
+from cutheal.harness.sweep.workers.progress import Activity
+from cutheal.harness.sweep.workers.worker_process import Worker
 
 Task = TypeVar("Task")
 

@@ -10,13 +10,18 @@ from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_con
 from cutheal.harness.sweep.checks.retries import unsafe_retry
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.errors import OutOfTime
-from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.messages import BODY, BODY_SCOPE
-from cutheal.harness.sweep.plan import Candidate
-from cutheal.harness.sweep.repetition import CONTROLS_KEPT, ForkedOperation, NotRepeatable, RepeatedTest
+from cutheal.harness.sweep.experiments.repetition import (
+    CONTROLS_KEPT,
+    ForkedOperation,
+    NotRepeatable,
+    RepeatedTest,
+)
+from cutheal.harness.sweep.planning.plan import Candidate
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.runs import Run, SentRequest
+from cutheal.harness.sweep.recording.site_finder import NO_GUARDS
 from cutheal.harness.sweep.results import AdviceKind, FindingKind
-from cutheal.harness.sweep.runs import Run, SentRequest
-from cutheal.harness.sweep.site_finder import NO_GUARDS
+from cutheal.harness.sweep.workers.messages import BODY, BODY_SCOPE
 
 CONFIRMATIONS = 2
 """How often a suspect must appear again. With one repetition, a flaky test would pass too often by chance."""

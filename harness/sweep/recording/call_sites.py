@@ -36,8 +36,8 @@ _FAULT_CODES = {
 """The last digit of a fault ID. Users store these IDs, so the digits never change."""
 
 _OWN_DIRECTORIES = (
-    Path(__file__).resolve().parent,
-    Path(__file__).resolve().parents[2] / "fixtures" / "sweep",
+    Path(__file__).resolve().parents[1],
+    Path(__file__).resolve().parents[3] / "fixtures" / "sweep",
 )
 _FACTORY_PATH = re.compile(r"(factory|model_bakery|polyfactory|mixer)/")
 _TASK_CREATION = re.compile(r"\b(create_task|ensure_future|start_soon)\(")

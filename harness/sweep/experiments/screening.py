@@ -11,18 +11,18 @@ from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks.responses import reports_success
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.effects.comparison import compare
-from cutheal.harness.sweep.experiments import (
+from cutheal.harness.sweep.experiments.repetition import ForkedOperation
+from cutheal.harness.sweep.experiments.site_experiments import (
     Evidence,
     inject_error_responses,
     inject_resets,
     is_http,
     unexplained,
 )
-from cutheal.harness.sweep.fault_selector import FaultSelector
-from cutheal.harness.sweep.messages import BODY
-from cutheal.harness.sweep.plan import Occasion, PlannedSite
-from cutheal.harness.sweep.repetition import ForkedOperation
-from cutheal.harness.sweep.runs import Run
+from cutheal.harness.sweep.planning.plan import Occasion, PlannedSite
+from cutheal.harness.sweep.recording.fault_selector import FaultSelector
+from cutheal.harness.sweep.recording.runs import Run
+from cutheal.harness.sweep.workers.messages import BODY
 
 
 @dataclass(frozen=True)

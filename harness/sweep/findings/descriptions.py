@@ -10,10 +10,17 @@ import msgspec
 from cutheal._compat.sweep_keys import released_keys_after_commit, released_place_keys
 from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
 from cutheal.harness.network.protocols.commands import CommandEffect
-from cutheal.harness.sweep.call_sites import Owner, Project, fault_at, project_callers, server_of, stable_key
 from cutheal.harness.sweep.checks.suspects import Suspect
-from cutheal.harness.sweep.fault_selector import selector_for_mark
-from cutheal.harness.sweep.messages import BODY, Phase
+from cutheal.harness.sweep.recording.call_sites import (
+    Owner,
+    Project,
+    fault_at,
+    project_callers,
+    server_of,
+    stable_key,
+)
+from cutheal.harness.sweep.recording.fault_selector import selector_for_mark
+from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.results import (
     Advice,
     AdviceKind,
@@ -25,7 +32,7 @@ from cutheal.harness.sweep.results import (
     RequestRecord,
     SweepFinding,
 )
-from cutheal.harness.sweep.runs import Run, SentRequest
+from cutheal.harness.sweep.workers.messages import BODY, Phase
 
 REQUESTS_BEFORE = 6
 REQUESTS_AFTER = 8

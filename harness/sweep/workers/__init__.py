@@ -1,0 +1,1 @@
+"""Starts the pytest processes that run the project's tests, and talks to them."""
