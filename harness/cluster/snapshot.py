@@ -113,6 +113,8 @@ class ClusterReport:
 
 def take_snapshot(roster: Roster, *, in_full: bool = False) -> ClusterReport:
     """Take a snapshot, with metrics and messages if `in_full`. An unreachable node is not an error."""
+    for node in roster.nodes if in_full else ():  # A server may have died while nothing waited for it.
+        node.lifecycle.crashes.settle()
     running = [node for node in roster.nodes if node.is_running and node.process.is_alive]
     views = {node.name: _view_or_problem(node) for node in running}
     converges = Capability.CONVERGENCE in roster.spec.program.capabilities

@@ -93,6 +93,20 @@ def test_a_server_that_dies_at_a_restart_ends_the_wait(start):
         node.restart()
 
 
+def test_the_report_shows_a_server_that_died_at_a_start_that_nothing_waited_for(cluster_factory):
+    script = f"sleep 600 & (test -e broken && echo bad data || {SERVER})"
+    program = ExternalProgram(Command(["sh", "-c", script], netns=True), boot_real_s=WITHIN_S)
+    cluster = cluster_factory(nodes=2, program=program)
+    broken, other = cluster.nodes
+    (broken.data_dir / "broken").touch()
+    other.kill()
+    with cluster.expect_crash(broken):
+        broken.restart()  # It does not wait while another node is down.
+        wait_for("the script to end", lambda: len(broken.process.live_pids), lambda left: left == 1, WITHIN_S)
+        cluster.describe()
+        assert broken.state.condition == "crashed"
+
+
 @pytest.mark.parametrize(
     "script",
     [
