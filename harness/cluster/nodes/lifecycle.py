@@ -182,7 +182,8 @@ class NodeLifecycle:
                 node.process.terminate()
             # A slow sync may finish only after SIGKILL, or the node could still acknowledge that write.
             with node.disk_at_full_speed() if by_force else nullcontext():
-                end = node.process.wait(EXIT_REAL_S)
+                # A server that is slow to start is slow to shut down too.
+                end = node.process.wait(max(EXIT_REAL_S, 0 if by_force else node.program.boot_real_s or 0))
         self.crashes.examine_stop(end, was_killed=by_force)
         return end
 
