@@ -76,3 +76,10 @@ def test_a_passed_test_gets_a_report_that_replaces_no_failure(inner: InnerRun, p
     assert page.inner_text("h1").startswith("passed")
     assert re.search("isolate s1.*no traffic.*was s2", page.inner_text("#effects"))
     assert not page.is_visible("#failure")
+
+
+def test_an_error_of_the_leader_function_is_shown_and_fails_no_passed_test(inner: InnerRun):
+    test = TEST.replace('lambda _: "s2"', "lambda _: 1 / 0").replace("cluster.wait_leader(within_s=60)", "")
+    result = inner("--cutheal-bundles=kept", "--cutheal-report-passed", test=test)
+    result.assert_outcomes(passed=2)
+    assert "ZeroDivisionError" in result.stdout.str()

@@ -199,11 +199,15 @@ class LeaderFinder:
             self._record(Sighting(monotonic(), survey.leader, self._whole(group)))
         return survey if len(nodes) == len(self._roster.nodes) else replace(survey, group=group)
 
-    def look_again(self) -> None:
-        """Record who leads each group now, as far as that can be found out."""
+    def look_again(self) -> list[Exception]:
+        """Record who leads each group now. Return the errors of `leader=` instead of raising them."""
+        errors = []
         for group in self.groups() if self.is_declared else ():
-            with suppress(Exception):  # The user's `leader=` must not fail a test that has passed.
+            try:
                 self.survey(group, from_test_thread=False)
+            except Exception as error:  # noqa: BLE001 - it comes from the user's function
+                errors.append(error)
+        return errors
 
     def _record(self, sighting: Sighting) -> None:
         earlier = [other.leader for other in self.sightings if other.group == sighting.group]
