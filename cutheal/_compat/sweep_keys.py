@@ -1,6 +1,6 @@
-"""The keys that release 0.8 gave to call sites and findings, which users have in IDs and accepted files.
+"""The keys that earlier releases gave to call sites and findings, which users have in IDs and accepted files.
 
-That release had no sites of an endpoint's own, except for the first write after each commit. It inferred the
+Release 0.8 had no sites of an endpoint's own, except for the first write after each commit. It inferred the
 commits from the text of the requests, so this module offers a key for every place where one could have been.
 """
 
@@ -18,6 +18,7 @@ from cutheal.harness.sweep.recording.call_sites import (
     stable_key,
     statement_of,
 )
+from cutheal.harness.sweep.recording.error_handlers import guards_at
 from cutheal.harness.sweep.recording.runs import SentRequest
 from cutheal.harness.sweep.results import Frame, Server
 
@@ -28,7 +29,7 @@ _DRIVER = Location(Frame("psycopg/connection.py", 0, "", in_project=False), Owne
 
 def released_site_keys(request: SentRequest) -> set[str]:
     """Return the keys that the call sites of a request had."""
-    return {*released_place_keys(request), *released_keys_after_commit(request)}
+    return {*request.earlier_keys, *released_place_keys(request), *released_keys_after_commit(request)}
 
 
 def released_place_keys(request: SentRequest) -> Iterator[str]:
@@ -78,3 +79,20 @@ def released_keys_after_commit(request: SentRequest) -> Iterator[str]:
 def _is_sql_write(request: SentRequest) -> bool:
     is_sql = request.record.protocol in SQL_PROTOCOLS
     return is_sql and request.site is not None and request.effect is CommandEffect.WRITE
+
+
+def released_causes(request: SentRequest, cause: Location | None, *, is_partial: bool) -> set[str]:
+    """Return the functions that release 0.9 may have taken for the cause of a finding.
+
+    It blamed any `suppress` block, saw no frame of an asynchronous Django view, and for the partial write of
+    a direct call, counted every write.
+    """
+    callers = project_callers(request.stack)
+    blamed = [caller for caller in callers if is_partial or _is_in_suppress(caller)]
+    names = {f"{item.frame.path}::{item.frame.function}" for item in filter(None, [cause, *blamed])}
+    is_async_view = any(location.frame.path.startswith("asgiref/") for location in request.stack)
+    return names | {""} if cause is None or is_async_view else names
+
+
+def _is_in_suppress(location: Location) -> bool:
+    return any(guard.is_suppress for guard in guards_at(location.filename, location.frame.line))

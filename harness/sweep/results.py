@@ -57,11 +57,36 @@ class SiteStatus(StrEnum):
 
     TRIED = "tried"
     NOT_REACHED = "not_reached"
-    """The reference run reached it, but no run with a fault did."""
+    """The reference run reached it, but one of its faults never fired."""
     OUT_OF_TIME = "out_of_time"
     """The time budget ran out, or the sweep was interrupted."""
     NOT_REPEATABLE = "not_repeatable"
     """The tests that reach it do not pass reliably without a fault."""
+
+
+WHY_NOT_TRIED = {
+    SiteStatus.NOT_REACHED: "not reached again after the reference run",
+    SiteStatus.OUT_OF_TIME: "the time ran out",
+    SiteStatus.NOT_REPEATABLE: "no test that passes reliably without a fault",
+}
+
+
+class WriteStatus(StrEnum):
+    """Whether the sweep would have noticed if a write had gone missing."""
+
+    CHECKED = "checked"
+    EXEMPT = "exempt"
+    UNCHECKED = "unchecked"
+
+
+class SecondAttempt(StrEnum):
+    """What happens if an operation is repeated without a fault after its partial write, worst first."""
+
+    FAILS = "fails"
+    """It is refused, or does not complete the work."""
+    NOT_MADE = "not_made"
+    LEAVES_DUPLICATES = "leaves_duplicates"
+    COMPLETES = "completes"
 
 
 class RequestOutcome(StrEnum):
@@ -144,6 +169,7 @@ class SiteResult(msgspec.Struct, frozen=True):
         test: The node ID of the test that was chosen for it.
         requests: How many requests it sent in the reference run.
         faults: The faults that were injected at it.
+        untried_tests: How many other tests could have shown more at it, if there had been time.
 
     """
 
@@ -152,6 +178,24 @@ class SiteResult(msgspec.Struct, frozen=True):
     test: str
     requests: int
     faults: tuple[SweepFault, ...] = ()
+    untried_tests: int = 0
+
+
+class WriteResult(msgspec.Struct, frozen=True):
+    """What became of the writes of one call site.
+
+    Attributes:
+        site: The call site.
+        operation: As in `OperationResult`.
+        status: Whether they were checked.
+        reason: Why they are exempt or unchecked.
+
+    """
+
+    site: CallSite
+    operation: str
+    status: WriteStatus
+    reason: str | None = None
 
 
 class RequestRecord(msgspec.Struct, frozen=True):
@@ -202,6 +246,9 @@ class SweepFinding(msgspec.Struct, frozen=True):
         requests: The requests around the fault, in order.
         cause: The frame that has to change, if it is known.
         earlier_keys: The keys under which an earlier release may have reported the same bug.
+        missing_write: For a lost or partial write, the label of the first write that did not take effect.
+        exemption: The entry of `cutheal_sweep_exempt` that exempts that write.
+        second_attempt: For a partial write, what repeating the operation does.
 
     """
 
@@ -217,10 +264,13 @@ class SweepFinding(msgspec.Struct, frozen=True):
     requests: tuple[RequestRecord, ...] = ()
     cause: Frame | None = None
     earlier_keys: tuple[str, ...] = ()
+    missing_write: str | None = None
+    exemption: str | None = None
+    second_attempt: SecondAttempt | None = None
 
 
 class FindingGroup(msgspec.Struct, frozen=True):
-    """Findings that have one cause.
+    """Findings that call for one decision: they lack the same write, or have the same line as their cause.
 
     Attributes:
         key: Identifies the cause. It survives unrelated edits.
@@ -261,10 +311,21 @@ class ServerTraffic(msgspec.Struct, frozen=True):
 
 
 class ExcludedTest(msgspec.Struct, frozen=True):
-    """A test that got no faults. `reason` completes "The test ...", as in `fails without a fault`."""
+    """A test that got no faults.
+
+    Attributes:
+        reason: Completes "The test ...", as in `fails without a fault`.
+        failure: The type and the location of the exception that failed it.
+        message: The message of that exception. It may contain secrets, so only the terminal shows it.
+        is_unexpected: False for a test that uses cutheal, which no sweep is meant to run.
+
+    """
 
     test: str
     reason: str
+    failure: str | None = None
+    message: str = ""
+    is_unexpected: bool = True
 
 
 class BlindSpot(msgspec.Struct, frozen=True, order=True):
@@ -279,19 +340,21 @@ class OperationResult(msgspec.Struct, frozen=True):
 
     Attributes:
         name: An endpoint, or the node ID of a test whose body calls the project directly.
-        untried_sites: How many of its call sites got no fault.
+        untried_sites: How many of its call sites got no fault, or not in every test that may show more.
         blind_spots: The checks that could not look at the others.
+        unchecked_writes: How many of its writes are neither checked nor exempt.
 
     """
 
     name: str
     untried_sites: int = 0
     blind_spots: tuple[BlindSpot, ...] = ()
+    unchecked_writes: int = 0
 
     @property
     def is_complete(self) -> bool:
         """Whether it got every check at every call site."""
-        return not (self.untried_sites or self.blind_spots)
+        return not (self.untried_sites or self.blind_spots or self.unchecked_writes)
 
 
 class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -302,11 +365,16 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
         is_deep: Whether `--cutheal-sweep-deep` was given.
         is_interrupted: Whether Ctrl-C ended the sweep early.
         tests: How many tests ran in the reference run.
+        usable_tests: How many of them passed.
         excluded_tests: The tests that could not be used. Skipped tests are not listed.
         servers: The traffic of the reference run, busiest server first.
         sites: Every call site, whether or not it was tried.
         operations: Every operation that has a call site.
+        writes: Every call site that sends a write.
         groups: The confirmed findings by cause, most serious first.
+        notes: Likewise, what does no lasting harm or may be no bug. It fails only a strict sweep.
+        lacks_transactions: Whether there are several partial writes, and no view has one transaction.
+        missing_hooks: What the installed libraries lack, so that a sweep cannot see all that they do.
         advice: At most one of each kind for each client.
         unconfirmed: Suspected findings that did not appear again. They are not counted as findings.
         untried_clients: The clients whose timeouts and pools were not tried, because the time ran out.
@@ -321,11 +389,16 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     is_deep: bool = False
     is_interrupted: bool = False
     tests: int = 0
+    usable_tests: int = 0
     excluded_tests: tuple[ExcludedTest, ...] = ()
     servers: tuple[ServerTraffic, ...] = ()
     sites: tuple[SiteResult, ...] = ()
     operations: tuple[OperationResult, ...] = ()
+    writes: tuple[WriteResult, ...] = ()
     groups: tuple[FindingGroup, ...] = ()
+    notes: tuple[FindingGroup, ...] = ()
+    lacks_transactions: bool = False
+    missing_hooks: tuple[str, ...] = ()
     advice: tuple[Advice, ...] = ()
     unconfirmed: tuple[SweepFinding, ...] = ()
     untried_clients: tuple[str, ...] = ()
@@ -340,11 +413,21 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
         return [finding for group in self.groups for finding in group.findings]
 
     @property
+    def noted_findings(self) -> list[SweepFinding]:
+        """The members of all groups of notes."""
+        return [finding for group in self.notes for finding in group.findings]
+
+    @property
+    def leaves_out_most_tests(self) -> bool:
+        """Whether more tests were left out than could be used."""
+        return sum(excluded.is_unexpected for excluded in self.excluded_tests) > self.usable_tests
+
+    @property
     def is_complete(self) -> bool:
         """Whether every test could be used, every call site was tried, and every check could look."""
         has_gaps = self.is_interrupted or self.excluded_tests or self.unconfirmed or self.untried_clients
-        has_untried_sites = len(self.sites_with(SiteStatus.TRIED)) < len(self.sites)
-        return not (has_gaps or has_untried_sites) and all(
+        has_untried_sites = len(self.sites_with(SiteStatus.TRIED)) < max(len(self.sites), 1)
+        return not (has_gaps or has_untried_sites or self.missing_hooks) and all(
             operation.is_complete for operation in self.operations
         )
 

@@ -1,8 +1,9 @@
 """The settings of a sweep."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
+from cutheal.harness.sweep.effects.exemptions import Exemptions
 from cutheal.harness.sweep.findings.descriptions import ReproduceCommand
 from cutheal.harness.sweep.workers.worker_process import WorkerSettings
 
@@ -18,6 +19,7 @@ class SweepSettings:
         budget_real_s: No call site is begun this long after the reference run.
         temporary_directory: The value of `--basetemp`.
         only: Selects the call sites whose description contains any of these texts.
+        exemptions: The writes that the project has exempted.
 
     """
 
@@ -29,4 +31,5 @@ class SweepSettings:
     is_deep: bool = False
     budget_real_s: float = 600.0
     only: tuple[str, ...] = ()
+    exemptions: Exemptions = field(default_factory=Exemptions)
     temporary_directory: Path | None = None

@@ -39,7 +39,8 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
     started_at = monotonic()
     project = Project(settings.root)
     with _start_pool(settings, project, console) as pool:
-        plan = run_reference(pool, settings.only, console)
+        plan = Plan(project, settings.exemptions, settings.only)
+        run_reference(pool, plan, console)
         reference_real_s = monotonic() - started_at
         servers = [server for worker in pool.workers for server in worker.interceptor.servers()]
         sites = _select_sites(plan, servers, settings.only)
@@ -55,11 +56,17 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
         is_deep=settings.is_deep,
         is_interrupted=is_interrupted,
         tests=plan.tests,
+        usable_tests=len(plan.timings),
         excluded_tests=tuple(plan.excluded),
         servers=_traffic(plan, sites, servers),
-        sites=tuple(faults.sites.values()),
-        operations=faults.operations(),
-        groups=faults.findings.groups(has_view_transaction=plan.has_view_transaction),
+        sites=faults.coverage.sites(),
+        operations=faults.coverage.operations(),
+        writes=faults.coverage.writes(),
+        groups=faults.findings.groups(),
+        notes=faults.findings.notes(),
+        lacks_transactions=len(faults.findings.routes_without_transaction()) > 1
+        and not plan.has_view_transaction,
+        missing_hooks=tuple(sorted(plan.missing_hooks)),
         advice=tuple(sorted(faults.advice, key=lambda advice: (advice.kind, advice.site.server))),
         unconfirmed=faults.findings.unconfirmed(),
         untried_clients=faults.untried_clients(),

@@ -18,6 +18,7 @@ INI = """
 [pytest]
 python_files = *_checks.py
 pythonpath = .
+cutheal_sweep_exempt = table visits, key cached
 addopts = --strict-markers -p no:cacheprovider -p cutheal -p xdist
 """
 
@@ -61,6 +62,7 @@ class SampleProject:
         }
 
     def write(self, name: str, text: str) -> None:
+        (self.path / name).parent.mkdir(parents=True, exist_ok=True)
         (self.path / name).write_text(dedent(text))
 
     def edit(self, name: str, old: str, new: str) -> None:

@@ -1,74 +1,86 @@
-"""The checks of an endpoint's status, for responses that the sample project does not send."""
+"""How a response is compared with its controls', and how exemptions are read."""
+
+import gzip
 
 import pytest
 
-from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.network.protocols.commands import WireProtocol
-from cutheal.harness.network.protocols.sql import sql_commands
-from cutheal.harness.sweep.checks import responses
-from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
-from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
-from cutheal.harness.sweep.workers.messages import Phase, Response
+from cutheal.harness.sweep.checks.outcomes import Outcome, compare_responses, describe_difference
+from cutheal.harness.sweep.effects.exemptions import Exemptions
+from cutheal.harness.sweep.in_process.responses import ResponseParts
+from cutheal.harness.sweep.workers.messages import Response
 
 
-def operation_with(response: Response) -> Operation:
-    """Return a web request that reads one table."""
-    operation = Operation(1, "GET /orders", response=response)
-    connection = ConnectionRecord(1, "127.0.0.1:5432", pid=1, opened_ns=0)
-    (command,) = sql_commands(b"SELECT * FROM orders", b"", is_mysql=False)
-    record = Request(connection, 0, "", (), protocol=WireProtocol.POSTGRESQL, commands=(command,))
-    operation.requests.append(SentRequest(record, command.effect, (), operation, Phase.VIEW))
-    return operation
-
-
-def faulted_run(response: Response) -> Run:
-    return Run("test_orders", SweepFault.LOSE_REQUEST, faulted=operation_with(response).requests[0])
+def page(text: str) -> Response:
+    return Response(200, text=text.encode())
 
 
 @pytest.mark.parametrize(
-    ("usual_status", "status", "is_wrong"),
-    [(200, 404, True), (404, 404, False), (200, 429, False), (200, 503, False)],
-)
-def test_only_a_new_status_that_blames_the_caller_is_wrong(
-    usual_status: int, status: int, is_wrong: bool
-) -> None:
-    usual, response = Response(usual_status), Response(status)
-    suspect = responses.wrong_status(faulted_run(response), response, operation_with(usual), usual)
-    assert (suspect is not None) is is_wrong
-
-
-@pytest.mark.parametrize(
-    ("usual", "response", "fails_open"),
+    ("usual", "response", "outcome"),
     [
-        (Response(403), Response(200), True),
-        (Response(302, "/login"), Response(200), True),
-        (Response(403), Response(403), False),
-        (Response(403), Response(503), False),
-        (Response(403), Response(302, "/login"), False),
-        (Response(403), Response(200, error_signs=1), False),
-        (Response(500), Response(200), False),
-        (Response(200), Response(200), False),
+        ([Response(201)], Response(201), Outcome.SUCCESS),
+        ([Response(403)], Response(403), Outcome.SUCCESS),
+        ([Response(201)], Response(500), Outcome.FAILURE),
+        ([Response(302, "/orders")], Response(302, "/cart"), Outcome.FAILURE),
+        ([Response(302, "/red"), Response(302, "/blue")], Response(302, "/green"), Outcome.SUCCESS),
     ],
 )
-def test_an_endpoint_fails_open_only_if_a_refusal_becomes_a_success(
-    usual: Response, response: Response, fails_open: bool
-) -> None:
-    suspect = responses.fails_open(faulted_run(response), response, operation_with(usual), usual, "")
-    assert (suspect is not None) is fails_open
+def test_another_status_or_redirect_reports_failure(usual, response, outcome) -> None:
+    assert compare_responses(response, usual) is outcome
 
 
 @pytest.mark.parametrize(
-    ("usual", "response", "is_success"),
+    ("first", "last", "text", "is_success"),
     [
-        ([Response(201)], Response(201), True),
-        ([Response(201)], Response(500), False),
-        ([Response(200)], Response(200, error_signs=1), False),
-        ([Response(200, error_signs=1)], Response(200, error_signs=1), True),
-        ([Response(302, "/orders")], Response(302, "/cart"), False),
-        ([Response(302, "/orders/red"), Response(302, "/orders/blue")], Response(302, "/orders/green"), True),
+        ("No error.", "No error.", "No error.", True),
+        ("<li>milk</li><li>tea</li>", "<li>milk</li><li>tea</li>", "<li>milk</li>", True),
+        ('{"id": 1}', '{"id": 1}', '{"id": null}', True),
+        ('{"id": 5, "code": 0}', '{"id": 7, "code": 0}', '{"id": 6, "code": 0}', True),
+        ('<input value="a-b">', '<input value="c_d">', '<input value="e+f">', True),
+        ('{"id": 5, "code": 0}', '{"id": 7, "code": 0}', '{"id": 6, "code": 500}', False),
+        ("Saved 5", "Saved 7", "Misslungen", False),
+        ("Saved 5", "Saved 7", "Saved 6 but not all", False),
+        ("Changes were saved.", "Changes were saved.", "Changes were not saved.", False),
+        ("保存しました", "保存しました", "失敗しました", False),
+        ('{"ok": ["a"], "no": []}', '{"ok": ["a"], "no": []}', '{"ok": [], "no": ["a"]}', False),
     ],
 )
-def test_a_response_reports_success_only_if_it_says_what_the_controls_say(
-    usual: list[Response], response: Response, is_success: bool
-) -> None:
-    assert responses.reports_success(response, usual) is is_success
+def test_a_response_reports_success_only_if_it_says_nothing_new(first, last, text, is_success) -> None:
+    outcome = compare_responses(page(text), [page(first), page(last)])
+    assert outcome is (Outcome.SUCCESS if is_success else Outcome.UNCLEAR)
+
+
+def test_a_difference_shows_plain_words_and_no_tokens() -> None:
+    shown = describe_difference(page("Später erneut 503 sk_live_4eC39"), [page("Gespeichert")])
+    assert shown == '"Später erneut 503 ..."'
+
+
+def compressed(body: bytes, second: int, header: str = "") -> Response:
+    parts = ResponseParts()
+    parts.start(200, [("Content-Encoding", "gzip"), ("ETag", str(second)), ("X-Problem", header)])
+    parts.add_body(gzip.compress(body, mtime=second))
+    return parts.summarize()
+
+
+def test_a_body_is_compared_after_decompression_and_together_with_its_headers() -> None:
+    usual = [compressed(b"saved", 1)]
+    assert compare_responses(compressed(b"saved", 2), usual) is Outcome.SUCCESS
+    assert describe_difference(compressed(b"not saved", 2), usual) == '"not"'
+    assert compare_responses(compressed(b"saved", 2, "database"), usual) is Outcome.UNCLEAR
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "table visits, key Cache:*, route POST /track",
+        "\r\nTABLE  Visits\r\nKey Cache:*\r\n\r\nroute post   /track,\r\n",
+        "route POST /track\nkey Cache:*\ntable visits",
+    ],
+)
+def test_exemptions_mean_the_same_however_they_are_typed(text: str) -> None:
+    assert Exemptions.parse(text) == Exemptions(("visits",), ("Cache:*",), ("POST /track",))
+
+
+@pytest.mark.parametrize("entry", ["visits", "table", "tabel visits", "route /track", "route POST"])
+def test_an_invalid_exemption_is_named(entry: str) -> None:
+    with pytest.raises(ValueError, match=f"{entry}$"):
+        Exemptions.parse(f"table orders\n{entry}")

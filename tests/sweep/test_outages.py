@@ -227,7 +227,7 @@ def test_a_call_that_writes_two_tables_needs_a_transaction(sql_shop: SampleProje
 
         def buggy_order(): save("orders", "order_lines", autocommit=True)
         def correct_order(): save("orders", "order_lines", autocommit=False)
-        def correct_batch(): save("visits", "visits", autocommit=True)
+        def exempt_batch(): save("visits", "visits", autocommit=True)
         """,
     )
     sql_shop.write(
@@ -236,14 +236,17 @@ def test_a_call_that_writes_two_tables_needs_a_transaction(sql_shop: SampleProje
         import pytest
         from shop import own
 
-        @pytest.mark.parametrize("name", ["buggy_order", "correct_order", "correct_batch"])
+        @pytest.mark.parametrize("name", ["buggy_order", "correct_order", "exempt_batch"])
         def test_call(name): getattr(own, name)()
         """,
     )
     run = sql_shop.sweep("checks/own_checks.py")
     assert by_function(run) == {"buggy_order": ("partial_write", "lose_request")}
-    *_, effect = run.findings[0]["explanation"]
-    assert [word for word in effect.split() if word.startswith("order")] == ["orders", "order_lines"]
+    _, effect, _ = run.findings[0]["explanation"]
+    assert [word for word in effect.replace(",", "").split() if word.startswith("order")] == [
+        "orders",
+        "order_lines",
+    ]
 
 
 def test_a_mocked_sleep_is_named_as_a_blind_spot_and_not_as_an_early_retry(shop: SampleProject) -> None:

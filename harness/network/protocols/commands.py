@@ -21,6 +21,7 @@ class WireProtocol(StrEnum):
 
 
 SQL_PROTOCOLS = (WireProtocol.POSTGRESQL, WireProtocol.MYSQL, WireProtocol.SQLITE)
+KEY_PROTOCOLS = (WireProtocol.REDIS, WireProtocol.MEMCACHED)
 OPAQUE_PROTOCOLS = (WireProtocol.TLS, WireProtocol.UNKNOWN)
 
 

@@ -1,75 +1,125 @@
-"""Checks the status with which an endpoint responds to the failure of a server."""
+"""Checks what an operation tells its caller about the failure of a server."""
 
-import re
-from collections.abc import Sequence
+from dataclasses import replace
 
-from cutheal.harness.network.protocols.commands import CommandEffect
-from cutheal.harness.sweep.checks.suspects import Suspect, catching_frame, describe_fault
-from cutheal.harness.sweep.recording.runs import Operation, Run
+from cutheal.harness.faults.sweep_faults import ERROR_STATUSES
+from cutheal.harness.sweep.checks.effects import EffectCheck
+from cutheal.harness.sweep.checks.executions import Execution
+from cutheal.harness.sweep.checks.outcomes import Outcome
+from cutheal.harness.sweep.checks.suspects import (
+    Suspect,
+    catching_frame,
+    describe_fault,
+    lost_write_cause,
+    responsible_library,
+)
+from cutheal.harness.sweep.effects.comparison import select
+from cutheal.harness.sweep.effects.phrases import describe
+from cutheal.harness.sweep.effects.return_values import features_of
+from cutheal.harness.sweep.interception.error_responses import ERROR_RESPONSES
+from cutheal.harness.sweep.recording.error_handlers import is_in_handler
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.workers.messages import Phase, Response
 
 RETRYABLE_CLIENT_ERRORS = (408, 424, 429)
 """These 4xx statuses do not blame the request: Request Timeout, Failed Dependency and Too Many Requests."""
 
-_LOGIN_PAGE = re.compile(r"log[-_]?[io]n|sign[-_]?in", re.IGNORECASE)
+_ERROR_BODIES = {
+    features_of(body)
+    for response in ERROR_RESPONSES.values()
+    for raw in (response.body, response.body.strip())
+    for body in (raw, raw.decode())
+}
 
 
-def reports_success(response: Response, usual: Sequence[Response]) -> bool:
-    """Return whether a response says the same as the controls'. Forms show their errors with 200."""
-    locations = {other.location for other in usual}
-    return (
-        response.status == usual[0].status
-        and (response.location in locations or len(locations) > 1)
-        and response.error_signs <= max(other.error_signs for other in usual)
-    )
+def may_be_refusal(execution: Execution) -> bool:
+    """Return whether a view has a 4xx status, or redirects or gets a form without changing anything."""
+    if execution.response is None or execution.response.status >= 400:
+        return execution.response is not None and execution.response.status < 500
+    is_plain_read = execution.operation.has_safe_method and execution.response.location is None
+    return not (is_plain_read or execution.applied_writes)
 
 
-def is_refusal(operation: Operation) -> bool:
-    """Return whether an endpoint has turned a request down without a fault."""
-    response = operation.response
-    if response is None or response.status >= 400:
-        return response is not None
-    if any(request.effect is CommandEffect.WRITE for request in operation.writes([Phase.VIEW])):
-        return False
-    return _LOGIN_PAGE.search(response.location or "") is not None or not operation.has_safe_method
-
-
-def wrong_status(run: Run, response: Response, control: Operation, usual: Response) -> Suspect | None:
-    """An endpoint blamed its caller for the failure of a server, so nothing will retry or raise an alert."""
-    assert run.faulted is not None
-    status = response.status
-    if status == usual.status or not 400 <= status < 500 or status in RETRYABLE_CLIENT_ERRORS:
+def wrong_status(check: EffectCheck) -> Suspect | None:
+    """A view blamed its caller for the failure of a server, so nothing will retry or raise an alert."""
+    response, usual = check.execution.response, check.controls[-1].response
+    if response is None or usual is None or response.status == usual.status:
         return None
-    explanation = (
-        f"{describe_fault(run)}, and {control.endpoint} responded with {status} instead of {usual.status}",
+    if not 400 <= response.status < 500 or response.status in RETRYABLE_CLIENT_ERRORS:
+        return None
+    suspect = _status_suspect(
+        FindingKind.WRONG_STATUS,
+        check,
         "a 4xx status tells the caller that its request was wrong; a server's failure calls for a 5xx status",
     )
-    return Suspect(
-        FindingKind.WRONG_STATUS, run, explanation, cause=catching_frame(run.faulted), control=control
-    )
+    if suspect.cause is None and (library := responsible_library(check.faulted)):
+        doubt = f"only {library.frame.path.partition('/')[0]} can change this"
+        return replace(suspect, cause=library, doubt=doubt)
+    return suspect
 
 
-def fails_open(
-    run: Run, response: Response, control: Operation, usual: Response, new_writes: str
-) -> Suspect | None:
-    """An endpoint accepted a request that it refuses without the fault.
+def fails_open(check: EffectCheck) -> Suspect | None:
+    """A view accepted a request that it refuses without the fault.
 
-    `new_writes` describes what the view has stored, and the controls have not.
+    A form shows its errors with 200 or a redirect, so only what it stores tells that it has accepted.
     """
-    assert run.faulted is not None
-    if not is_refusal(control) or usual.status >= 500 or response.status >= 400:
+    control = check.controls[-1]
+    response, usual = check.execution.response, control.response
+    if response is None or usual is None or response.status >= 400 or not may_be_refusal(control):
         return None
-    was_denied = usual.status >= 400 or _LOGIN_PAGE.search(usual.location or "") is not None
-    is_accepted = response.status < 300 and response.error_signs <= usual.error_signs
-    has_other_response = (response.status, response.location) != (usual.status, usual.location)
-    if not ((was_denied and is_accepted) or (new_writes and has_other_response)):
+    was_denied = usual.status >= 400 or control.operation.has_safe_method
+    new_writes = _new_writes(check)
+    if not ((was_denied and response.status < 300) or (new_writes and check.outcome is not Outcome.SUCCESS)):
         return None
-    explanation = (
-        f"{describe_fault(run)}, and {control.endpoint} responded with {response.status} "
-        f"instead of {usual.status}",
-        "it accepted a request that it refuses without the fault" + (f": {new_writes}" if new_writes else ""),
+    accepted = "it accepted a request that it refuses without the fault"
+    return _status_suspect(
+        FindingKind.FAILS_OPEN, check, accepted + (f": {new_writes}" if new_writes else "")
     )
+
+
+def _new_writes(check: EffectCheck) -> str:
+    """Describe what the view has stored and the controls have not, other than in an error handler."""
+    tables = {
+        write.table
+        for write in check.execution.applied_writes
+        if not any(is_in_handler(location.filename, location.frame.line) for location in write.request.stack)
+    }
+    return describe(
+        select(check.comparison.novel, lambda change: change.is_countable and change.table in tables)
+    )
+
+
+def _status_suspect(kind: FindingKind, check: EffectCheck, consequence: str) -> Suspect:
+    execution, control = check.execution, check.controls[-1]
+    assert execution.response is not None
+    assert control.response is not None
+    status, usual_status = execution.response.status, control.response.status
+    responded = f"responded with {status}" + (f" instead of {usual_status}" if status != usual_status else "")
+    explanation = (f"{describe_fault(execution.run)}, and {execution.name} {responded}", consequence)
     return Suspect(
-        FindingKind.FAILS_OPEN, run, explanation, cause=catching_frame(run.faulted), control=control
+        kind, execution.run, explanation, cause=catching_frame(check.faulted), control=control.operation
     )
+
+
+def error_as_success(check: EffectCheck) -> Suspect | None:
+    """A call returned an error page as its result, or ignored the response to a GET that the test needs.
+
+    Some APIs use GET for commands, whose effect only the test can see. Code that handles a connection error
+    may well do without the response.
+    """
+    execution, faulted, run = check.execution, check.faulted, check.execution.run
+    if execution.call is None or execution.has_failed or run.fault not in ERROR_STATUSES:
+        return None
+    is_ignored = (
+        check.outcome is Outcome.SUCCESS
+        and not faulted.may_change_data
+        and execution.requests[-1] is faulted
+        and not catching_frame(faulted)
+    )
+    if execution.call.features in _ERROR_BODIES:
+        did = "returned the body of an error response as its result"
+    elif is_ignored and run.outcome == "failed" and not run.has_failed_in_project:
+        did = f"returned as usual, and {run.test} failed"
+    else:
+        return None
+    cause, fault = lost_write_cause(run)
+    return Suspect(FindingKind.ERROR_AS_SUCCESS, run, (f"{execution.name} {did}", fault), cause=cause)

@@ -1,19 +1,27 @@
 """A finding that has not been confirmed yet, and the frames that can be its cause."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
 import msgspec
 
 from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
+from cutheal.harness.sweep.effects.statements import Write
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
-from cutheal.harness.sweep.recording.call_sites import Location, Owner, project_callers
-from cutheal.harness.sweep.recording.error_handlers import guards_at
+from cutheal.harness.sweep.recording.call_sites import (
+    DATA_LAYERS,
+    DJANGO_LAYER,
+    Location,
+    Owner,
+    own_layer,
+    project_callers,
+)
+from cutheal.harness.sweep.recording.error_handlers import Guard, guards_at
 from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
-from cutheal.harness.sweep.results import FindingKind
+from cutheal.harness.sweep.results import FindingKind, SecondAttempt
+from cutheal.harness.sweep.workers.messages import Phase
 
-_VIEW_CALLERS = ("BaseHandler._get_response", "Flask.full_dispatch_request", "run_endpoint_function")
 _CALLBACK_RUNNER = "Handle._run"
 """The frames beyond this one of asyncio only run the event loop, for all tasks alike."""
 
@@ -39,7 +47,9 @@ class Suspect:
         repeat: The request that repeats an earlier one, if there was a retry.
         cause: The frame that has to change, if it is known.
         control: The same operation without the fault, if the check has used it.
-        ignored_writes: The housekeeping writes that the check did not count.
+        missing_write: For a lost or partial write, the control's first write that did not take effect.
+        doubt: Why it may be no bug of the project, which makes it a note.
+        second_attempt: For a partial write, what repeating the operation has done.
         needs_second_run: Whether the bug shows only when the test runs again after the fault.
         is_sql_only: For a partial write, whether one database transaction would prevent it.
         is_evident: Whether a server shows the bug, which leaves the test unable to run again.
@@ -53,11 +63,18 @@ class Suspect:
     repeat: SentRequest | None = None
     cause: Location | None = None
     control: Operation | None = None
-    ignored_writes: tuple[str, ...] = ()
+    missing_write: Write | None = None
+    doubt: str | None = None
+    second_attempt: SecondAttempt | None = None
     needs_second_run: bool = False
     is_sql_only: bool = False
     is_evident: bool = False
     subject: str | None = None
+
+    @property
+    def is_note(self) -> bool:
+        """Whether it may be no bug, or does no lasting harm."""
+        return self.doubt is not None or self.second_attempt is SecondAttempt.COMPLETES
 
     @property
     def faulted(self) -> SentRequest:
@@ -79,7 +96,7 @@ def lost_write_cause(run: Run) -> tuple[Location | None, str]:
     """Return the frame that has kept a fault from its caller, and a sentence about both."""
     assert run.faulted is not None
     if run.fault in ERROR_STATUSES:
-        cause, deed = next(iter(project_callers(run.faulted.stack)), None), "took that for success"
+        cause, deed = next(iter(project_callers(own_layer(run.faulted.stack))), None), "took that for success"
     else:
         cause, deed = catching_frame(run.faulted), "caught the error"
     return cause, describe_fault(run) + (f", and {place_of(cause)} {deed}" if cause else "")
@@ -100,25 +117,43 @@ def enclosing_frame(requests: Sequence[SentRequest]) -> Location | None:
     """Return the project's innermost invocation that sent all of these requests, at the first of them."""
     first, *others = requests
     shared = set(first.record.call_ids).intersection(*(other.record.call_ids for other in others)) - {0}
-    in_view = takewhile(lambda location: not _calls_view(location), first.stack)
-    frames = zip(in_view, first.record.call_ids, strict=False)
+    frames = zip(own_layer(first.stack), first.record.call_ids, strict=False)
     return next(
         (frame for frame, call_id in frames if call_id in shared and frame.owner is Owner.PROJECT), None
     )
 
 
-def _calls_view(location: Location) -> bool:
-    """Whatever lies beyond this frame is middleware."""
-    return location.owner is Owner.LIBRARY and location.frame.function in _VIEW_CALLERS
+def handlers_of(request: SentRequest) -> Iterator[tuple[Location, Guard]]:
+    """Yield the project's handlers that may keep the request's error from its caller, innermost first."""
+    reached = takewhile(lambda location: location.frame.function != DJANGO_LAYER, request.stack)
+    for caller in project_callers(list(reached)):
+        for guard in guards_at(caller.filename, caller.frame.line):
+            if guard.handler_line is not None:
+                yield (
+                    replace(caller, frame=msgspec.structs.replace(caller.frame, line=guard.handler_line)),
+                    guard,
+                )
 
 
 def catching_frame(request: SentRequest) -> Location | None:
-    """Return the project's innermost handler that may keep the request's error from its caller."""
-    for caller in project_callers(request.stack):
-        lines = (guard.handler_line for guard in guards_at(caller.filename, caller.frame.line))
-        if (line := next(filter(None, lines), None)) is not None:
-            return replace(caller, frame=msgspec.structs.replace(caller.frame, line=line))
-    return None
+    """Return the innermost of those handlers."""
+    return next((location for location, _guard in handlers_of(request)), None)
+
+
+def responsible_library(request: SentRequest) -> Location | None:
+    """Return the library's middleware that has sent a request and handles its error, without the project."""
+    layer = own_layer(request.stack)
+    if request.phase is Phase.VIEW or project_callers(layer):
+        return None
+    libraries = (
+        item for item in layer if item.owner is Owner.LIBRARY and not item.frame.path.startswith(DATA_LAYERS)
+    )
+    handlers = [
+        item
+        for item in libraries
+        if any(guard.handler_line for guard in guards_at(item.filename, item.frame.line))
+    ]
+    return handlers[-1] if handlers else None
 
 
 def place_of(location: Location) -> str:

@@ -29,6 +29,8 @@ class Action(StrEnum):
     """New or changed rows that have one particular value in a column."""
     SEND = "SEND"
     """Requests that a server has accepted, if there is no state to read."""
+    COMMIT = "COMMIT"
+    """Statements that have changed rows of a table and were committed, if its values cannot be compared."""
 
 
 class Change(NamedTuple):
@@ -37,7 +39,6 @@ class Change(NamedTuple):
     Attributes:
         target: A table, a type of key such as `list`, or the label of a request. It is never a key's name.
         value_digest: For `STORE`, a digest of the value.
-        is_dispensable: Whether an application works without it, as it does without a cache entry.
 
     """
 
@@ -46,15 +47,19 @@ class Change(NamedTuple):
     action: Action
     column: str = ""
     value_digest: int = 0
-    is_dispensable: bool = False
 
     @property
     def label(self) -> str:
         """The label of the request that usually makes this change, such as `UPDATE orders`."""
         if self.action is Action.SEND:
             return self.target
-        verb = Action.UPDATE if self.action in (Action.ADD, Action.STORE) else self.action
+        verb = self.action if self.action in (Action.INSERT, Action.DELETE) else Action.UPDATE
         return f"{verb} {self.target.lower()}"
+
+    @property
+    def table(self) -> str | None:
+        """The name of its SQL table, as the labels of statements have it."""
+        return self.target.lower() if self.store is Store.SQL else None
 
     @property
     def is_countable(self) -> bool:

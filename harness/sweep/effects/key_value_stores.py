@@ -4,11 +4,10 @@ The proxy holds each request until its keys have been read, so this works for an
 commands is sent, over short connections that log in as the client did.
 """
 
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.network.protocols.commands import KEY_PROTOCOLS, CommandEffect, WireProtocol
 from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
 from cutheal.harness.sweep.effects.key_value_client import READ_ERRORS, Database, KeyValueClient, Value
 from cutheal.harness.sweep.effects.tables import changes_between
@@ -57,26 +56,23 @@ class KeyWatch:
     """Follows the keys that one operation uses.
 
     Attributes:
-        problems: Why some keys could not be read.
+        is_readable: False once a key could not be read.
 
     """
 
     def __init__(self) -> None:
-        self.problems: set[str] = set()
+        self.is_readable = True
         self._before: dict[Database, dict[bytes, Value]] = {}
         self._whole_databases: set[Database] = set()
-        self._looked_up: set[bytes] = set()
 
     def note(self, record: Request, effect: CommandEffect) -> None:
         """Read the keys that a request may change, before it is forwarded. Any argument may be a key."""
-        if record.protocol not in (WireProtocol.REDIS, WireProtocol.MEMCACHED):
+        if record.protocol not in KEY_PROTOCOLS:
             return
         names = {
             word for item in record.commands if item.effect > CommandEffect.CONTROL for word in item.arguments
         }
-        if effect is CommandEffect.READ:
-            self._looked_up |= names
-        elif effect > CommandEffect.READ:
+        if effect > CommandEffect.READ:
             database = Database.of(record.connection)
             known = self._before.setdefault(database, {})
             if database in self._whole_databases:
@@ -88,16 +84,19 @@ class KeyWatch:
                     self._whole_databases.add(database)
                 known |= server.values(names - known.keys())
 
-    def take_changes(self) -> Effect:
-        """Return how the keys have changed since the last call."""
-        effect: Effect = Counter()
+    def take_changes(self) -> list[tuple[bytes, Effect]]:
+        """Return the keys that have changed since the last call, each with its changes."""
+        changed = []
         for database, known in self._before.items():
             with self._reading(database) as server:
                 new_keys = server.all_keys() if database in self._whole_databases else None
-                for key, after in server.values(known.keys() | (new_keys or ())).items():
-                    effect += self._changes(database, key, known.get(key, Value()), after)
+                for key, after in server.values(known.keys() | (new_keys or set())).items():
+                    before = known.get(key, Value())
+                    kind = before.type if after.type == "none" else after.type
+                    template = Change(Store(database.protocol), kind, Action.INSERT)
+                    changed.append((key, changes_between(before.table, after.table, template)))
         self._before, self._whole_databases = {}, set()
-        return effect
+        return [(key, changes) for key, changes in changed if changes]
 
     def claimed_value(self, record: Request) -> Value | None:
         """If a request has set a key on the condition that it did not exist, return what it holds now."""
@@ -108,18 +107,10 @@ class KeyWatch:
             values = server.values([key])
         return values.get(key)
 
-    def _changes(self, database: Database, key: bytes, before: Value, after: Value) -> Effect:
-        """A cache entry is a string that expires, or that is filled after a lookup has missed it."""
-        kind = before.type if after.type == "none" else after.type
-        is_filled = before.type == "none" and key in self._looked_up
-        is_cache = kind == "string" and (before.expires or after.expires or is_filled)
-        template = Change(Store(database.protocol), kind, Action.INSERT, is_dispensable=is_cache)
-        return changes_between(before.table, after.table, template)
-
     @contextmanager
     def _reading(self, database: Database) -> Iterator[KeyValueClient]:
         try:
             with closing(KeyValueClient(database)) as server:
                 yield server
-        except READ_ERRORS as error:
-            self.problems.add(f"{database.protocol} could not be read ({type(error).__name__})")
+        except READ_ERRORS:
+            self.is_readable = False

@@ -1,7 +1,8 @@
 """Reads the tables of an SQL database, with nothing but SELECT statements.
 
 Small tables are read whole. Of a large table, only the newest rows are read, which shows what an operation
-inserts. If the operation may also change older rows, the server sums up each column instead.
+inserts. If the operation may also change older rows, the server sums up each column instead. That
+shows most repeated writes, but not every change, so the checks rely on statements for the rest.
 """
 
 from collections import Counter, defaultdict
@@ -22,7 +23,9 @@ TABLES_PER_STATEMENT = 500
 
 _COLUMNS = {
     WireProtocol.SQLITE: """
-        SELECT '', t.name, c.name, lower(c.type), c.pk > 0 FROM sqlite_master t, pragma_table_info(t.name) c
+        SELECT '', t.name, c.name, lower(c.type), c.pk > 0,
+            c.name IN (SELECT "from" FROM pragma_foreign_key_list(t.name))
+        FROM sqlite_master t, pragma_table_info(t.name) c
         WHERE t.type = 'table' AND t.rootpage > 0 AND substr(t.name, 1, 7) <> 'sqlite_' AND NOT EXISTS (
             SELECT 1 FROM sqlite_master v
             WHERE v.type = 'table' AND v.rootpage = 0 AND instr(t.name, v.name || '_') = 1)
@@ -30,7 +33,9 @@ _COLUMNS = {
     WireProtocol.POSTGRESQL: """
         SELECT n.nspname::text, t.relname::text, c.attname::text, c.atttypid::regtype::text,
             EXISTS (SELECT FROM pg_index i
-                WHERE i.indrelid = t.oid AND i.indisprimary AND c.attnum = ANY (i.indkey))::int
+                WHERE i.indrelid = t.oid AND i.indisprimary AND c.attnum = ANY (i.indkey))::int,
+            ((t.oid, c.attnum) IN (SELECT conrelid, unnest(conkey) FROM pg_constraint
+                WHERE contype = 'f'))::int
         FROM pg_class t JOIN pg_namespace n ON n.oid = t.relnamespace
             JOIN pg_attribute c ON c.attrelid = t.oid
         WHERE t.relkind IN ('r', 'p') AND NOT t.relispartition AND t.relpersistence <> 't'
@@ -39,13 +44,17 @@ _COLUMNS = {
         ORDER BY t.oid, c.attnum
     """,
     WireProtocol.MYSQL: """
-        SELECT '', table_name, column_name, data_type, column_key = 'PRI' FROM information_schema.columns
+        SELECT '', table_name, column_name, data_type, column_key = 'PRI',
+            (table_name, column_name) IN (SELECT table_name, column_name
+                FROM information_schema.key_column_usage
+                WHERE table_schema = DATABASE() AND referenced_table_name IS NOT NULL)
+        FROM information_schema.columns
         WHERE table_schema = DATABASE() AND table_name IN (SELECT table_name FROM information_schema.tables
             WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE')
         ORDER BY table_name, ordinal_position
     """,
 }
-"""The schema, the table, the name and the type of each column, and whether it is in the primary key.
+"""The schema, the table, the name and the type of each column, and whether it is a primary or a foreign key.
 
 SQLite's full-text indexes are tables too, whose size depends on when the index is merged.
 """
@@ -59,8 +68,9 @@ _TEXT_TYPES = frozenset(("text", "varchar", "char", "character", "longtext", "me
 class _Column:
     name: str
     type: str
-    """The first word of its type."""
+    """The first word of its type, or `array`."""
     is_key: bool
+    is_reference: bool
 
 
 @dataclass(frozen=True)
@@ -87,6 +97,11 @@ class TableReader:
         self._large_tables: dict[_Definition, str | None] = {}
         """The condition that selects the newest rows of each, or None if it is summed up."""
 
+    @property
+    def large_tables(self) -> set[str]:
+        """The tables of which not every change can be seen, as the labels of statements name them."""
+        return {definition.name.lower() for definition in self._large_tables}
+
     async def read(self, query: Query) -> Effect:
         """Read all tables, and return how they have changed since the last call."""
         definitions = await self._definitions(query)
@@ -105,9 +120,10 @@ class TableReader:
 
     async def _definitions(self, query: Query) -> list[_Definition]:
         columns = defaultdict(list)
-        for schema, table, name, type_name, is_key in await query(_COLUMNS[self._protocol]):
-            first_word = _text(type_name).partition("(")[0].partition(" ")[0]
-            columns[_text(schema), _text(table)].append(_Column(_text(name), first_word, _is_true(is_key)))
+        for row in await query(_COLUMNS[self._protocol]):
+            schema, table, name, type_name, is_key, is_reference = map(_text, row)
+            kind = "array" if type_name.endswith("[]") else type_name.partition("(")[0].partition(" ")[0]
+            columns[schema, table].append(_Column(name, kind, is_key == "1", is_reference == "1"))
         return [
             _Definition(table, ".".join(map(self._quote, filter(None, (schema, table)))), tuple(its_columns))
             for (schema, table), its_columns in columns.items()
@@ -139,7 +155,9 @@ class TableReader:
         if self._protocol is WireProtocol.POSTGRESQL:
             rows = [tuple(map(_typed, row, columns)) for row in rows]
         key = tuple(position for position, column in enumerate(columns) if column.is_key)
-        return Table(tuple(column.name for column in columns), key, list(map(tuple, rows)))
+        references = tuple(position for position, column in enumerate(columns) if column.is_reference)
+        names = tuple(column.name for column in columns)
+        return Table(names, key, list(map(tuple, rows)), references=references)
 
     async def _newest_rows_condition(self, query: Query, definition: _Definition) -> str | None:
         if self._usual_writes is None:
@@ -193,10 +211,6 @@ class TableReader:
 
 def _text(value: object) -> str:
     return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
-
-
-def _is_true(value: object) -> bool:
-    return _text(value) == "1"
 
 
 def _typed(value: object, column: _Column) -> object:

@@ -1,12 +1,10 @@
 """Compares two readings of a table. The value of a Redis key is treated as a small table too."""
 
 import math
-import re
 import zlib
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import date, time
 from decimal import Decimal
 
 from cutheal.harness.sweep.effects.changes import AMOUNT_SCALE, Action, Change, Effect
@@ -15,10 +13,6 @@ Row = tuple[object, ...]
 
 VALUES_ROWS_MAX = 200
 """The values of a larger change are not recorded, only its counts."""
-
-_EPOCH_SECONDS_MIN = 1e9
-_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:")
-_REFERENCE_COLUMN = re.compile(r"(?:^|_)(?i:id)$|[a-z]Id$")
 
 
 @dataclass(frozen=True)
@@ -29,6 +23,7 @@ class Table:
         key: The positions of the columns that identify a row. Without any, equal rows are interchangeable.
         size: The number of rows, if the table was too large to read. `rows` then has at most one row, with
             the sum of each column.
+        references: The positions of its foreign keys. Like `key`, they hold what the server generates.
 
     """
 
@@ -36,6 +31,7 @@ class Table:
     key: tuple[int, ...] = ()
     rows: Sequence[Row] = ()
     size: int | None = None
+    references: tuple[int, ...] = ()
 
 
 def changes_between(before: Table, after: Table, template: Change) -> Effect:
@@ -57,13 +53,13 @@ def changes_between(before: Table, after: Table, template: Change) -> Effect:
     keeps_values = len(added) + len(updated) <= VALUES_ROWS_MAX
     for old_row, new_row in [*updated, *((None, row) for row in added)]:
         for position, (column, new) in enumerate(zip(columns, new_row, strict=False)):
-            is_generated = position in after.key or _REFERENCE_COLUMN.search(column) is not None
+            is_generated = position in after.key or position in after.references
             change = template._replace(column=column)
-            if old_row is None or _has_changed(old_row[position], new):
+            if old_row is None or old_row[position] != new:
                 effect[change._replace(action=Action.UPDATE)] += old_row is not None
                 amount = 0 if is_generated else _distance(old_row[position] if old_row else 0, new)
                 effect[change._replace(action=Action.ADD)] += amount
-                digest = _digest(new is None if is_generated or _is_timestamp(new) else new)
+                digest = _digest(new is None if is_generated else new)
                 effect[change._replace(action=Action.STORE, value_digest=digest)] += keeps_values
     return +effect
 
@@ -97,20 +93,7 @@ def _by_key(rows: Iterable[Row], key: Sequence[int]) -> dict[Row, Row]:
     return {tuple(row[position] for position in key): row for row in rows}
 
 
-def _has_changed(old: object, new: object) -> bool:
-    """Whether one timestamp replaces another depends on the clock, and not only on the code."""
-    return old != new and not (_is_timestamp(old) and _is_timestamp(new))
-
-
-def _is_timestamp(value: object) -> bool:
-    if isinstance(value, str):
-        return _TIMESTAMP.match(value) is not None
-    return isinstance(value, date | time) or _number(value) >= _EPOCH_SECONDS_MIN
-
-
 def _distance(old: object, new: object) -> int:
-    if _is_timestamp(old) or _is_timestamp(new):
-        return 0
     if isinstance(old, str | bytes) and isinstance(new, str | bytes):
         return _scaled(len(new) - len(old))
     return _scaled(_number(new) - _number(old))

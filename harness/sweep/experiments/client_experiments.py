@@ -2,7 +2,8 @@
 
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
-from cutheal.harness.sweep.experiments.site_experiments import CONFIRMATIONS, Evidence, SiteExperiments
+from cutheal.harness.sweep.experiments.evidence import Evidence
+from cutheal.harness.sweep.experiments.site_experiments import CONFIRMATIONS, SiteExperiments
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.results import AdviceKind

@@ -1,7 +1,7 @@
 """Runs one test with one given fault, for `--cutheal-fault` and the `sweep_fault` mark."""
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -9,6 +9,7 @@ from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
 from cutheal.harness.sweep.checks.suspects import Suspect
+from cutheal.harness.sweep.effects.exemptions import Exemptions
 from cutheal.harness.sweep.experiments.repetition import keeps_failing, repeat_fault
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
@@ -21,13 +22,13 @@ class PinnedFault:
     """A fault, and what to check besides the test's own assertions.
 
     Attributes:
-        ignored_writes: Writes that do not count toward a lost or partial write.
+        exemptions: Writes that do not count toward a lost or partial write.
         checks_recovery: Whether the test must also pass when it runs again after the fault.
 
     """
 
     selector: FaultSelector
-    ignored_writes: Collection[str] = ()
+    exemptions: Exemptions = field(default_factory=Exemptions)
     checks_recovery: bool = False
 
 
@@ -88,7 +89,7 @@ def _needs_controls(run: Run) -> bool:
     has_written = any(
         request.site and request.may_change_data for request in run.requests if request is not faulted
     )
-    return has_written or len(run.connects) > 1 or (call is not None and call.features is not None)
+    return has_written or len(run.connects) > 1 or (call is not None and call.exception is None)
 
 
 def _run_with_fault(worker: Worker, test: str, selector: FaultSelector) -> tuple[Run, RunOptions]:
@@ -116,7 +117,7 @@ def _compare_with_controls(
     if not pinned.selector.matches_in(control):  # The fault has broken this process.
         worker.stop()
         control = run_again()
-    suspects = check_run(run, [control], pinned.ignored_writes)
-    if suspects or needs_second_control(run, [control]):
-        return check_run(run, [control, run_again()], pinned.ignored_writes)
+    suspects = check_run(run, [control], pinned.exemptions)
+    if suspects or needs_second_control(run, [control], pinned.exemptions):
+        return check_run(run, [control, run_again()], pinned.exemptions)
     return suspects

@@ -8,9 +8,10 @@ from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.processes import waiting
 from cutheal.harness.network.protocols.commands import WireProtocol
-from cutheal.harness.sweep.planning.plan import Occasion
+from cutheal.harness.sweep.planning.candidates import Occasion
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
+from cutheal.harness.sweep.workers.messages import Repeat
 from cutheal.harness.sweep.workers.worker_process import RunInFork, RunOptions, Worker
 
 RECOVERY_REAL_S = 3.0
@@ -142,11 +143,15 @@ class RepeatedTest:
         self._history.single_use.add(self._test)
         return first_run
 
-    def with_fault(self, selector: FaultSelector) -> Run:
+    def with_fault(self, selector: FaultSelector, repeat: Repeat | None = None) -> Run:
         """Run the test with a fault. If the last run did not pass, a control run comes first."""
         if not (self._has_passed or self.is_single_use):
             self.add_control()
-        return self._run(selector)
+        return self._run(selector, repeat)
+
+    def twice(self, repeat: Repeat) -> Run:
+        """Run the test without a fault, but make one of its operations twice."""
+        return self._run(None, repeat)
 
     def run_again(self) -> Run:
         """Run the test without a fault in the state that the last run has left. A pass is a control."""
@@ -184,7 +189,7 @@ class RepeatedTest:
         history = self._history
         history.controls, history.is_clean = [*history.controls, run][-CONTROLS_KEPT:], True
 
-    def _run(self, selector: FaultSelector | None) -> Run:
+    def _run(self, selector: FaultSelector | None, repeat: Repeat | None = None) -> Run:
         history, worker = self._history, self._worker
         if self.is_single_use:
             worker.start([worker.tests[self._test].path])
@@ -192,7 +197,9 @@ class RepeatedTest:
             worker.start()
         history.has_only_one_file = self.is_single_use
         keeps_fixtures = self._options.keeps_fixtures and self._test not in history.needs_new_fixtures
-        run = worker.run(self._test, selector, replace(self._options, keeps_fixtures=keeps_fixtures))
+        run = worker.run(
+            self._test, selector, replace(self._options, keeps_fixtures=keeps_fixtures, repeat=repeat)
+        )
         history.fault_runs += selector is not None
         history.control_runs += selector is None
         history.is_clean = False
@@ -203,23 +210,14 @@ class RepeatedTest:
 class ForkedOperation:
     """One operation of a paused test, which each run repeats in a fork. Nothing outlasts a run."""
 
-    is_single_use = True
-
     def __init__(self, run_in_fork: RunInFork, history: RunHistory) -> None:
-        self.controls: list[Run] = []
         self._run_in_fork = run_in_fork
         self._history = history
 
-    def control(self, *, may_be_old: bool = False) -> Run:  # noqa: ARG002 - every control is as good as new
-        """Return a run without a fault."""
-        if not self.controls:
-            self.add_control()
-        return self.controls[-1]
-
-    def add_control(self) -> None:
+    def control(self) -> Run:
         """Run the operation without a fault."""
         self._history.control_runs += 1
-        self.controls = [*self.controls, self._run_in_fork(None)][-CONTROLS_KEPT:]
+        return self._run_in_fork(None)
 
     def with_fault(self, selector: FaultSelector) -> Run:
         """Run the operation with a fault."""

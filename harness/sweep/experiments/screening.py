@@ -3,23 +3,26 @@
 A fork only clears a site. Whatever looks suspicious is tried again with the whole test.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.sweep.checks.responses import reports_success
+from cutheal.harness.sweep.checks.comparisons import effect_check
+from cutheal.harness.sweep.checks.executions import Execution
+from cutheal.harness.sweep.checks.outcomes import Outcome
 from cutheal.harness.sweep.checks.suspects import Suspect
-from cutheal.harness.sweep.effects.comparison import compare
-from cutheal.harness.sweep.experiments.repetition import ForkedOperation
-from cutheal.harness.sweep.experiments.site_experiments import (
+from cutheal.harness.sweep.effects.comparison import select
+from cutheal.harness.sweep.effects.exemptions import Exemptions
+from cutheal.harness.sweep.experiments.evidence import (
     Evidence,
     inject_error_responses,
     inject_resets,
     is_http,
     unexplained,
 )
-from cutheal.harness.sweep.planning.plan import Occasion, PlannedSite
+from cutheal.harness.sweep.experiments.repetition import ForkedOperation
+from cutheal.harness.sweep.planning.plan import Trial
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.workers.messages import BODY
@@ -37,58 +40,62 @@ class Screened:
 
     faults: tuple[SweepFault, ...]
     suspects: list[Suspect]
+    lost_request: Run
+    control: Run
     needs_assertions: bool
 
 
 def screen(
-    forks: ForkedOperation,
-    occasion: Occasion,
-    sites: Iterable[PlannedSite],
-    housekeeping: Collection[str],
-    has_time: Callable[[], bool],
-) -> dict[PlannedSite, Screened]:
+    forks: ForkedOperation, trials: Sequence[Trial], exemptions: Exemptions, has_time: Callable[[], bool]
+) -> dict[Trial, Screened]:
     """Return what the faults do at each site that a fork reaches, or nothing if forks affect each other."""
     first_control = forks.control()
-    screened = {}
-    for planned in sites:
-        key = planned.candidates[0].fault_key
-        if first_control.first_with(key) is None or not has_time():
+    evidence = {}
+    for trial in trials:
+        key = trial.candidate.fault_key
+        if not first_control.has_passed or first_control.first_with(key) is None or not has_time():
             continue
         inject = partial(_inject, forks, key)
         resets = inject_resets(inject, lambda _run: [])
-        responses = inject_error_responses(inject) if is_http(planned.candidates[0]) else Evidence()
-        runs = resets.runs + responses.runs
-        if resets.runs and all(request.is_forkable for run in runs for request in run.requests):
-            faults = tuple(run.fault for run in runs if run.fault and run.faulted)
-            suspects = resets.checked(forks, housekeeping)
-            kinds = {suspect.kind for suspect in suspects}
-            suspects += unexplained(responses.checked(forks, housekeeping), kinds)
-            screened[planned] = Screened(faults, suspects, _needs_assertions(resets, first_control))
-    forks.add_control()
-    return screened if _is_same(first_control, forks.controls[-1], occasion.number) else {}
+        responses = inject_error_responses(inject) if is_http(trial.candidate) else Evidence()
+        is_forkable = all(
+            request.is_forkable for run in resets.runs + responses.runs for request in run.requests
+        )
+        if resets.runs and is_forkable and not (resets.has_unfired_fault or responses.has_unfired_fault):
+            evidence[trial] = resets, responses
+    if not evidence:
+        return {}
+    controls = [first_control, forks.control()]
+    if not _is_same(controls, trials[0].candidate.occasion.number, exemptions):
+        return {}
+    return {trial: _judge(*pair, controls, exemptions) for trial, pair in evidence.items()}
 
 
 def _inject(forks: ForkedOperation, key: str, kind: SweepFault) -> Run:
     return forks.with_fault(FaultSelector(kind=kind, site_key=key))
 
 
-def _needs_assertions(evidence: Evidence, control_run: Run) -> bool:
-    lost_request = evidence.runs[0]
+def _judge(resets: Evidence, responses: Evidence, controls: list[Run], exemptions: Exemptions) -> Screened:
+    faults = tuple(run.fault for run in resets.runs + responses.runs if run.fault)
+    suspects = resets.all_suspects(controls, exemptions)
+    suspects += unexplained(responses.all_suspects(controls, exemptions), {item.kind for item in suspects})
+    lost_request = resets.runs[0]
     assert lost_request.faulted is not None
-    operation = lost_request.faulted.operation
-    if len(evidence.runs) == 1 or operation.number == BODY:
-        return False
-    control = control_run.counterpart(operation)
-    if operation.response is None or control is None or control.response is None:
-        return True
-    return reports_success(operation.response, [control.response])
+    needs_assertions = len(resets.runs) > 1 and lost_request.faulted.operation.number != BODY
+    if needs_assertions and (check := effect_check(lost_request, controls, exemptions)):
+        needs_assertions = check.outcome is not Outcome.FAILURE and not suspects
+    return Screened(faults, suspects, lost_request, controls[-1], needs_assertions)
 
 
-def _is_same(first_run: Run, last_run: Run, number: int) -> bool:
+def _is_same(controls: Sequence[Run], number: int, exemptions: Exemptions) -> bool:
     """A fork shares files with the others, and one of them may have changed what the operation does."""
-    first, last = first_run.operations.get(number), last_run.operations.get(number)
-    if first is None or last is None or not (first_run.has_passed and last_run.has_passed):
+    if not all(run.has_passed and number in run.operations for run in controls):
         return False
-    comparison = compare(last.effect(), [first.effect()]).keeping(lambda change: change.is_countable)
-    statuses = {operation.response.status if operation.response else None for operation in (first, last)}
-    return len(statuses) == 1 and not (comparison.missing or comparison.excess or comparison.novel)
+    first, last = (
+        (
+            execution.response.status if execution.response else None,
+            select(execution.whole_effect(), lambda change: change.is_countable),
+        )
+        for execution in (Execution(run, run.operations[number], exemptions) for run in controls)
+    )
+    return first == last

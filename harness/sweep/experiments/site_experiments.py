@@ -1,27 +1,29 @@
 """The faults that are tried at one call site, and the repetition that confirms what they show."""
 
-from collections.abc import Callable, Collection, Hashable, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass, field
 
-from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
-from cutheal.harness.network.protocols.commands import WireProtocol
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
-from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
-from cutheal.harness.sweep.checks.retries import unsafe_retry
+from cutheal.harness.sweep.checks.comparisons import needs_second_control
 from cutheal.harness.sweep.checks.suspects import Suspect
+from cutheal.harness.sweep.effects.exemptions import Exemptions
 from cutheal.harness.sweep.errors import OutOfTime
-from cutheal.harness.sweep.experiments.repetition import (
-    CONTROLS_KEPT,
-    ForkedOperation,
-    NotRepeatable,
-    RepeatedTest,
+from cutheal.harness.sweep.experiments.evidence import (
+    Evidence,
+    inject_error_responses,
+    inject_resets,
+    is_http,
+    unexplained,
 )
-from cutheal.harness.sweep.planning.plan import Candidate
+from cutheal.harness.sweep.experiments.repetition import NotRepeatable, RepeatedTest
+from cutheal.harness.sweep.experiments.second_attempts import with_second_attempt
+from cutheal.harness.sweep.planning.candidates import Candidate
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.recording.site_finder import NO_GUARDS
 from cutheal.harness.sweep.results import AdviceKind, FindingKind
-from cutheal.harness.sweep.workers.messages import BODY, BODY_SCOPE
+from cutheal.harness.sweep.workers.messages import BODY_SCOPE
 
 CONFIRMATIONS = 2
 """How often a suspect must appear again. With one repetition, a flaky test would pass too often by chance."""
@@ -32,97 +34,23 @@ class SiteOutcome:
     """What the faults at a call site have shown.
 
     Attributes:
-        faults: The faults that fired. The site counts as tried if there is one.
+        faults: The faults that fired.
+        lost_request: The run in which the request was lost. The site counts as tried if there is one, and
+            no later fault has failed to fire.
+        has_known_note: Whether it has shown a note that another call site has confirmed.
         advice: The confirmed advice, with the run that shows it.
         waits_forever: Whether the client never gave up on a silent connection.
 
     """
 
     faults: list[SweepFault] = field(default_factory=list)
+    lost_request: Run | None = None
+    has_unfired_fault: bool = False
+    has_known_note: bool = False
     confirmed: list[Suspect] = field(default_factory=list)
     unconfirmed: list[Suspect] = field(default_factory=list)
     advice: dict[AdviceKind, Run] = field(default_factory=dict)
     waits_forever: bool = False
-
-
-@dataclass
-class Evidence:
-    """The runs of one experiment, and the suspects that need no control to be seen in them."""
-
-    runs: list[Run] = field(default_factory=list)
-    suspects: list[Suspect] = field(default_factory=list)
-
-    def all_suspects(self, controls: Sequence[Run], housekeeping: Collection[str]) -> list[Suspect]:
-        """Add what a comparison with the controls shows."""
-        compared = [suspect for run in self.runs for suspect in check_run(run, controls, housekeeping)]
-        return [_with_effect(suspect, compared) for suspect in self.suspects] + compared
-
-    def checked(self, test: RepeatedTest | ForkedOperation, housekeeping: Collection[str]) -> list[Suspect]:
-        """Return all suspects. What one control makes look wrong may only be what varies from run to run."""
-        suspects = self.all_suspects(test.controls, housekeeping)
-        is_doubtful = len(suspects) > len(self.suspects) or any(
-            needs_second_control(run, test.controls) for run in self.runs
-        )
-        if not is_doubtful or len(test.controls) >= CONTROLS_KEPT:
-            return suspects
-        test.add_control()
-        return self.all_suspects(test.controls, housekeeping)
-
-
-def _with_effect(suspect: Suspect, compared: Sequence[Suspect]) -> Suspect:
-    """An unsafe retry that is a duplicate write too says what was written twice."""
-    duplicates = (
-        other for other in compared if other.kind is FindingKind.DUPLICATE_WRITE and other.run is suspect.run
-    )
-    duplicate = next(duplicates, None) if suspect.kind is FindingKind.UNSAFE_RETRY else None
-    if duplicate is None:
-        return suspect
-    cause, *outcome = suspect.explanation
-    explanation = (cause, duplicate.explanation[1], *outcome)
-    return replace(suspect, explanation=explanation, control=duplicate.control)
-
-
-def inject_resets(
-    inject: Callable[[SweepFault], Run], after_each: Callable[[Run], list[Suspect]]
-) -> Evidence:
-    """Lose a request, and then its reply if that can make a difference."""
-    lost_request = inject(SweepFault.LOSE_REQUEST)
-    if lost_request.faulted is None:
-        return Evidence()
-    evidence = Evidence([lost_request], after_each(lost_request))
-    # The client cannot tell the two faults apart. If it gave up, it would do the same again.
-    if lost_request.faulted.may_be_unsafe_to_repeat and not _has_given_up(lost_request):
-        lost_reply = inject(SweepFault.LOSE_REPLY)
-        evidence.runs.append(lost_reply)
-        evidence.suspects += [
-            *filter(None, [unsafe_retry(lost_request, lost_reply)]),
-            *after_each(lost_reply),
-        ]
-    return evidence
-
-
-def inject_error_responses(inject: Callable[[SweepFault], Run]) -> Evidence:
-    """Respond to an HTTP request with each error status."""
-    return Evidence([run for run in map(inject, ERROR_STATUSES) if run.faulted])
-
-
-def is_http(candidate: Candidate) -> bool:
-    """Return whether a call site can get an error response."""
-    return candidate.site.server.protocol == WireProtocol.HTTP
-
-
-def unexplained(suspects: Sequence[Suspect], earlier: Collection[FindingKind]) -> list[Suspect]:
-    """Leave out the kinds that another fault has shown at the same call site, since they have its cause."""
-    return [suspect for suspect in suspects if suspect.kind not in earlier]
-
-
-def _has_given_up(run: Run) -> bool:
-    assert run.faulted is not None
-    operation = run.faulted.operation
-    if operation.number == BODY or operation.response is None:
-        return run.has_failed and not any(map(run.faulted.may_be_repeated_by, run.after_fault))
-    later = [request for request in run.after_fault if request.operation is operation]
-    return operation.response.status >= 500 and not any(request.may_be_unsafe_to_repeat for request in later)
 
 
 def _path_after_reset(run: Run, faulted: SentRequest) -> Hashable | None:
@@ -142,7 +70,7 @@ class SiteExperiments:
     Args:
         candidate: The call site, and where the test reaches it.
         test: Runs the test.
-        housekeeping: As in `Plan`.
+        exemptions: The writes that the project has exempted.
         is_known: Returns whether the sweep has confirmed the same bug at another call site.
         is_deep: Whether a test that passes despite a fault must also pass the next time.
 
@@ -152,7 +80,7 @@ class SiteExperiments:
         self,
         candidate: Candidate,
         test: RepeatedTest,
-        housekeeping: Collection[str],
+        exemptions: Exemptions,
         is_known: Callable[[Suspect], bool],
         *,
         is_deep: bool,
@@ -160,7 +88,7 @@ class SiteExperiments:
         self.outcome = SiteOutcome()
         self._candidate = candidate
         self._test = test
-        self._housekeeping = housekeeping
+        self._exemptions = exemptions
         self._is_known = is_known
         self._is_deep = is_deep
         self._reset_runs: list[Run] = []
@@ -207,25 +135,36 @@ class SiteExperiments:
 
     def _confirm(self, experiment: Callable[[Run], Evidence], seen_before: Sequence[Suspect] = ()) -> None:
         evidence = experiment(self._test.control(may_be_old=True))
-        suspects = self._new(evidence.all_suspects(self._test.controls, self._housekeeping))
+        self.outcome.has_unfired_fault |= evidence.has_unfired_fault
+        suspects = self._new(evidence.all_suspects(self._test.controls, self._exemptions))
         self.outcome.confirmed += [suspect for suspect in suspects if suspect.is_evident]
         try:
-            checked = evidence.checked(self._test, self._housekeeping)
+            checked = self._checked(evidence)
             suspects = standing = [suspect for suspect in self._new(checked) if not suspect.is_evident]
             is_repetition = all(any(_agree(suspect, old) for old in seen_before) for suspect in suspects)
             for _ in range(0 if is_repetition else CONFIRMATIONS):
-                repeated = (
-                    experiment(self._test.control()).checked(self._test, self._housekeeping)
-                    if standing
-                    else []
-                )
+                repeated = self._checked(experiment(self._test.control())) if standing else []
                 standing = [suspect for suspect in standing if any(_agree(suspect, new) for new in repeated)]
         except (NotRepeatable, OutOfTime):  # A bug may have left data behind that now fails the test.
             self.outcome.unconfirmed += suspects
             raise
-        self._seen_kinds |= {suspect.kind for suspect in checked}
-        self.outcome.confirmed += standing
+        self._seen_kinds |= {suspect.kind for suspect in checked if not suspect.is_note}
+        self.outcome.has_known_note |= any(suspect.is_note for suspect in checked)
         self.outcome.unconfirmed += [suspect for suspect in suspects if suspect not in standing]
+        self.outcome.confirmed += [
+            with_second_attempt(suspect, self._test, self._exemptions) for suspect in standing
+        ]
+
+    def _checked(self, evidence: Evidence) -> list[Suspect]:
+        """What an earlier control makes look wrong may only be what varies from run to run."""
+        suspects = evidence.all_suspects(self._test.controls, self._exemptions)
+        is_doubtful = len(self._new(suspects)) > len(self._new(evidence.suspects)) or any(
+            needs_second_control(run, self._test.controls, self._exemptions) for run in evidence.runs
+        )
+        if not is_doubtful:
+            return suspects
+        self._test.control()
+        return evidence.all_suspects(self._test.controls, self._exemptions)
 
     def _new(self, suspects: list[Suspect]) -> list[Suspect]:
         return [suspect for suspect in unexplained(suspects, self._seen_kinds) if not self._is_known(suspect)]
@@ -237,6 +176,7 @@ class SiteExperiments:
         if not evidence.runs and control is not self._test.control():  # An earlier fault has left something.
             evidence = inject_resets(self._inject, self._check_recovery)
         self._reset_runs = evidence.runs
+        self.outcome.lost_request = self.outcome.lost_request or next(iter(evidence.runs), None)
         return evidence
 
     def _outage_evidence(self, fault_key: str) -> Evidence:
@@ -285,7 +225,11 @@ class SiteExperiments:
 
 def _agree(suspect: Suspect, repeated: Suspect) -> bool:
     """A misdelivered reply is inferred from how the test fails, so it must fail in the same way again."""
-    if (suspect.kind, suspect.run.fault) != (repeated.kind, repeated.run.fault):
+    if (suspect.kind, suspect.run.fault, suspect.is_note) != (
+        repeated.kind,
+        repeated.run.fault,
+        repeated.is_note,
+    ):
         return False
     if suspect.kind is FindingKind.RETRY_STORM:  # One outage can start several.
         return suspect.cause == repeated.cause

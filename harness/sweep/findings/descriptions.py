@@ -1,21 +1,20 @@
-"""Turns confirmed suspects into the findings of a report, and groups them by cause."""
+"""Turns confirmed suspects into the findings of a report."""
 
 import json
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 import msgspec
 
-from cutheal._compat.sweep_keys import released_keys_after_commit, released_place_keys
-from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
+from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.checks.suspects import Suspect
+from cutheal.harness.sweep.effects.exemptions import entry_for
+from cutheal.harness.sweep.findings.keys import earlier_keys, family_of, finding_key, missing_write_of
 from cutheal.harness.sweep.recording.call_sites import (
     Owner,
     Project,
     fault_at,
-    project_callers,
     server_of,
     stable_key,
 )
@@ -25,38 +24,17 @@ from cutheal.harness.sweep.results import (
     Advice,
     AdviceKind,
     CallSite,
-    FindingGroup,
     FindingKind,
     Frame,
     RequestOutcome,
     RequestRecord,
     SweepFinding,
 )
-from cutheal.harness.sweep.workers.messages import BODY, Phase
+from cutheal.harness.sweep.workers.messages import Phase
 
 REQUESTS_BEFORE = 6
 REQUESTS_AFTER = 8
 
-_SERIOUSNESS = {kind: rank for rank, kind in enumerate(FindingKind)}
-
-_KEY_KINDS = {FindingKind.DUPLICATE_WRITE: FindingKind.UNSAFE_RETRY}
-"""Whether a test notices a duplicate depends on the test. It is the same bug, and keeps the same key."""
-
-_PACING_KINDS = (FindingKind.RETRY_STORM, FindingKind.EARLY_RETRY)
-"""These are bugs of one retry loop, whichever request it repeats."""
-
-_RELEASED_KINDS = (
-    FindingKind.UNSAFE_RETRY,
-    FindingKind.PARTIAL_WRITE,
-    FindingKind.WRONG_STATUS,
-    FindingKind.MISDELIVERED_REPLY,
-    FindingKind.NO_RECOVERY,
-)
-
-_NO_TRANSACTIONS = (
-    "no view of this application runs in one transaction; "
-    "commit once for each request (Django: ATOMIC_REQUESTS)"
-)
 _SHARED_ERROR_HANDLER = "no view catches the error, so one of the application's error handlers does"
 
 _OUTCOMES = {
@@ -77,11 +55,12 @@ ReproduceCommand = Callable[[str, Sequence[str]], str]
 
 @dataclass(frozen=True)
 class CausedFinding:
-    """A finding, with the key and the frame of its cause. `Suspect` describes `is_sql_only`."""
+    """A finding, with the key and the frame of its cause. `Suspect` describes the flags."""
 
     finding: SweepFinding
     cause_key: str
     cause: Frame | None
+    is_note: bool = False
     is_sql_only: bool = False
     summary: str | None = None
 
@@ -104,24 +83,27 @@ class FindingWriter:
         )
         fault = fault_at(faulted.fault_key, run.fault)
         options = [f"--cutheal-fault={fault.id}", *["--cutheal-sweep-deep"] * suspect.needs_second_run]
-        key = finding_key(suspect)
+        write = suspect.missing_write
         finding = SweepFinding(
-            key=key,
+            key=finding_key(suspect),
             kind=suspect.kind,
             site=site,
             fault=fault,
             test=run.test,
-            explanation=suspect.explanation,
+            explanation=(*suspect.explanation, *filter(None, [suspect.doubt])),
             reproduce=self.reproduce(run.test, options),
             mark=_mark(suspect),
             failure=describe_failure(run, self.project),
             requests=requests_around_fault(run, suspect.repeat),
             cause=suspect.cause.frame if suspect.cause else None,
-            earlier_keys=tuple(sorted(_earlier_keys(suspect) - {key})),
+            earlier_keys=tuple(sorted(earlier_keys(suspect))),
+            missing_write=write.label if write else None,
+            exemption=entry_for(write) if write else None,
+            second_attempt=suspect.second_attempt,
         )
         cause, place, summary = _cause_of(suspect, site)
-        cause_key = stable_key("cause", _family(suspect), place)
-        return CausedFinding(finding, cause_key, cause, suspect.is_sql_only, summary)
+        cause_key = stable_key("cause", family_of(suspect.kind), place)
+        return CausedFinding(finding, cause_key, cause, suspect.is_note, suspect.is_sql_only, summary)
 
     def advice(self, kind: AdviceKind, run: Run, fault_key: str, library: str) -> Advice:
         """Describe a weakness of the client in a library."""
@@ -149,111 +131,16 @@ class FindingWriter:
         )
 
 
-class FindingList:
-    """The findings of a sweep, with one for each bug however many call sites show it."""
-
-    def __init__(self, writer: FindingWriter) -> None:
-        self._writer = writer
-        self._confirmed: dict[str, CausedFinding] = {}
-        self._unconfirmed: dict[str, SweepFinding] = {}
-
-    def is_known(self, suspect: Suspect) -> bool:
-        """Return whether the same bug has been confirmed already."""
-        return finding_key(suspect) in self._confirmed
-
-    def add(self, confirmed: Iterable[Suspect], unconfirmed: Iterable[Suspect], site: CallSite) -> None:
-        """Add the suspects of one call site. Of those that are the same bug, the most serious is kept."""
-        for suspect in sorted(confirmed, key=lambda suspect: _SERIOUSNESS[suspect.kind]):
-            if not self.is_known(suspect):
-                self._confirmed[finding_key(suspect)] = self._writer.finding(suspect, site)
-        for suspect in sorted(unconfirmed, key=lambda suspect: _SERIOUSNESS[suspect.kind]):
-            self._unconfirmed.setdefault(finding_key(suspect), self._writer.finding(suspect, site).finding)
-
-    def unconfirmed(self) -> tuple[SweepFinding, ...]:
-        """Return the suspected findings that no call site has confirmed."""
-        return tuple(finding for key, finding in self._unconfirmed.items() if key not in self._confirmed)
-
-    def groups(self, *, has_view_transaction: bool) -> tuple[FindingGroup, ...]:
-        """Return the findings by cause. `Plan` describes the argument."""
-        findings = list(self._confirmed.values())
-        partial = [
-            item for item in findings if item.finding.kind is FindingKind.PARTIAL_WRITE and item.is_sql_only
-        ]
-        if len({item.cause_key for item in partial}) > 1 and not has_view_transaction:
-            key = stable_key("cause", "no transactions")
-            findings = [
-                replace(item, cause_key=key, summary=_NO_TRANSACTIONS) if item in partial else item
-                for item in findings
-            ]
-        return _group_by_cause(findings)
-
-
-def _family(suspect: Suspect) -> FindingKind:
-    return _KEY_KINDS.get(suspect.kind, suspect.kind)
-
-
-def _function_of(suspect: Suspect) -> str:
-    return f"{suspect.cause.frame.path}::{suspect.cause.frame.function}" if suspect.cause else ""
-
-
-def finding_key(suspect: Suspect) -> str:
-    """Return a key that two suspects share if they are in one endpoint, and one change fixes both."""
-    family, faulted = _family(suspect), suspect.faulted
-    if suspect.subject is not None:
-        return stable_key(family, suspect.subject)
-    if family is FindingKind.PARTIAL_WRITE:
-        return stable_key(family, faulted.operation.endpoint or _function_of(suspect))
-    if family in _PACING_KINDS:
-        return stable_key(family, faulted.record.protocol, _function_of(suspect))
-    return stable_key(family, *_scope_of(suspect))
-
-
-def _scope_of(suspect: Suspect) -> tuple[object, ...]:
-    """Return the endpoint or the place within which the findings of one kind are one bug."""
-    faulted = suspect.faulted
-    is_in_body = faulted.operation.number == BODY
-    is_in_middleware = faulted.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
-    if is_in_body and suspect.kind is FindingKind.LOST_WRITE and suspect.run.fault not in ERROR_STATUSES:
-        return (_function_of(suspect) or faulted.place_key,)  # One handler swallows them all.
-    if is_in_middleware and faulted.site and faulted.site.frames:
-        return faulted.site.frames[0].path, faulted.site.frames[0].function
-    if is_in_body or is_in_middleware or suspect.needs_second_run:
-        return (faulted.place_key,)
-    return faulted.operation.endpoint, _function_of(suspect)
-
-
-def _earlier_keys(suspect: Suspect) -> set[str]:
-    """Release 0.8 had a finding for each call site, where there is now one for the endpoint."""
-    family = _family(suspect)
-    if family not in _RELEASED_KINDS or suspect.subject is not None:
-        return set()
-    requests = [suspect.faulted]
-    if suspect.faulted.operation.number != BODY:
-        requests += (suspect.control or suspect.faulted.operation).requests
-    if family is FindingKind.PARTIAL_WRITE:
-        return {
-            stable_key(family, key) for request in requests for key in released_keys_after_commit(request)
-        }
-    if suspect.cause is not None:
-        function = suspect.cause.frame.path, suspect.cause.frame.function
-        requests = [
-            request
-            for request in requests
-            if any((location.frame.path, location.frame.function) == function for location in request.stack)
-        ]
-    return {stable_key(family, key) for request in requests for key in released_place_keys(request)}
-
-
 def _cause_of(suspect: Suspect, site: CallSite) -> tuple[Frame | None, str, str | None]:
     """Return a finding's cause as a frame, as a name that its other findings share, and in words."""
-    family = _family(suspect)
+    family = family_of(suspect.kind)
     cause = suspect.cause.frame if suspect.cause else next(iter(site.frames), None)
     if family in (FindingKind.MISDELIVERED_REPLY, FindingKind.NO_RECOVERY) and suspect.subject is None:
         # The state of a connection is the business of the client, wherever it is called from.
         cause = _sender(suspect.run) or cause
         return cause, f"{site.server.protocol} {cause.path if cause else ''}", None
-    if suspect.cause is None and family is FindingKind.PARTIAL_WRITE:
-        return cause, str(site.endpoint), None
+    if family is FindingKind.PARTIAL_WRITE:
+        return cause, missing_write_of(suspect) or str(site.endpoint or cause), None
     if suspect.cause is None and family is FindingKind.WRONG_STATUS and suspect.faulted.phase is Phase.VIEW:
         return cause, "error handler", _SHARED_ERROR_HANDLER
     return cause, f"{cause.path}::{cause.function}" if cause else site.key, None
@@ -280,8 +167,6 @@ def _mark(suspect: Suspect) -> str:
         arguments.append(f"parameter={json.dumps(parameter, ensure_ascii=False)}")
     if selector.occurrence > 1:
         arguments.append(f"occurrence={selector.occurrence}")
-    if suspect.ignored_writes:
-        arguments.append(f"ignore_writes={json.dumps(suspect.ignored_writes, ensure_ascii=False)}")
     if suspect.needs_second_run:
         arguments.append("check_recovery=True")
     return f"@pytest.mark.sweep_fault({', '.join(arguments)})"
@@ -300,7 +185,7 @@ def describe_failure(run: Run, project: Project) -> str | None:
         return f"the test {run.outcome}"
     failure = run.failures[0]
     frames = [project.locate(path, line, "").frame for path, line in failure.traceback]
-    frame = next((frame for frame in frames if frame.in_project), None)
+    frame = next((frame for frame in frames if frame.in_project), next(iter(frames), None))
     return f"{failure.exception} at {frame.path}:{frame.line}" if frame else failure.exception
 
 
@@ -337,34 +222,6 @@ def requests_around_fault(run: Run, repeat: SentRequest | None = None) -> tuple[
 
 
 def _innermost_own_frame(request: SentRequest) -> Frame | None:
-    callers = project_callers(request.stack) or [item for item in request.stack if item.owner is Owner.TESTS]
-    return callers[0].frame if callers else None
-
-
-def _group_by_cause(findings: Iterable[CausedFinding]) -> tuple[FindingGroup, ...]:
-    """Group findings by cause, most serious first."""
-    by_cause: dict[str, list[CausedFinding]] = defaultdict(list)
-    # A child process has no stack. It most likely runs the code that sends the same request elsewhere.
-    cause_of_request: dict[tuple[FindingKind, str], str] = {}
-    for caused in sorted(findings, key=lambda caused: (caused.cause is None, _order(caused.finding))):
-        finding = caused.finding
-        request = (_KEY_KINDS.get(finding.kind, finding.kind), finding.site.label)
-        known_cause = cause_of_request.setdefault(request, caused.cause_key)
-        has_no_place = caused.cause is None and finding.site.endpoint is None
-        by_cause[known_cause if has_no_place else caused.cause_key].append(caused)
-    groups = [
-        FindingGroup(
-            key,
-            first.finding.kind,
-            first.cause,
-            (first.finding, *(item.finding for item in others)),
-            first.summary,
-        )
-        for key, (first, *others) in by_cause.items()
-    ]
-    return tuple(sorted(groups, key=lambda group: _SERIOUSNESS[group.kind]))
-
-
-def _order(finding: SweepFinding) -> tuple[object, ...]:
-    places = [(frame.path, frame.line) for frame in finding.site.frames]
-    return _SERIOUSNESS[finding.kind], not places, places, finding.key
+    if request.site is not None and request.site.frames:
+        return request.site.frames[0]
+    return next((location.frame for location in request.stack if location.owner is Owner.TESTS), None)

@@ -1,75 +1,204 @@
-"""Learns what each call from the body of a test into the project returns, or that it raises.
+"""Learns what each call from the body of a test into the project returns or raises, and what it changes.
 
-That is what a response is to a web application: the only sign of whether the call claims to have succeeded.
-A thread is traced only from a call's first request until the call ends.
+The result is what a response is to a web application: the only sign of whether the call claims to have
+succeeded. A thread is traced only from a call's first request until the call ends.
 """
 
 import asyncio
+import bdb
 import dis
+import inspect
 import sys
+import threading
 import time
-from collections.abc import Sequence
-from types import FrameType
-from typing import cast
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from types import CellType, FrameType, FunctionType
+from typing import Any
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.sweep.effects.return_values import features_of
+from cutheal.harness.sweep.in_process.databases import Databases
 from cutheal.harness.sweep.in_process.reporter import Reporter
+from cutheal.harness.sweep.in_process.responses import is_instance, response_of_view, response_to_exception
 from cutheal.harness.sweep.interception.journal_writer import CallId
-from cutheal.harness.sweep.recording.call_sites import Owner
+from cutheal.harness.sweep.recording.call_sites import is_called_by_test, position_of_call, statement_of_test
 from cutheal.harness.sweep.workers import messages
+from cutheal.harness.sweep.workers.messages import BODY
+
+READ_CALLS_MAX = 2
+"""Of the calls in a test's loop, this many have the tables read around them. Statements show the others."""
 
 _SUSPENDING_OPERATIONS = ("YIELD_VALUE", "RESUME")
+_SUSPENDABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+
+
+@dataclass
+class _Call:
+    """A call that has sent a request.
+
+    Attributes:
+        request: Its argument that is a request of Django, if it is a view.
+        is_read: Whether the tables were read before its first request.
+        again: Makes it again, if it is to get a second attempt.
+        error: The last exception that has passed through it.
+
+    """
+
+    id: int
+    number: int
+    request: object
+    is_read: bool = False
+    again: Callable[[], object] | None = None
+    error: BaseException | None = None
 
 
 class CallResults:
-    """Traces the outermost frames of the project while the body of a test is watched."""
+    """Traces the outermost frames of the project while the body of a test is watched.
 
-    def __init__(self, reporter: Reporter) -> None:
+    Args:
+        reporter: The channel to the sweep.
+        databases: Reads the effects.
+        between_attempts: Leaves the connections as a second attempt would find them.
+
+    """
+
+    def __init__(
+        self, reporter: Reporter, databases: Databases, between_attempts: Callable[[], None]
+    ) -> None:
         self._reporter = reporter
+        self._databases = databases
+        self._between_attempts = between_attempts
         self._unfinished: set[int] = set()
+        self._numbers = count()
+        self._calls_by_statement: Counter[object] = Counter()
+
+    @contextmanager
+    def tracing(self) -> Iterator[None]:
+        """Follow the calls of one body. A tracer such as coverage's is suspended, but not a debugger."""
+        self._numbers, self._calls_by_statement = count(), Counter()
+        other, other_of_threads = sys.gettrace(), threading.gettrace()
+        suspends = self._reporter.command.watch is not None and not isinstance(
+            getattr(other, "__self__", None), bdb.Bdb
+        )
+        if suspends:
+            sys.settrace(None)
+            threading.settrace(None)
+        try:
+            yield
+        finally:
+            self._unfinished.clear()
+            self._on_call()  # Other threads end their tracing with their next call.
+            if suspends and sys.gettrace() is None:
+                sys.settrace(other)
+                threading.settrace(other_of_threads)
 
     def follow(self, frames: Sequence[FrameType]) -> None:
-        """Trace the call that is sending a request from this stack. A debugger's tracing takes precedence."""
+        """Trace the call that is sending a request from this stack."""
         reporter = self._reporter
         if reporter.is_in_body and _is_sleep_mocked():
             reporter.note(messages.SleepMocked())
-        if not reporter.is_watching_body or reporter.is_in_request:
+        if (
+            not reporter.is_watching_body
+            or reporter.is_in_request
+            or reporter.is_hiding
+            or not reporter.project
+        ):
             return
-        frame = self._outermost_of_project(frames)
-        if frame and isinstance(frame.f_trace, CallId) and sys.gettrace() in (None, self._on_call):
-            frame.f_trace.on_return = self._on_return
-            self._unfinished.add(int(frame.f_trace))
-            sys.settrace(self._on_call)
-
-    def stop(self) -> None:
-        """End the tracing. Other threads end theirs with their next call."""
-        self._unfinished.clear()
-        self._on_call()
-
-    def _outermost_of_project(self, frames: Sequence[FrameType]) -> FrameType | None:
-        outermost = None
-        for frame in frames:
-            owner = self._reporter.owner_of(frame.f_code.co_filename)
-            if owner is Owner.TESTS:
-                break
-            if owner is Owner.PROJECT:
-                outermost = frame
-        return outermost
+        stack = [reporter.project.locate(item.f_code.co_filename, item.f_lineno or 0, "") for item in frames]
+        if (position := position_of_call(stack)) is None or sys.gettrace() not in (None, self._on_call):
+            return
+        frame = frames[position]
+        if not isinstance(frame.f_trace, CallId) or frame.f_trace.on_event is not None:
+            return
+        arguments = _arguments_of(frame)
+        requests = (
+            value for value in arguments[0] if is_instance(value, "django.http.request", "HttpRequest")
+        )
+        call = _Call(int(frame.f_trace), next(self._numbers), next(requests, None))
+        frame.f_trace.on_event = partial(self._on_event, call)
+        if reporter.command.repeat == messages.Repeat(BODY, call.number):
+            call.again = _same_call(frame, *arguments)
+        statement = tuple(statement_of_test(stack))
+        self._calls_by_statement[statement] += 1
+        if is_called_by_test(stack) and self._calls_by_statement[statement] <= READ_CALLS_MAX:
+            call.is_read = self._databases.report_call(0)
+        self._unfinished.add(call.id)
+        sys.settrace(self._on_call)
 
     def _on_call(self, *_event: object) -> None:
         if not self._unfinished and sys.gettrace() == self._on_call:
             sys.settrace(None)
 
-    def _on_return(self, frame: FrameType, value: object) -> None:
+    def _on_event(self, call: _Call, frame: FrameType, event: str, value: Any) -> None:
         """Tracing reports a return also if a frame raises or is suspended. Its instruction tells which."""
+        if event == "exception":
+            call.error = value[1]
         operation = dis.opname[frame.f_code.co_code[frame.f_lasti]]
-        call_id = cast("CallId", frame.f_trace)
-        if operation in _SUSPENDING_OPERATIONS or call_id not in self._unfinished:
+        if event != "return" or operation in _SUSPENDING_OPERATIONS or call.id not in self._unfinished:
             return
-        self._unfinished.discard(call_id)
-        features = features_of(value) if operation.startswith("RETURN") else None
-        self._reporter.note(messages.CallResult(int(call_id), monotonic_ns(), features))
+        error, call.error = None if operation.startswith("RETURN") else call.error or BaseException(), None
+        if call.again is not None:
+            self._between_attempts()
+            value, error = _outcome_of(call.again)
+        self._unfinished.discard(call.id)
+        if call.is_read:
+            self._databases.report_call(call.id)
+        self._reporter.note(_result_of(call, value, error))
+
+
+def _result_of(call: _Call, value: object, error: BaseException | None) -> messages.CallResult:
+    exception = None if error is None else type(error).__name__
+    response = (
+        response_of_view(value, call.request) if error is None else response_to_exception(error, call.request)
+    )
+    return messages.CallResult(
+        call.id,
+        call.number,
+        monotonic_ns(),
+        features_of(value if error is None else ("raised", exception)),
+        exception,
+        response,
+        is_atomic=call.request is not None and error is not None and _has_atomic_requests(),
+    )
+
+
+def _has_atomic_requests() -> bool:
+    databases = sys.modules["django.conf"].settings.DATABASES
+    return any(database.get("ATOMIC_REQUESTS") for database in databases.values())
+
+
+def _arguments_of(frame: FrameType) -> tuple[list[object], dict[str, object]]:
+    """Return the values that a function's parameters have now, which are usually those of its call."""
+    names, variadic, keywords, values = inspect.getargvalues(frame)
+    positional, named = names[: frame.f_code.co_argcount], names[frame.f_code.co_argcount :]
+    extra, extra_keywords = values.get(variadic or ""), values.get(keywords or "")
+    return (
+        [*map(values.get, positional), *(extra if type(extra) is tuple else ())],
+        {name: values.get(name) for name in named} | (extra_keywords if type(extra_keywords) is dict else {}),
+    )
+
+
+def _same_call(
+    frame: FrameType, args: list[object], kwargs: dict[str, object]
+) -> Callable[[], object] | None:
+    """A tracer cannot wait for a coroutine, so that gets no second attempt."""
+    code = frame.f_code
+    if code.co_flags & _SUSPENDABLE:
+        return None
+    closure = tuple(CellType(frame.f_locals.get(name)) for name in code.co_freevars)
+    return partial(FunctionType(code, frame.f_globals, closure=closure), *args, **kwargs)
+
+
+def _outcome_of(call: Callable[[], object]) -> tuple[object, BaseException | None]:
+    try:
+        return call(), None
+    except Exception as error:  # noqa: BLE001 - it is the result
+        return None, error
 
 
 def _is_sleep_mocked() -> bool:

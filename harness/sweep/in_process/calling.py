@@ -3,9 +3,11 @@
 import asyncio
 import functools
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
+from types import ModuleType
 from typing import Any, TypeVar
 
 from cutheal.errors import CuthealError
@@ -18,6 +20,8 @@ Perform = Callable[[], Awaitable[Any]]
 """Makes the call that a hook has intercepted."""
 
 _IS_BLOCKING: ContextVar[bool] = ContextVar("cutheal_is_blocking", default=False)
+
+_MISSING_HOOKS: dict[tuple[ModuleType, str], None] = {}
 
 
 class LoopUnavailable(CuthealError):
@@ -78,11 +82,29 @@ def run_in_thread(start: Callable[[], Coroutine[Any, Any, T]]) -> T:
         return thread.submit(copy_context().run, asyncio.run, start()).result()
 
 
-def hook(owner: object, name: str, wrap: Callable[[Method], Method]) -> None:
-    """Replace a function of a class or a module, unless this version of the library lacks it."""
+def hook(owner: object, name: str, wrap: Callable[[Method], Method], *, is_optional: bool = False) -> None:
+    """Replace a function of a class or a module. An optional one is missing in some supported versions."""
     original = getattr(owner, name, None)
     if inspect.isfunction(original) or inspect.isbuiltin(original):
         setattr(owner, name, functools.wraps(original)(wrap(original)))
+    elif not is_optional and isinstance(owner, type | ModuleType):
+        module = owner.__module__ if isinstance(owner, type) else owner.__name__
+        note_missing_hook(module, f"{owner.__name__}.{name}")
+
+
+def note_missing_hook(module: str, lacking: str) -> None:
+    """Note that an installed library is not as cutheal expects. A project's own module may have any name."""
+    package = sys.modules.get(module.partition(".")[0])
+    if package is not None and "-packages/" in str(vars(package).get("__file__")):
+        _MISSING_HOOKS[package, lacking] = None
+
+
+def missing_hooks() -> tuple[str, ...]:
+    """Return a sentence for each hook that could not attach. A package has its version only once imported."""
+    return tuple(
+        f"{package.__name__} {vars(package).get('__version__', '')}".strip() + f" has no {lacking}"
+        for package, lacking in _MISSING_HOOKS
+    )
 
 
 def after_init(owner: type, callback: Callable[[Any], None]) -> None:

@@ -6,7 +6,7 @@ While an operation runs, the connection is in the state that it has in productio
 
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from types import ModuleType
 from typing import Any
@@ -60,6 +60,24 @@ class DjangoHooks:
 
         hook(module.CursorWrapper, "_execute", wrap)
         hook(module.CursorWrapper, "_executemany", wrap)
+        module.CursorWrapper.fetchmany = lambda cursor, *args, **kwargs: self._use(
+            cursor, "fetchmany", *args, **kwargs
+        )
+        module.CursorWrapper.close = lambda cursor: self._use(cursor, "close")
+
+    def _use(self, cursor: Any, method: str, /, *args: Any, **kwargs: Any) -> Any:
+        """The cursor of `QuerySet.iterator()` has a name on PostgreSQL, and sends requests of its own."""
+        perform = partial(cursor.__getattr__(method), *args, **kwargs)
+        held: HeldConnection | None = vars(cursor.db).get(_HELD)
+        if held is None or not getattr(cursor.cursor, "name", None):
+            return perform()
+        if method == "close":
+            with self._reporter.hiding(held.protocol):
+                return perform()
+        with cursor.db.wrap_database_errors:
+            return run_blocking(
+                held.execute(Statement("FETCH", as_awaitable(perform)), autocommits=cursor.db.autocommit)
+            )
 
     def hook_commits(self, module: ModuleType) -> None:
         """Intercept commits, in `django.db.backends.base.base`."""
@@ -76,7 +94,45 @@ class DjangoHooks:
 
             return commit
 
+        def wrap_rollback(original: Method) -> Method:
+            def rollback(database: Any) -> None:
+                if isinstance(connection := self._connection_of(database), SqliteConnection):
+                    connection.note_rollback()
+                original(database)
+
+            return rollback
+
         hook(module.BaseDatabaseWrapper, "_commit", wrap)
+        hook(module.BaseDatabaseWrapper, "_rollback", wrap_rollback)
+
+    def hook_atomic_blocks(self, module: ModuleType) -> None:
+        """Log the queries that a block has in the test's transaction, which `assertNumQueries` counts."""
+
+        def wrap(original: Method) -> Method:
+            def enter_or_exit(block: Any, *error: object) -> Any:
+                database = module.get_connection(block.using)
+                is_outermost = not (database.savepoint_ids if error else database.in_atomic_block)
+                if _HELD not in vars(database) or not (is_outermost and database.queries_logged):
+                    return original(block, *error)
+                verbs = ["ROLLBACK TO SAVEPOINT"] * bool(error and (error[0] or database.needs_rollback))
+                verbs.append("RELEASE SAVEPOINT" if error else "SAVEPOINT")
+                with _logging_instead(database, verbs if block.savepoint else []):
+                    return original(block, *error)
+
+            return enter_or_exit
+
+        hook(module.Atomic, "__enter__", wrap)
+        hook(module.Atomic, "__exit__", wrap)
+
+    def close_broken_connections(self) -> None:
+        """Do what a server does after each request, and Django's test client does not."""
+        if not self._reporter.command.has_fault:
+            return
+        for database in _open_databases():
+            if database.errors_occurred and not database.in_atomic_block and _HELD not in vars(database):
+                with suppress(Exception), self._reporter.hiding(DRIVERS[_driver_name(database)].protocol):
+                    if not database.is_usable():
+                        database.close()
 
     def _connection_of(self, database: Any) -> SqlConnection | None:
         attributes = vars(database)
@@ -181,6 +237,19 @@ class DjangoHooks:
         has_robust_hooks = sys.modules["django"].VERSION >= (4, 2)
         hooks.append((savepoints, function, robust) if has_robust_hooks else (savepoints, function))
         self._reporter.note(messages.TransactionHidden(has_deferred_hook=True))
+
+
+@contextmanager
+def _logging_instead(database: Any, verbs: Sequence[str]) -> Iterator[None]:
+    """Replace what Django logs for the start or the end of a transaction. Commit hooks log as usual."""
+    log = database.queries_log
+    earlier = len(log)
+    try:
+        yield
+    finally:
+        added = [log.pop() for _ in range(len(log) - earlier)][::-1]
+        log.extend({"sql": f'{verb} "outermost"', "time": "0.000"} for verb in verbs)
+        log.extend(query for query in added if query["sql"] not in ("BEGIN", "COMMIT", "ROLLBACK"))
 
 
 def _open_databases() -> list[Any]:

@@ -28,13 +28,13 @@ class Driver(NamedTuple):
     Attributes:
         reset_error: Returns the exception for the request that is hit.
         closed_error: Returns the one for later requests on that connection. SQLite has no connection to lose,
-            so it fails as its disk would, and the next statement works.
+            so it fails as its disk would, and only until the transaction ends.
 
     """
 
     protocol: WireProtocol
     reset_error: _Error
-    closed_error: _Error | None = None
+    closed_error: _Error
 
 
 def _mysql(module: str, closed: _Error | None = None) -> Driver:
@@ -42,8 +42,10 @@ def _mysql(module: str, closed: _Error | None = None) -> Driver:
     return Driver(WireProtocol.MYSQL, _Error(module, "OperationalError", _MYSQL_RESET), closed)
 
 
+_DISK_ERROR = _Error("sqlite3", "OperationalError", ("disk I/O error",))
+
 DRIVERS = {
-    "sqlite3": Driver(WireProtocol.SQLITE, _Error("sqlite3", "OperationalError", ("disk I/O error",))),
+    "sqlite3": Driver(WireProtocol.SQLITE, _DISK_ERROR, _DISK_ERROR),
     "psycopg": Driver(
         WireProtocol.POSTGRESQL,
         _Error("psycopg", "OperationalError", (f"consuming input failed: {_POSTGRESQL_RESET}",)),

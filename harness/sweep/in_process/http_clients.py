@@ -1,7 +1,8 @@
 """Injects faults into requests, httpx and aiohttp while a mock keeps their requests from reaching a socket.
 
 Mocks replace methods of the clients' classes, at any time. The hooks are therefore attributes of each client
-object, which take precedence, and they look up what the class has when a request is made.
+object, which take precedence, and they look up what the class has when a request is made. If the project
+overrides such a method, the hook is a base class of its own, so that the project's code sees the fault.
 """
 
 import errno
@@ -30,6 +31,7 @@ __tracebackhide__ = True
 
 _RESET = errno.ECONNRESET, os.strerror(errno.ECONNRESET)
 _IDEMPOTENT_METHODS = ("GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE")
+_HOOKED_METHOD = "method_hooked_by_cutheal"
 
 
 class _Reset(Exception):
@@ -98,24 +100,48 @@ class HttpHooks:
 
     def hook_requests(self, module: ModuleType) -> None:
         """Intercept `Session.send`, which lies above responses, requests-mock and vcrpy."""
-        after_init(
-            module.Session,
-            lambda session: _shadow(session, "send", partial(self._send_with_requests, module)),
-        )
+        adapter_type = module.adapters.HTTPAdapter
+
+        def from_session(session: Any, send: Method, request: Any, **options: Any) -> Any:
+            adapter = _mounted_adapter(session, request.url)
+            is_hooked_below = _is_overridden(type(adapter), adapter_type, "send") and not _is_replaced(
+                module.Session, "send"
+            )
+            if is_hooked_below or not self._is_ours(partial(_is_requests_mocked, module, adapter)):
+                return send(request, **options)
+            response, is_injected = self._send_with_requests(module, adapter, send, request, options)
+            return (
+                module.hooks.dispatch_hook("response", request.hooks, response, **options)
+                if is_injected
+                else response
+            )
+
+        def from_adapter(adapter: Any, send: Method, request: Any, *args: Any, **options: Any) -> Any:
+            if not self._is_ours(partial(_is_requests_mocked, module, adapter)):
+                return send(request, *args, **options)
+            return self._send_with_requests(
+                module, adapter, lambda *_, **__: send(request, *args, **options), request, {}
+            )[0]
+
+        def hook_adapter(adapter: object) -> None:
+            if _is_overridden(type(adapter), adapter_type, "send"):
+                _shadow(adapter, adapter_type, "send", from_adapter)
+
+        after_init(module.Session, lambda session: _shadow(session, module.Session, "send", from_session))
+        after_init(adapter_type, hook_adapter)
 
     def _send_with_requests(
-        self, module: ModuleType, session: Any, send: Method, request: Any, **options: Any
-    ) -> Any:
-        if not self._is_ours(partial(_is_requests_mocked, module, session, request)):
-            return send(request, **options)
+        self, module: ModuleType, adapter: object, send: Method, request: Any, options: dict[str, Any]
+    ) -> tuple[Any, bool]:
+        """Return the response, and whether it is an injected one."""
         errors = sys.modules["urllib3.exceptions"]
-        retries = getattr(_mounted_adapter(session, request.url), "max_retries", None)
+        retries = getattr(adapter, "max_retries", None)
         retries = retries or module.adapters.Retry(0, read=False)
         start = request.body.tell() if isinstance(request.body, IOBase) and request.body.seekable() else None
         described = _Request(request.method, request.url, request.headers, request.body)
         while True:  # urllib3's retries lie below the mock, so they are applied here.
             try:
-                return run_blocking(self._send(described, as_awaitable(send, request, **options)))
+                return run_blocking(self._send(described, as_awaitable(send, request, **options))), False
             except _Reset:
                 error = errors.ProtocolError("Connection aborted.", ConnectionResetError(*_RESET))
                 try:
@@ -126,7 +152,7 @@ class HttpHooks:
             except _Rejected as rejected:
                 response = client_responses.for_requests(module, rejected.response, request)
                 if (retries := _retries_after(module, retries, response)) is None:
-                    return module.hooks.dispatch_hook("response", request.hooks, response, **options)
+                    return response, True
             if start is not None:
                 request.body.seek(start)
 
@@ -138,7 +164,7 @@ class HttpHooks:
                 is_async = name == "handle_async_request" or owner is module.AsyncClient
                 send = self._send_with_async_httpx if is_async else self._send_with_httpx
                 is_mocked = partial(_is_httpx_mocked, module, owner, name)
-                _shadow(instance, name, partial(send, module, is_mocked))
+                _shadow(instance, owner, name, partial(send, module, is_mocked))
 
         for owner, names in (
             (module.HTTPTransport, ("handle_request",)),
@@ -176,7 +202,9 @@ class HttpHooks:
         """Intercept `ClientSession._request`, which vcrpy and aioresponses replace."""
         self._real_aiohttp_request = vars(module.ClientSession)["_request"]
         send = partial(self._send_with_aiohttp, module)
-        after_init(module.ClientSession, lambda session: _shadow(session, "_request", send))
+        after_init(
+            module.ClientSession, lambda session: _shadow(session, module.ClientSession, "_request", send)
+        )
 
     async def _send_with_aiohttp(
         self, module: ModuleType, session: Any, send: Method, method: str, url: object, **options: Any
@@ -231,15 +259,26 @@ def _withdraw_unexpected_request(error: Exception) -> None:
             return
 
 
-def _shadow(instance: object, name: str, send: Method) -> None:
-    """Make calls of a method go to `send`, with the instance and the method that its class has by then."""
+def _shadow(instance: object, owner: type, name: str, send: Method) -> None:
+    """Make calls of a method go to `send`, with the instance and the method that `owner` has by then."""
 
-    def shadowing(*args: Any, **kwargs: Any) -> Any:
-        method = inspect.getattr_static(type(instance), name)
+    def shadowing(instance: object, /, *args: Any, **kwargs: Any) -> Any:
+        method = inspect.getattr_static(owner, name)
         bound = method.__get__(instance, type(instance)) if hasattr(type(method), "__get__") else method
         return send(instance, bound, *args, **kwargs)
 
-    vars(instance)[name] = shadowing
+    kind = type(instance)
+    if not _is_overridden(kind, owner, name):
+        vars(instance)[name] = partial(shadowing, instance)
+    elif not any(vars(base).get(_HOOKED_METHOD) == name for base in kind.__mro__):
+        hooked = type(owner)(owner.__name__, (owner,), {name: shadowing, _HOOKED_METHOD: name})
+        for heir in [base for base in kind.__mro__ if owner in base.__bases__]:
+            heir.__bases__ = tuple(hooked if base is owner else base for base in heir.__bases__)
+
+
+def _is_overridden(kind: type, owner: type, name: str) -> bool:
+    subclasses = (base for base in kind.__mro__ if base is not owner and issubclass(base, owner))
+    return any(name in vars(base) for base in subclasses)
 
 
 def _is_replaced(owner: type, name: str) -> bool:
@@ -259,13 +298,13 @@ def _mounted_adapter(session: Any, url: str) -> object:
     )
 
 
-def _is_requests_mocked(module: ModuleType, session: Any, request: Any) -> bool:
+def _is_requests_mocked(module: ModuleType, adapter: object) -> bool:
     adapter_type = module.adapters.HTTPAdapter
     connection_type = sys.modules["urllib3.connectionpool"].HTTPConnectionPool.ConnectionCls
     return (
         _is_replaced(module.Session, "send")
         or _is_replaced(adapter_type, "send")
-        or not isinstance(_mounted_adapter(session, request.url), adapter_type)
+        or not isinstance(adapter, adapter_type)
         or not connection_type.__module__.startswith("urllib3")
     )
 

@@ -1,9 +1,9 @@
 """Puts the hooks into each supported library, as soon as the project has imported it."""
 
 from collections.abc import Callable
-from contextlib import suppress
 from types import ModuleType
 
+from cutheal.harness.sweep.in_process.calling import note_missing_hook
 from cutheal.harness.sweep.in_process.databases import Databases
 from cutheal.harness.sweep.in_process.django_orm import DjangoHooks
 from cutheal.harness.sweep.in_process.http_clients import HttpHooks
@@ -25,11 +25,12 @@ def install(reporter: Reporter) -> tuple[Operations, ImportWatcher]:
     """Hook what has been imported so far, and whatever is imported later."""
     databases = Databases(reporter)
     django = DjangoHooks(reporter, databases)
-    operations = Operations(reporter, databases, django.hiding_test_transactions, django.undoing_fork)
+    operations = Operations(reporter, databases, django)
     applications = ApplicationHooks(operations)
     hooks = [
         ("django.db.backends.utils", django.hook_cursors),
         ("django.db.backends.base.base", django.hook_commits),
+        ("django.db.transaction", django.hook_atomic_blocks),
         *_client_hooks(reporter, databases),
         *_framework_hooks(FrameworkHooks(operations)),
         *_test_client_hooks(applications),
@@ -37,10 +38,11 @@ def install(reporter: Reporter) -> tuple[Operations, ImportWatcher]:
 
     def on_import(name: str, module: ModuleType) -> None:
         for hooked_name, install_hook in hooks:
-            # A project may have a module of its own with such a name, or a version that is too old.
             if hooked_name == name:
-                with suppress(AttributeError, KeyError):
+                try:
                     install_hook(module)
+                except (AttributeError, KeyError) as error:
+                    note_missing_hook(name, str(getattr(error, "name", None) or error))
         applications.hook_module(module)  # This comes last, because a request begins before its phases.
 
     install_hooks()
@@ -53,7 +55,14 @@ def _client_hooks(reporter: Reporter, databases: Databases) -> list[_Hook]:
     return [
         *(
             (name, lambda _module: install_hooks())
-            for name in ("grpc._channel", "grpc.aio._channel", "psycopg", "psycopg2", "uvloop")
+            for name in (
+                "grpc._channel",
+                "grpc.aio._channel",
+                "psycopg",
+                "psycopg2",
+                "uvloop",
+                "asgiref.current_thread_executor",
+            )
         ),
         ("psycopg", connections.hook_psycopg),
         ("psycopg", postgresql.hook_psycopg),

@@ -2,18 +2,19 @@
 
 import gc
 import os
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from threading import active_count, current_thread, main_thread
+from threading import Condition, active_count, current_thread, main_thread
 
 import msgspec
 
 from cutheal.harness.sweep.in_process.background import BackgroundWork
 from cutheal.harness.sweep.in_process.call_results import CallResults
-from cutheal.harness.sweep.in_process.calling import run_blocking
+from cutheal.harness.sweep.in_process.calling import Method, hook, run_blocking
 from cutheal.harness.sweep.in_process.databases import Databases, Observation
+from cutheal.harness.sweep.in_process.django_orm import DjangoHooks
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.in_process.responses import ResponseParts
 from cutheal.harness.sweep.interception.hooks import observe
@@ -58,23 +59,16 @@ class Operations:
     Args:
         reporter: The channel to the sweep.
         databases: Reads the effects.
-        in_production_state: Returns a context in which the application does not see the test's transaction.
-        undoing_fork: Returns a context that undoes what a fork does on a server.
+        django: Hides the test's transaction, and looks after connections as a server would.
 
     """
 
-    def __init__(
-        self,
-        reporter: Reporter,
-        databases: Databases,
-        in_production_state: Callable[[], AbstractContextManager[None]],
-        undoing_fork: Callable[[], AbstractContextManager[None]],
-    ) -> None:
+    def __init__(self, reporter: Reporter, databases: Databases, django: DjangoHooks) -> None:
         self._reporter = reporter
         self._databases = databases
-        self._in_production_state = in_production_state
-        self._undoing_fork = undoing_fork
-        self._call_results, self._background = CallResults(reporter), BackgroundWork(reporter)
+        self._django = django
+        self._call_results = CallResults(reporter, databases, lambda: run_blocking(self._end_attempt()))
+        self._background = BackgroundWork(reporter)
         observe(self._call_results.follow, self._background.add_task)
         self._body_resources = ExitStack()
         self._body_observation: Observation | None = None
@@ -104,7 +98,8 @@ class Operations:
         self._background.forget_ended()
         self._begin_body()
         try:
-            yield
+            with self._call_results.tracing():
+                yield
             has_failed = False
         finally:
             if self.is_watching:
@@ -128,13 +123,13 @@ class Operations:
     def _begin_body(self) -> None:
         self._reporter.epoch += 1
         self._reporter.set_in_body(is_running=True)
-        self._body_resources.enter_context(self._in_production_state())
+        self._body_resources.enter_context(self._django.hiding_test_transactions())
         self._body_observation = run_blocking(self._databases.begin(BODY))
 
     def _end_body(self, *, has_failed: bool) -> None:
-        self._call_results.stop()
         with self._body_resources:
             run_blocking(self._databases.end(self._body_observation, has_failed=has_failed))
+        self._django.close_broken_connections()
         self._reporter.epoch += 1
         self._reporter.set_in_body(is_running=False)
 
@@ -155,9 +150,29 @@ class Operations:
         request = self._request = WebRequest(number, method)
         self._requests, reporter.is_in_request = number, True
         reporter.epoch += 1
-        request.resources.enter_context(self._in_production_state())
+        request.resources.enter_context(self._django.hiding_test_transactions())
         request.observation = await self._databases.begin(number)
         return request
+
+    def has_two_attempts(self, request: WebRequest) -> bool:
+        """Return whether the sweep has asked for a request to be made twice."""
+        return request.number is not None and self._reporter.command.repeat == messages.Repeat(request.number)
+
+    async def make_first_attempt(self, request: WebRequest, attempt: Callable[[], Awaitable[object]]) -> None:
+        """Handle a copy of a request, and drop its response. The request itself is the second attempt."""
+        with suppress(Exception):
+            await attempt()
+        await self._end_attempt()
+        request.response = ResponseParts()
+        # Each change of the phase reads the tables, except for the one into the first middleware.
+        for phase in (Phase.AFTER_VIEW, Phase.BEFORE_VIEW) if request.has_views else (Phase.VIEW,):
+            await self.change_phase(phase)
+
+    async def _end_attempt(self) -> None:
+        await self._databases.abandon_transactions()
+        self._django.close_broken_connections()
+        self._reporter.epoch += 1
+        self._reporter.note(messages.Repeated())
 
     async def change_phase(self, phase: Phase, route: str | None = None) -> None:
         """Mark that the current request enters another part of the application."""
@@ -174,10 +189,11 @@ class Operations:
         """Mark the end of a request, whether the application has returned or raised."""
         if request is not self._request:
             return
-        response = request.response.summarize()
+        response = request.response.summarize(with_text=self.is_watching)
         has_failed = response.status >= 400
         with request.resources:
             await self._databases.end(request.observation, has_failed=has_failed)
+        self._django.close_broken_connections()
         self._request, self._reporter.is_in_request = None, False
         self._reporter.epoch += 1
         self._reporter.send(messages.RequestFinished(None if request.has_overlap else response))
@@ -191,17 +207,28 @@ class Operations:
             return
         while isinstance(response := reporter.exchange(messages.ForkPoint()), messages.Fork):
             with ExitStack() as undo:
-                undo.enter_context(self._undoing_fork())
+                undo.enter_context(self._django.undoing_fork())
                 if (pid := _fork()) == 0:
                     undo.pop_all()  # Only the worker undoes it.
                     gc.freeze()  # A collection would copy every page that the fork has inherited.
                     self._is_fork = True
+                    hook(Condition, "wait", self._wrap_wait_in_fork)
                     reporter.adopt_fork(
                         msgspec.structs.replace(reporter.command, has_fault=response.has_fault)
                     )
                     return
                 _waitpid(pid, 0)
         reporter.command = msgspec.structs.replace(reporter.command, watch=None, fork_at=None)
+
+    def _wrap_wait_in_fork(self, original: Method) -> Method:
+        """A fork has none of the worker's threads, so it gives up at once if it would wait for one."""
+
+        def wait(*args: object, **kwargs: object) -> object:
+            if active_count() == 1:
+                self._end_fork(has_failed=True)
+            return original(*args, **kwargs)
+
+        return wait
 
     def _end_fork(self, *, has_failed: bool) -> None:
         self._reporter.say_last(messages.RunFinished("failed" if has_failed else "passed"))

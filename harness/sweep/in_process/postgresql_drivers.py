@@ -8,13 +8,21 @@ import sys
 import weakref
 from collections.abc import Sequence
 from functools import partial
+from inspect import iscoroutinefunction
 from itertools import count
 from types import ModuleType, TracebackType
 from typing import Any, Self
 
 from cutheal.harness.sweep.effects.sql_tables import Query
 from cutheal.harness.sweep.effects.tables import Row
-from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking, run_in_loop
+from cutheal.harness.sweep.in_process.calling import (
+    Method,
+    Perform,
+    as_awaitable,
+    hook,
+    run_blocking,
+    run_in_loop,
+)
 from cutheal.harness.sweep.in_process.databases import Databases
 from cutheal.harness.sweep.in_process.drivers import DRIVERS
 from cutheal.harness.sweep.in_process.reporter import Reporter
@@ -90,15 +98,42 @@ class PostgresqlHooks:
             return execute
 
         for name in _ASYNCPG_METHODS:
-            hook(module.Connection, name, wrap)
+            hook(module.Connection, name, wrap, is_optional=name == "fetchmany")
 
     def hook_psycopg(self, module: ModuleType) -> None:
-        """Intercept statements and `transaction()` blocks."""
+        """Intercept statements, commits and `transaction()` blocks."""
         for name in ("execute", "executemany"):
             hook(module.Cursor, name, self._wrap_cursor)
             hook(module.AsyncCursor, name, self._wrap_async_cursor)
         for owner in (module.Connection, module.AsyncConnection):
             hook(owner, "transaction", partial(self._wrap_transaction, module))
+        for name in ("commit", "rollback"):
+            hook(module.Connection, name, self._wrap_end)
+            hook(module.AsyncConnection, name, self._wrap_end)
+
+    def _wrap_end(self, original: Method) -> Method:
+        def end(connection: Any) -> None:
+            run_blocking(self._end_transaction(connection, original, as_awaitable(original, connection)))
+
+        async def end_async(connection: Any) -> None:
+            await self._end_transaction(connection, original, partial(original, connection))
+
+        return end_async if iscoroutinefunction(original) else end
+
+    async def _end_transaction(self, connection: Any, method: Method, perform: Perform) -> None:
+        """Code that ends the transaction for real shows that the test had only left it open."""
+        held = None if self._reporter.is_inside_client else self._held.get(connection)
+        is_application = held is not None and self._held_by_psycopg(connection) is held
+        if held is not None and is_application and method.__name__ == "commit":
+            try:
+                await held.commit(perform)
+            finally:
+                held.is_released = connection.pgconn.transaction_status == _IDLE
+            return
+        await perform()
+        if held is not None:
+            held.forget_transaction()
+            held.is_released = True
 
     def _held_by_psycopg(self, connection: Any) -> HeldConnection | None:
         if connection.closed or connection.pgconn.pipeline_status:

@@ -16,6 +16,7 @@ from cutheal.harness.sweep.in_process.databases import Databases, Source
 from cutheal.harness.sweep.in_process.drivers import Driver
 from cutheal.harness.sweep.in_process.reporter import Destination, Reporter
 from cutheal.harness.sweep.in_process.side_connections import sqlite_file_source
+from cutheal.harness.sweep.workers.messages import RolledBack
 
 __tracebackhide__ = True
 
@@ -40,6 +41,7 @@ class ConnectionSetup(NamedTuple):
         query: Runs a statement directly on the connection.
         identity: Tells in-memory databases apart, because they have no file name.
         is_forkable: For a connection to a server, whether a fork can use it, and be undone afterwards.
+        closed_error: Returns the exception for a request after a reset, if that is not the driver's.
 
     """
 
@@ -50,6 +52,7 @@ class ConnectionSetup(NamedTuple):
     query: Query
     identity: Hashable | None = None
     is_forkable: bool = False
+    closed_error: Callable[[], Exception] | None = None
 
 
 @lru_cache(maxsize=2048)
@@ -93,6 +96,9 @@ class SqlConnection(Source):
     async def commit(self, perform: Perform = _nothing) -> None:
         """Commit the application's transaction. If the request is lost, that is rolled back."""
 
+    def _report_rollback(self) -> None:
+        self._setup.reporter.note(RolledBack(self.protocol, self._setup.address))
+
     async def identity(self) -> Hashable:
         """Return a value that is equal for two sources of the same database."""
         if self.protocol is WireProtocol.SQLITE and not await self._file():
@@ -113,7 +119,7 @@ class SqlConnection(Source):
         reporter = self._setup.reporter
         await self._setup.databases.include(await self._source())
         commands = _commands_of(statement.sql, self.protocol)
-        if reporter.command.has_fault and isinstance(statement.parameters, tuple | list | dict):
+        if reporter.command.watch is not None and isinstance(statement.parameters, tuple | list | dict):
             digest = new_hasher(repr(statement.parameters).encode(errors="replace")).digest()
             commands = tuple(with_parameters(command, digest) for command in commands)
         call = reporter.announce(await self._destination(), commands, statement.sql)
@@ -123,8 +129,11 @@ class SqlConnection(Source):
         try:
             with reporter.hiding(self.protocol):
                 result = await statement.perform()
+                if call.fault and self.protocol is WireProtocol.SQLITE and statement.cursor is not None:
+                    statement.cursor.fetchall()  # SQLite ends a statement only with its last row.
             # With RETURNING, SQLite counts the rows only as they are fetched.
-            is_counted = commands[-1].verb in ("UPDATE", "DELETE")
+            is_lazy = self.protocol is WireProtocol.SQLITE and " RETURNING " in statement.sql.upper()
+            is_counted = commands[-1].verb in ("INSERT", "UPDATE", "DELETE") and not is_lazy
             reply = Reply(is_empty=is_counted and getattr(statement.cursor, "rowcount", None) == 0)
         finally:
             reply.is_in_transaction = self.is_in_transaction and not is_commit
@@ -142,14 +151,21 @@ class SqlConnection(Source):
         self.last_error = self._setup.driver.reset_error()
         return self.last_error
 
+    def _closed_error(self) -> Exception:
+        return (self._setup.closed_error or self._setup.driver.closed_error)()
+
 
 class SqliteConnection(SqlConnection):
-    """A connection to SQLite that really commits."""
+    """A connection to SQLite that really commits.
+
+    A reset ends a transaction on any server, so after a fault, this one fails until it is rolled back.
+    """
 
     def __init__(self, setup: ConnectionSetup, is_in_transaction: Callable[[], bool]) -> None:
         super().__init__(setup)
         self._is_in_transaction = is_in_transaction
         self._file_source: Source | None = None
+        self._broken_in_epoch: int | None = None
 
     @property
     def is_in_transaction(self) -> bool:
@@ -163,23 +179,40 @@ class SqliteConnection(SqlConnection):
 
     async def execute(self, statement: Statement, *, autocommits: bool) -> Any:  # noqa: ARG002 - SQLite knows
         """Run a statement of the application."""
+        if self._is_broken and _commands_of(statement.sql, self.protocol)[0].verb != "ROLLBACK TO":
+            raise self._closed_error()
         result, fault = await self._send(statement)
         if fault is None:
             return result
-        if fault is SweepFault.LOSE_REPLY and statement.cursor is not None:
-            statement.cursor.fetchall()  # SQLite ends a statement only when its last row has been fetched.
+        self._broken_in_epoch = self._setup.reporter.epoch if self.is_in_transaction else None
         raise self._reset_error()
+
+    @property
+    def _is_broken(self) -> bool:
+        if not self.is_in_transaction:
+            self._broken_in_epoch = None
+        return self._broken_in_epoch == self._setup.reporter.epoch
 
     async def commit(self, perform: Perform = _nothing) -> None:
         """Commit the application's transaction. If the request is lost, that is rolled back."""
+        if self._is_broken:
+            await self.abandon_transaction()
+            raise self._closed_error()
         if not self.is_in_transaction:
             await perform()
         elif (await self._send(Statement("COMMIT", perform), is_commit=True))[1]:
             await self.abandon_transaction()
             raise self._reset_error()
 
+    def note_rollback(self) -> None:
+        """Note that the application is about to roll back through the driver, and not with a statement."""
+        self._broken_in_epoch = None
+        if self.is_in_transaction:
+            self._report_rollback()
+
     async def abandon_transaction(self) -> None:
         """Roll back the open transaction."""
+        self.note_rollback()
         if self.is_in_transaction:
             await self._query("ROLLBACK")
 
@@ -202,21 +235,13 @@ class HeldConnection(SqlConnection):
 
     Args:
         setup: The connection.
-        closed_error: Returns the exception for a request after a reset, if that is not the driver's.
         notices_reconnects: Whether the adapter calls `rollback` when the application reconnects. Otherwise,
             a request outside of a transaction is assumed to use a new connection.
 
     """
 
-    def __init__(
-        self,
-        setup: ConnectionSetup,
-        *,
-        closed_error: Callable[[], Exception] | None = None,
-        notices_reconnects: bool = False,
-    ) -> None:
+    def __init__(self, setup: ConnectionSetup, *, notices_reconnects: bool = False) -> None:
         super().__init__(setup)
-        self._closed_error = setup.driver.closed_error and (closed_error or setup.driver.closed_error)
         self._notices_reconnects = notices_reconnects
         self._outermost_savepoints: set[str] = set()
         self.forget_transaction()
@@ -255,6 +280,12 @@ class HeldConnection(SqlConnection):
         elif self.is_in_transaction:  # Two sessions that would each have a connection share this one.
             self._inner_savepoints.add(name)
 
+    def add_own_savepoint(self, name: str) -> None:
+        """Like `add_outermost_savepoint`, for one that cutheal has sent, and that gets no fault."""
+        self._follow_epoch()
+        self._statements += 1
+        self.add_outermost_savepoint(name)
+
     async def execute(self, statement: Statement, *, autocommits: bool) -> Any:
         """Run a statement of the application. With `autocommits`, it begins no transaction."""
         self._follow_epoch()
@@ -271,12 +302,12 @@ class HeldConnection(SqlConnection):
         result, fault = await self._run(statement, commands, autocommits=autocommits)
         if fault is None:
             return result
-        if self._closed_error is not None:
-            was_in_transaction = self.is_in_transaction
-            await self.rollback()
-            self._is_broken = was_in_transaction or self._notices_reconnects
-        elif fault is SweepFault.LOSE_REPLY and statement.cursor is not None:
-            statement.cursor.fetchall()  # SQLite ends a statement only when its last row has been fetched.
+        was_in_transaction = self.is_in_transaction
+        await self.rollback()
+        # SQLite has no connection that the application would have to replace.
+        self._is_broken = was_in_transaction or (
+            self._notices_reconnects and self.protocol is not WireProtocol.SQLITE
+        )
         raise self._reset_error()
 
     async def _run(
@@ -288,15 +319,15 @@ class HeldConnection(SqlConnection):
             await self._set_restore_point()
         may_write = any(command.effect is not CommandEffect.READ for command in commands)
         self._statements += not stands_alone
-        self._has_pending_writes |= not stands_alone and any(
-            command.effect > CommandEffect.READ for command in commands
-        )
+        is_write = any(command.effect > CommandEffect.READ for command in commands)
         try:
             outcome = await self._send(statement)
         except Exception:
             if stands_alone:
                 await self._return_to_restore_point()
             raise
+        finally:
+            self._has_pending_writes |= is_write and not stands_alone
         if stands_alone and (may_write or self._setup.reporter.command.watch is not None):
             self._obsolete_savepoint, self._restore_point = self._restore_point, None
         return outcome
@@ -321,6 +352,7 @@ class HeldConnection(SqlConnection):
     async def rollback(self) -> None:
         """Roll back the application's transaction, and replace the connection if it was reset."""
         if self.is_in_transaction:
+            self._report_rollback()
             await self._return_to_restore_point()
         self.forget_transaction()
 
@@ -342,7 +374,7 @@ class HeldConnection(SqlConnection):
             self.forget_transaction()
 
     def _fail_if_broken(self) -> None:
-        if self._is_broken and self._closed_error is not None:
+        if self._is_broken:
             raise self._closed_error()
 
     async def _set_restore_point(self) -> None:

@@ -21,6 +21,7 @@ from cutheal.harness.sweep.in_process.calling import (
     after_init,
     as_awaitable,
     hook,
+    note_missing_hook,
     run_blocking,
     run_in_loop,
 )
@@ -53,7 +54,7 @@ class _TestTransaction:
 
 
 class SqlalchemyHooks:
-    """The hooks in SQLAlchemy 1.4 and later."""
+    """The hooks in SQLAlchemy 1.4.24 and later."""
 
     def __init__(self, reporter: Reporter, databases: Databases) -> None:
         self._reporter = reporter
@@ -65,11 +66,13 @@ class SqlalchemyHooks:
 
     def hook_connections(self, module: ModuleType) -> None:
         """Intercept statements and commits, in `sqlalchemy.engine.base`."""
-        if not hasattr(module.Connection, "get_transaction"):
+        if not hasattr(sys.modules["sqlalchemy.engine.interfaces"].Dialect, "get_driver_connection"):
+            note_missing_hook("sqlalchemy", "Dialect.get_driver_connection, which came with version 1.4.24")
             return
         after_init(module.Connection, lambda connection: self._hook_dialect(connection.dialect))
         hook(module.Connection, "_begin_impl", self._wrap_begin)
         hook(module.Connection, "_commit_impl", self._wrap_commit)
+        hook(module.Connection, "_rollback_impl", self._wrap_rollback)
         hook(module.Connection, "_handle_dbapi_exception", self._wrap_error_handling)
         hook(module.NestedTransaction, "_deactivate_from_connection", self._wrap_deactivation)
 
@@ -102,10 +105,11 @@ class SqlalchemyHooks:
         joined, test_transaction.joined = list(test_transaction.joined), WeakSet()
         for transaction in joined:
             if transaction.is_active and not transaction.session.in_nested_transaction():
-                savepoint = connection.begin_nested()
+                with self._reporter.hiding(test_transaction.connection.protocol):
+                    savepoint = connection.begin_nested()
                 entry = connection, savepoint, True, transaction._connections[connection][3]
                 transaction._connections[connection] = transaction._connections[connection.engine] = entry
-                test_transaction.connection.add_outermost_savepoint(savepoint._savepoint)
+                test_transaction.connection.add_own_savepoint(savepoint._savepoint)
 
     def _wrap_begin(self, original: Method) -> Method:
         def begin(connection: Any, *args: Any, **kwargs: Any) -> None:
@@ -118,8 +122,7 @@ class SqlalchemyHooks:
                 and not self._reporter.is_called_by_application()
                 and not _autocommits(connection)
             ):
-                held = HeldConnection(self._setup(connection), closed_error=_pending_rollback_error)
-                self._held[connection] = _TestTransaction(held)
+                self._held[connection] = _TestTransaction(HeldConnection(self._setup(connection)))
 
         return begin
 
@@ -139,6 +142,16 @@ class SqlalchemyHooks:
             self._held.pop(connection, None)
 
         return commit
+
+    def _wrap_rollback(self, original: Method) -> Method:
+        def rollback(connection: Any, *args: Any, **kwargs: Any) -> None:
+            if isinstance(
+                faulted := None if connection.closed else self._connection_of(connection), SqliteConnection
+            ):
+                faulted.note_rollback()
+            original(connection, *args, **kwargs)
+
+        return rollback
 
     def _wrap_error_handling(self, original: Method) -> Method:
         """Report a disconnect to the application, although SQLAlchemy is not allowed to act on one."""
@@ -234,11 +247,20 @@ class SqlalchemyHooks:
             address = "default"
         raw = connection.connection.dbapi_connection
         query = _query_function(raw, connection.dialect)
-        return ConnectionSetup(self._reporter, self._databases, driver, address, query, id(raw))
+        return ConnectionSetup(
+            self._reporter,
+            self._databases,
+            driver,
+            address,
+            query,
+            id(raw),
+            closed_error=_pending_rollback_error,
+        )
 
 
 def _autocommits(connection: Any) -> bool:
-    return bool(connection._is_autocommit_isolation())
+    """The method had another name up to version 1.4.31."""
+    return bool((getattr(connection, "_is_autocommit_isolation", None) or connection._is_autocommit)())
 
 
 def _is_pooled(proxied: Any) -> bool:

@@ -4,12 +4,14 @@ import functools
 import inspect
 import re
 from collections.abc import Iterable, Iterator
+from functools import partial
+from io import BytesIO
 from itertools import chain, islice
 from types import FunctionType, ModuleType
 from typing import Any
 
 from cutheal.harness.network.protocols.http1 import path_template
-from cutheal.harness.sweep.in_process.calling import Method, after_init, hook, run_blocking
+from cutheal.harness.sweep.in_process.calling import Method, after_init, as_awaitable, hook, run_blocking
 from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations, WebRequest
 from cutheal.harness.sweep.workers.messages import Phase
 
@@ -17,6 +19,8 @@ __tracebackhide__ = True
 
 _IDENTIFIER_SEGMENT = re.compile(r"(?<=/)(?!v\d+(?:/|$))[^/]*\d[^/]*")
 """A path segment with a digit, other than a version such as `v2`."""
+CHUNKS_MAX = 1000
+_HEADERS_OF_WHOLE_BODIES = ("content-length", "content-encoding")
 _WRAPPER_MARK = "is_observed_by_cutheal"
 _RESPONSE_CLASS = re.compile(r"(Response|Exception|Redirect)$")
 """Responses are applications too, but they are never the outermost one."""
@@ -96,6 +100,9 @@ class ApplicationHooks:
             request = run_blocking(self._operations.begin_request(method, names, can_fork=True))
             token = CURRENT_REQUEST.set(request)
             try:
+                if self._operations.has_two_attempts(request):
+                    attempt = as_awaitable(_handle_copy, partial(original, *instance), environ)
+                    run_blocking(self._operations.make_first_attempt(request, attempt))
                 chunks = original(*instance, environ, _observed_start(request, start_response))
                 return self._peek(request, chunks)
             finally:
@@ -106,13 +113,15 @@ class ApplicationHooks:
         return application
 
     def _peek(self, request: WebRequest, chunks: Iterable[bytes]) -> Iterable[bytes]:
-        """Take the first chunk early. Many test clients never take the last, so the request ends here."""
+        """Take the body early, since the request ends here. Of a stream, take only one chunk."""
         if request.number is None or (request.response.status and not self._operations.is_watching):
             return chunks
         remaining = iter(chunks)
-        first: list[Any] = list(islice(remaining, 1))  # A faulty application may yield anything.
-        request.response.add_body(b"".join(chunk for chunk in first if isinstance(chunk, bytes)))
-        return _Chunks(chain(first, remaining), chunks)
+        taken: list[Any] = list(islice(remaining, 1))  # A faulty application may yield anything.
+        if isinstance(chunks, list | tuple) or any(map(request.response.header, _HEADERS_OF_WHOLE_BODIES)):
+            taken += islice(remaining, CHUNKS_MAX)
+        request.response.add_body(b"".join(chunk for chunk in taken if isinstance(chunk, bytes)))
+        return _Chunks(chain(taken, remaining), chunks)
 
     def _wrap_asgi(self, original: Method) -> Method:
         @functools.wraps(original)
@@ -127,7 +136,14 @@ class ApplicationHooks:
             request = await self._operations.begin_request(scope.get("method", "GET"), names, can_fork=False)
             token = CURRENT_REQUEST.set(request)
             try:
-                return await original(*instance, scope, receive, functools.partial(self._send, request, send))
+                if self._operations.has_two_attempts(request):
+                    received: list[object] = []
+                    attempt = partial(
+                        original, *instance, _copy_of(scope), _recording(receive, received), _discard
+                    )
+                    await self._operations.make_first_attempt(request, attempt)
+                    receive = _replaying(received, receive)
+                return await original(*instance, scope, receive, partial(self._send, request, send))
             finally:
                 CURRENT_REQUEST.reset(token)
                 await self._operations.end_request(request)
@@ -148,6 +164,40 @@ class ApplicationHooks:
             if not message.get("more_body") and not request.has_views:
                 await self._operations.change_phase(Phase.BACKGROUND)
         await send(message)
+
+
+def _handle_copy(application: Method, environ: dict[str, Any]) -> None:
+    """Call a WSGI application with a copy of a request, and leave the original as it was."""
+    body = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
+    environ["wsgi.input"] = BytesIO(body)
+    chunks = application(environ | {"wsgi.input": BytesIO(body)}, lambda *_args: lambda _chunk: None)
+    try:
+        list(islice(chunks, 1))
+    finally:
+        getattr(chunks, "close", lambda: None)()
+
+
+def _copy_of(scope: dict[str, Any]) -> dict[str, Any]:
+    return {name: value.copy() if type(value) in (dict, list) else value for name, value in scope.items()}
+
+
+def _recording(receive: Method, received: list[object]) -> Method:
+    async def record() -> object:
+        received.append(await receive())
+        return received[-1]
+
+    return record
+
+
+def _replaying(received: list[object], receive: Method) -> Method:
+    async def replay() -> object:
+        return received.pop(0) if received else await receive()
+
+    return replay
+
+
+async def _discard(_message: object) -> None:
+    """Stand in for the client of a first attempt."""
 
 
 def _observed_start(request: WebRequest, start_response: Method) -> Method:

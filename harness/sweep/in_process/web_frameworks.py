@@ -9,11 +9,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from inspect import iscoroutinefunction
+from io import BytesIO
 from types import ModuleType
 from typing import Any
 
 from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking
 from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations
+from cutheal.harness.sweep.in_process.responses import django_flashes
 from cutheal.harness.sweep.in_process.web_applications import names_of
 from cutheal.harness.sweep.workers.messages import Phase
 
@@ -82,7 +84,7 @@ class FrameworkHooks:
         _around(module.BaseHandler, "_get_response_async", self._run_view)
 
     async def _get_django_response(
-        self, perform: Method, _handler: object, request: Any, *, can_fork: bool
+        self, perform: Method, handler: Any, request: Any, *, can_fork: bool
     ) -> Any:
         if not self._operations.is_new_request():
             return await self._run_django(perform, request)
@@ -90,6 +92,17 @@ class FrameworkHooks:
         operation = await self._operations.begin_request(request.method, names, can_fork=can_fork)
         token = CURRENT_REQUEST.set(operation)
         try:
+            if self._operations.has_two_attempts(operation):
+                base, twin = (
+                    sys.modules["django.core.handlers.base"].BaseHandler,
+                    _copy_of_django_request(request),
+                )
+                attempt = (
+                    as_awaitable(base.get_response, handler, twin)
+                    if can_fork
+                    else partial(base.get_response_async, handler, twin)
+                )
+                await self._operations.make_first_attempt(operation, attempt)
             response = await self._run_django(perform, request)
             operation.response.start(response.status_code, response.items())
             if self._operations.is_watching and not response.streaming:
@@ -102,8 +115,7 @@ class FrameworkHooks:
     async def _run_django(self, perform: Method, request: Any) -> Any:
         await self._enter_framework(partial(_django_route, request.path_info))
         response = await perform()
-        queued = getattr(getattr(request, "_messages", None), "_queued_messages", ())
-        self._note_flashed(" ".join(message.level_tag for message in queued))
+        self._note_flashed(django_flashes(request))
         return response
 
     def hook_flask(self, module: ModuleType) -> None:
@@ -151,6 +163,17 @@ class FrameworkHooks:
         """Hook the tasks that Starlette and Litestar run after the response."""
         _around(module.BackgroundTask, "__call__", self._run_background_task)
         _around(module.BackgroundTasks, "__call__", self._run_background_task)
+
+
+def _copy_of_django_request(request: Any) -> Any:
+    """The test client has set attributes that a new request would lack. No middleware has seen it yet."""
+    body = request._stream.read()  # noqa: SLF001 - `body` would enforce a limit, and change how uploads are read
+    twin: Any = object.__new__(type(request))  # In Django 4.2.0, `copy` removes attributes of both.
+    vars(twin).update(vars(request))
+    for each in (request, twin):
+        vars(each)["_stream"] = BytesIO(body)
+    twin.META = dict(request.META)
+    return twin
 
 
 def _django_route(path: str) -> str:

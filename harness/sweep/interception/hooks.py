@@ -217,8 +217,13 @@ def _wrap_submit(journal: JournalWriter, original: Method) -> Method:
         origin = journal.capture(sys._getframe(1))  # noqa: SLF001
 
         def job() -> Any:
-            journal.thread_origin.stack = origin
-            return function(*args, **kwargs)
+            # asgiref runs a job in the thread that waits for it, which goes on with its own work afterwards.
+            earlier = getattr(journal.thread_origin, "job", None)
+            journal.thread_origin.job = origin, id(sys._getframe())  # noqa: SLF001
+            try:
+                return function(*args, **kwargs)
+            finally:
+                journal.thread_origin.job = earlier
 
         return original(executor, job)
 
@@ -289,6 +294,7 @@ _SOCKET_METHODS: list[tuple[type, str, Wrap]] = [
     (ssl.SSLSocket, "write", _wrap_send_of_unknown_size),
 ]
 _LIBRARY_METHODS: list[tuple[str, str, str, Wrap]] = [
+    ("asgiref.current_thread_executor", "CurrentThreadExecutor", "submit", _wrap_submit),
     ("uvloop", "Loop", "create_task", _wrap_create_task),
     ("uvloop.loop", "TCPTransport", "write writelines", _wrap_uvloop_write),
     ("uvloop.loop", "UnixTransport", "write writelines", _wrap_uvloop_write),

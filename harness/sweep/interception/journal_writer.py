@@ -43,15 +43,15 @@ class CallId(int):
     """Stored as a frame's trace function, which is its only writable slot, and so ends with the call.
 
     Attributes:
-        on_return: Called with the frame and its return value, if the thread is being traced.
+        on_event: Called with the frame and each event of its call, if the thread is being traced.
     """
 
-    on_return: Callable[[FrameType, object], None] | None = None
+    on_event: Callable[[FrameType, str, Any], None] | None = None
 
     def __call__(self, frame: FrameType, event: str, value: object) -> None:
         """Receive an event of tracing."""
-        if event == "return" and self.on_return is not None:
-            self.on_return(frame, value)
+        if self.on_event is not None:
+            self.on_event(frame, event, value)
 
 
 def open_inherited(path: str) -> int:
@@ -84,7 +84,8 @@ class JournalWriter:
 
     Attributes:
         task_origins: The stack that created each asyncio task.
-        thread_origin: Its attribute `stack` is the stack that submitted this thread's current job.
+        thread_origin: Its attribute `job` has the stack that submitted this thread's current job, and the
+            `id` of that job's first frame.
         on_frames: Called with the frames of each stack, once they have call IDs.
         on_task: Called with each new asyncio task.
     """
@@ -150,7 +151,7 @@ class JournalWriter:
             if code.co_filename != self._hidden_file:
                 frames.append(frame)
                 key += (id(code), frame.f_lasti)
-            frame = None if frame is outermost else frame.f_back or next(suspended, None)
+            frame = None if id(frame) == outermost else frame.f_back or next(suspended, None)
         stack = self._stacks.get(tuple(key)) or self._define(tuple(key), frames, origin)
         if not self.wants_call_ids:
             return stack
@@ -158,13 +159,13 @@ class JournalWriter:
         self.on_frames(frames)
         return stack._replace(call_ids=call_ids[:FRAMES_MAX])
 
-    def _origin(self) -> tuple[CapturedStack, FrameType | None]:
-        """Return the stack that continues this one, and the last frame before it."""
+    def _origin(self) -> tuple[CapturedStack, int]:
+        """Return the stack that continues this one, and the `id` of the last frame before it."""
         loop = _get_running_loop()
         task = current_task(loop) if loop is not None else None
         if task is not None and (origin := self.task_origins.get(task)) is not None:
-            return origin, getattr(task.get_coro(), "cr_frame", None)
-        return getattr(self.thread_origin, "stack", _EMPTY_STACK), None
+            return origin, id(getattr(task.get_coro(), "cr_frame", None))
+        return getattr(self.thread_origin, "job", None) or (_EMPTY_STACK, 0)
 
     def _define(self, key: tuple[int, ...], frames: list[FrameType], origin: CapturedStack) -> CapturedStack:
         self._code_objects.update((id(frame.f_code), frame.f_code) for frame in frames)

@@ -23,6 +23,10 @@ def annotations(review: Review) -> list[str]:
         commands.append(
             annotation("error", title, message, root, _location(findings[0].site, findings[0].cause))
         )
+    for group in review.new_notes:
+        notes = review.new_in(group)
+        level, message = "error" if review.is_strict else "notice", printable(phrases.describe_note(notes))
+        commands.append(annotation(level, "note", message, root, _location(notes[0].site, notes[0].cause)))
     for advice in review.result.advice:
         message = printable(advice.message)
         commands.append(annotation("notice", "advice", message, root, _location(advice.site)))

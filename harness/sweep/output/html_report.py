@@ -7,6 +7,7 @@ from jinja2 import ChoiceLoader, FileSystemLoader, StrictUndefined
 from cutheal.harness.report.templates import environment
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
+from cutheal.harness.sweep.results import WHY_NOT_TRIED
 
 _ASSETS = Path(__file__).parent / "page"
 
@@ -19,6 +20,7 @@ def render_html(review: Review) -> str:
     templates = shared.overlay(loader=loader, undefined=StrictUndefined, lstrip_blocks=True)
     listings = [
         *phrases.gaps(review.result),
+        *phrases.accounted_writes(review.result),
         phrases.stale_listing(review),
         phrases.unchecked_listing(review),
     ]
@@ -27,5 +29,9 @@ def render_html(review: Review) -> str:
         result=review.result,
         phrases=phrases,
         listings=[listing for listing in listings if listing.items],
-        findings_by_site={finding.site.key: finding for finding in reversed(review.result.findings)},
+        findings_by_site={
+            finding.site.key: finding
+            for finding in reversed(review.result.findings + review.result.noted_findings)
+        },
+        why_not_tried=WHY_NOT_TRIED,
     )

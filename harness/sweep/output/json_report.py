@@ -15,9 +15,13 @@ def render_json(review: Review) -> str:
     """Return the whole result, with each finding marked as new or accepted."""
     document: dict[str, Any] = {"format": FORMAT, "new_findings": len(review.new_findings)}
     document |= msgspec.to_builtins(review.result)
-    rendered = [finding for group in document["groups"] for finding in group["findings"]]
-    for fields, finding in zip(rendered, review.result.findings, strict=True):
+    rendered = [
+        finding for group in (*document["groups"], *document["notes"]) for finding in group["findings"]
+    ]
+    for fields, finding in zip(rendered, review.result.findings + review.result.noted_findings, strict=True):
         fields["is_new"] = review.is_new(finding)
+    for excluded in document["excluded_tests"]:
+        del excluded["message"]
     document["is_complete"] = review.result.is_complete
     document["stale_accepted"] = [entry.key for entry in review.stale_entries]
     document["unchecked_accepted"] = [entry.key for entry in review.unchecked_entries]

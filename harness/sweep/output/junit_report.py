@@ -6,7 +6,7 @@ from xml.etree import ElementTree as ET
 from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
-from cutheal.harness.sweep.results import CallSite, FindingGroup, SiteStatus
+from cutheal.harness.sweep.results import WHY_NOT_TRIED, CallSite, FindingGroup, SiteStatus, WriteStatus
 
 SUITE_NAME = "cutheal sweep"
 
@@ -18,28 +18,24 @@ def render_junit(review: Review) -> str:
     suite = ET.SubElement(root, "testsuite", name=SUITE_NAME, time=f"{result.duration_real_s:.3f}")
     for group in result.groups:
         _add_group(suite, group, review)
-    sites_with_findings = {finding.site.key for finding in result.findings}
+    for group in result.notes:
+        _add_group(suite, group, review, fails=review.is_strict)
+    sites_with_findings = {finding.site.key for finding in result.findings + result.noted_findings}
     suspected_sites = {finding.site.key for finding in result.unconfirmed}
+    unchecked = {
+        write.site.key: write.reason for write in result.writes if write.status is WriteStatus.UNCHECKED
+    }
     for outcome in result.sites:
         if outcome.site.key in sites_with_findings:
             continue
         case = _add_site(suite, outcome.site)
         if outcome.status is not SiteStatus.TRIED:
-            ET.SubElement(case, "skipped", message=f"not tried: {phrases.WHY_NOT_TRIED[outcome.status]}")
+            ET.SubElement(case, "skipped", message=f"not tried: {WHY_NOT_TRIED[outcome.status]}")
         elif outcome.site.key in suspected_sites:
             ET.SubElement(case, "skipped", message="a suspected finding was not confirmed by a second run")
-    for operation in result.operations:
-        if operation.blind_spots:
-            name = printable(f"all checks of {operation.name}")
-            case = ET.SubElement(suite, "testcase", classname=SUITE_NAME, name=name)
-            ET.SubElement(
-                case, "skipped", message="; ".join(map(phrases.describe_blind_spot, operation.blind_spots))
-            )
-    # A CI server that reads only this file must not take an unfinished sweep for a success.
-    is_too_lax = review.is_strict and not result.is_complete
-    if result.is_interrupted or is_too_lax or not result.sites_with(SiteStatus.TRIED):
-        case = ET.SubElement(suite, "testcase", classname=SUITE_NAME, name="sweep")
-        ET.SubElement(case, "error", message=phrases.verdict(review))
+        elif reason := unchecked.get(outcome.site.key):
+            ET.SubElement(case, "skipped", message=f"not checked: {reason}")
+    _add_gaps(suite, review)
     counts = Counter(child.tag for case in suite for child in case)
     suite.set("tests", str(len(suite)))
     for attribute, tag in {"failures": "failure", "errors": "error", "skipped": "skipped"}.items():
@@ -48,11 +44,29 @@ def render_junit(review: Review) -> str:
     return '<?xml version="1.0" encoding="utf-8"?>\n' + ET.tostring(root, encoding="unicode") + "\n"
 
 
-def _add_group(suite: ET.Element, group: FindingGroup, review: Review) -> None:
+def _add_gaps(suite: ET.Element, review: Review) -> None:
+    result = review.result
+    for operation in result.operations:
+        if operation.blind_spots:
+            name = printable(f"all checks of {operation.name}")
+            case = ET.SubElement(suite, "testcase", classname=SUITE_NAME, name=name)
+            ET.SubElement(
+                case, "skipped", message="; ".join(map(phrases.describe_blind_spot, operation.blind_spots))
+            )
+    # A CI server that reads only this file must not take an unfinished sweep for a success.
+    is_too_lax = result.leaves_out_most_tests or (review.is_strict and not result.is_complete)
+    if result.is_interrupted or is_too_lax or not result.sites_with(SiteStatus.TRIED):
+        case = ET.SubElement(suite, "testcase", classname=SUITE_NAME, name="sweep")
+        ET.SubElement(case, "error", message=phrases.verdict(review))
+
+
+def _add_group(suite: ET.Element, group: FindingGroup, review: Review, *, fails: bool = True) -> None:
     findings = review.new_in(group) or group.findings
     example = findings[0]
     case = _add_site(suite, example.site)
-    if (entry := review.entry_for(example)) is None:
+    if (entry := review.entry_for(example)) is None and not fails:
+        ET.SubElement(case, "skipped", message=printable(f"note: {phrases.describe_note(findings)}"))
+    elif entry is None:
         message = printable(phrases.title(example))
         failure = ET.SubElement(case, "failure", type=example.kind.value, message=message)
         failure.text = "\n".join(map(printable, phrases.describe_group(group, findings, None)))

@@ -1,12 +1,14 @@
 """The sentences that several output formats share. They are plain text, and each format escapes them."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from cutheal.excerpt import pluralize
+from cutheal.harness.sweep.effects.exemptions import SETTING
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import (
+    WHY_NOT_TRIED,
     BlindSpot,
     CallSite,
     FindingGroup,
@@ -18,19 +20,18 @@ from cutheal.harness.sweep.results import (
     SiteStatus,
     SweepFinding,
     SweepResult,
+    WriteResult,
+    WriteStatus,
 )
 
 LISTED_PORTS_MAX = 3
 
-SWEEP_AGAIN = "Only one partial write is shown for each route, so sweep again after a fix."
+NO_TRANSACTIONS = (
+    "No view of this application runs in one transaction. Committing once for each request, as Django's "
+    "ATOMIC_REQUESTS does, prevents partial writes between tables."
+)
 
-WHY_NOT_TRIED = {
-    SiteStatus.NOT_REACHED: "not reached again after the reference run",
-    SiteStatus.OUT_OF_TIME: "the time ran out",
-    SiteStatus.NOT_REPEATABLE: "no test that passes reliably without a fault",
-}
-
-_NOT_AT_SITE = (FindingKind.PARTIAL_WRITE, FindingKind.RETRY_STORM)
+_NOT_AT_SITE = (FindingKind.LOST_WRITE, FindingKind.PARTIAL_WRITE, FindingKind.RETRY_STORM)
 """The call site of these findings is only where the fault began, and not what has to change."""
 
 _OUTCOMES = {
@@ -59,10 +60,15 @@ def verdict(review: Review) -> str:
         findings += f" with {pluralize(len(review.new_groups), 'cause')}"
     elif not review.new_findings:
         findings = "no new findings" if review.accepted else "no findings"
-    if not tried and not result.groups:
+    if (not tried or result.leaves_out_most_tests) and not result.groups:
         findings = "inconclusive"
     if review.accepted_findings:
         findings += f", {len(review.accepted_findings):,} accepted"
+    if review.new_notes:
+        findings += f", {pluralize(len(review.new_notes), 'note')}"
+    if left_out := [excluded for excluded in result.excluded_tests if excluded.is_unexpected]:
+        findings += f"; {len(left_out):,} of {pluralize(result.tests, 'test')} left out"
+        findings += f" (first: {left_out[0].failure})" if left_out[0].failure else ""
     coverage = f"{tried:,} of {pluralize(len(result.sites), 'call site')} tried"
     if result.operations:
         complete = sum(operation.is_complete for operation in result.operations)
@@ -74,18 +80,26 @@ def verdict(review: Review) -> str:
 
 
 def reminder(review: Review) -> str | None:
-    """Return a reminder to sweep again if a new finding may hide others."""
+    """Return the one change that would fix several findings, if there is one."""
     has_partial_write = any(finding.kind is FindingKind.PARTIAL_WRITE for finding in review.new_findings)
-    return SWEEP_AGAIN if has_partial_write else None
+    return NO_TRANSACTIONS if has_partial_write and review.result.lacks_transactions else None
+
+
+def write_counts(result: SweepResult) -> str:
+    """Return a line such as `12 writes: 9 checked, 2 exempt, 1 unchecked`."""
+    counts = Counter(write.status for write in result.writes)
+    parts = [f"{counts[status]:,} {status}" for status in WriteStatus]
+    return f"{pluralize(len(result.writes), 'write')}: {', '.join(parts)}"
 
 
 def traffic_lines(result: SweepResult) -> list[str]:
-    """Describe the traffic of the reference run in one line for each server, and count the other runs."""
+    """Describe the traffic of the reference run in one line for each server, and count the rest."""
     lines = list(map(_describe_traffic, _merge_ports(result.servers)))
     runs = f"{pluralize(result.fault_runs, 'run')} with a fault"
+    writes = [write_counts(result)] if result.writes else []
     if len(lines) == 1 and result.servers[0].is_faulted:
-        return [f"{lines[0]}; {runs}"]
-    return [*lines, runs]
+        return [f"{lines[0]}; {runs}", *writes]
+    return [*lines, runs, *writes]
 
 
 def _merge_ports(servers: Sequence[ServerTraffic]) -> list[ServerTraffic]:
@@ -120,7 +134,7 @@ def subject(finding: SweepFinding) -> str:
         return str(finding.cause if finding.kind in _NOT_AT_SITE and finding.cause else site)
     site_frames = () if finding.kind in _NOT_AT_SITE else site.frames
     frames = (frame for frame in (finding.cause, *site_frames) if frame is not None and frame.in_project)
-    frame = next(frames, finding.cause)
+    frame = next(frames, finding.cause or next(iter(site.frames), None))
     return f"{frame} ({site.endpoint})" if frame else site.endpoint
 
 
@@ -139,17 +153,44 @@ def describe_group(
     if example.failure:
         lines.append(f"failure: {example.failure}")
     lines += [f"reproduce: {example.reproduce}", f"regression test: {example.mark}"]
+    if example.exemption:
+        lines.append(f"if this write may be lost: {exemption_line(example)}")
     if others:
-        lines.append(f"{others_heading(group, len(others))}:")
+        lines.append(f"{others_heading(group, others)}:")
         lines += [f"  {item}" for item in shortened(list(map(_finding_item, others)), others_max)]
     return lines
 
 
-def others_heading(group: FindingGroup, count: int) -> str:
+def exemption_line(finding: SweepFinding) -> str:
+    """Return the line of pytest's configuration that exempts a finding's missing write."""
+    return f"{SETTING} = {finding.exemption}"
+
+
+def describe_briefly(findings: Sequence[SweepFinding]) -> str:
+    """Describe a group in one line: what its example lacks, and how many more routes it has."""
+    example, *others = findings
+    lacking = f": {example.missing_write} is missing" if example.missing_write else ""
+    more = f", and {_count_more(others)}" if others else ""
+    return f"{subject(example)}{lacking}{more}"
+
+
+def describe_note(notes: Sequence[SweepFinding]) -> str:
+    """Describe a group of notes in one line, which ends with the reason why they are no findings."""
+    return f"{notes[0].kind.heading} at {describe_briefly(notes)}; {notes[0].explanation[-1]}"
+
+
+def others_heading(group: FindingGroup, others: Sequence[SweepFinding]) -> str:
     """Introduce the findings that follow a group's example, and say what they have in common."""
-    others = pluralize(count, "more finding")
-    return f"{others} with the same cause" + (
-        f" ({group.cause})" if group.cause and not group.summary else ""
+    if group.kind is FindingKind.PARTIAL_WRITE and (write := group.findings[0].missing_write):
+        return f"{_count_more(others)} without {write}"
+    cause = f" ({group.cause})" if group.cause and not group.summary else ""
+    return f"{_count_more(others)} with the same cause{cause}"
+
+
+def _count_more(others: Sequence[SweepFinding]) -> str:
+    routes = {finding.site.endpoint for finding in others}
+    return pluralize(
+        len(others), "more route" if None not in routes and len(routes) == len(others) else "more finding"
     )
 
 
@@ -160,12 +201,24 @@ def shortened(items: Sequence[str], items_max: int | None) -> list[str]:
     return [*items[:items_max], f"... and {len(items) - items_max:,} more"]
 
 
-def gaps(result: SweepResult) -> list[Listing]:
-    """List everything about which the sweep says nothing."""
+def gaps(result: SweepResult, *, shows_messages: bool = False) -> list[Listing]:
+    """List everything about which the sweep says nothing. The messages of errors may contain secrets."""
     listings = []
     for status, reason in WHY_NOT_TRIED.items():
         if sites := [_untried_item(outcome.site) for outcome in result.sites_with(status)]:
             listings.append(Listing(f"{pluralize(len(sites), 'call site')} not tried: {reason}", sites))
+    if sites := [_untried_item(outcome.site) for outcome in result.sites if outcome.untried_tests]:
+        heading = f"{pluralize(len(sites), 'call site')} not tried with every test: the time ran out"
+        listings.append(Listing(heading, sites))
+    untried = {outcome.site.key for outcome in result.sites if outcome.status is not SiteStatus.TRIED}
+    unchecked = [write for write in result.writes if write.status is WriteStatus.UNCHECKED]
+    listings += _write_listings(
+        [write for write in unchecked if write.site.key not in untried], "not checked"
+    )
+    if result.missing_hooks:
+        listings.append(
+            Listing("not checked: libraries that cutheal cannot hook", list(result.missing_hooks))
+        )
     if clients := result.untried_clients:
         heading = f"{pluralize(len(clients), 'client')} not checked for timeouts and pools: the time ran out"
         listings.append(Listing(heading, list(clients)))
@@ -175,15 +228,39 @@ def gaps(result: SweepResult) -> list[Listing]:
             names_by_spot[spot].append(operation.name)
     for spot, names in names_by_spot.items():
         listings.append(Listing(f"{pluralize(len(names), 'operation')} {describe_blind_spot(spot)}", names))
-    tests_by_reason = defaultdict(list)
+    return listings + _unusable_runs(result, shows_messages=shows_messages)
+
+
+def _unusable_runs(result: SweepResult, *, shows_messages: bool) -> list[Listing]:
+    listings, tests_by_reason = [], defaultdict(list)
     for excluded in result.excluded_tests:
-        tests_by_reason[excluded.reason].append(excluded.test)
+        error = ": ".join(filter(None, [excluded.failure, excluded.message if shows_messages else None]))
+        tests_by_reason[excluded.reason].append(excluded.test + (f" ({error})" if error else ""))
     for reason, tests in tests_by_reason.items():
         listings.append(Listing(f"{pluralize(len(tests), 'test')} left out: the test {reason}", tests))
     if result.unconfirmed:
         heading = f"{pluralize(len(result.unconfirmed), 'suspected finding')} not confirmed by a second run"
         listings.append(Listing(heading, list(map(_finding_item, result.unconfirmed))))
     return listings
+
+
+def accounted_writes(result: SweepResult) -> list[Listing]:
+    """List the writes that are exempt, by reason, and those that were checked."""
+    return [
+        listing
+        for status in (WriteStatus.EXEMPT, WriteStatus.CHECKED)
+        for listing in _write_listings([write for write in result.writes if write.status is status], status)
+    ]
+
+
+def _write_listings(writes: Sequence[WriteResult], status: str) -> list[Listing]:
+    by_reason = defaultdict(list)
+    for write in writes:
+        by_reason[write.reason].append(f"{_site_item(write.site)} in {write.operation}")
+    return [
+        Listing(f"{pluralize(len(items), 'write')} {status}" + (f": {reason}" if reason else ""), items)
+        for reason, items in by_reason.items()
+    ]
 
 
 def describe_blind_spot(spot: BlindSpot) -> str:

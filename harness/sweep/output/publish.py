@@ -69,7 +69,7 @@ def check_output_options(options: OutputOptions) -> None:
 
 
 def publish(result: SweepResult, options: OutputOptions, console: Console) -> int:
-    """Print the summary, write the reports, and return the number of new findings.
+    """Print the summary, write the reports, and return how many findings and notes fail the run.
 
     A file that cannot be written costs one line of output, and does not affect the other files.
     """
@@ -88,7 +88,7 @@ def publish(result: SweepResult, options: OutputOptions, console: Console) -> in
     if is_on_github():
         _publish_to_github(review, console)
     print_verdict(review, console)
-    return len(review.new_findings)
+    return len(review.failing_findings)
 
 
 def _reports(options: OutputOptions) -> list[tuple[str, Path, Callable[[Review], str]]]:
@@ -117,7 +117,7 @@ def _read_or_warn(path: Path | None, console: Console) -> dict[str, AcceptedFind
 
 def _accept_findings(review: Review, path: Path, console: Console) -> Review:
     try:
-        added = add_accepted(path, review.new_findings)
+        added = add_accepted(path, review.failing_findings)
     except (UnreadableFile, UnwritableFile) as error:
         print_line(console, f"cutheal: no findings were accepted: {error}", "red")
         return review

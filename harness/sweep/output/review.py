@@ -22,7 +22,7 @@ class Review:
         return next((self.accepted[key] for key in _keys_of(finding) if key in self.accepted), None)
 
     def is_new(self, finding: SweepFinding) -> bool:
-        """Return whether the finding fails the run."""
+        """Return whether a finding or a note has not been accepted."""
         return self.entry_for(finding) is None
 
     def new_in(self, group: FindingGroup) -> list[SweepFinding]:
@@ -31,7 +31,7 @@ class Review:
 
     @property
     def new_findings(self) -> list[SweepFinding]:
-        """The findings that fail the run."""
+        """The findings that have not been accepted."""
         return [finding for finding in self.result.findings if self.is_new(finding)]
 
     @property
@@ -48,6 +48,17 @@ class Review:
     def accepted_groups(self) -> list[FindingGroup]:
         """The groups whose findings have all been accepted."""
         return [group for group in self.result.groups if not self.new_in(group)]
+
+    @property
+    def new_notes(self) -> list[FindingGroup]:
+        """The groups of notes that have at least one member that has not been accepted."""
+        return [group for group in self.result.notes if self.new_in(group)]
+
+    @property
+    def failing_findings(self) -> list[SweepFinding]:
+        """What fails the run: the new findings, and in a strict sweep the new notes."""
+        notes = [note for group in self.new_notes for note in self.new_in(group)]
+        return self.new_findings + (notes if self.is_strict else [])
 
     @property
     def stale_entries(self) -> list[AcceptedFinding]:
@@ -70,7 +81,11 @@ class Review:
         return [entry for entry in self._unmatched_entries() if entry not in stale]
 
     def _unmatched_entries(self) -> list[AcceptedFinding]:
-        found = {key for finding in self.result.findings for key in _keys_of(finding)}
+        found = {
+            key
+            for finding in (*self.result.findings, *self.result.noted_findings)
+            for key in _keys_of(finding)
+        }
         unmatched = [entry for key, entry in self.accepted.items() if key not in found]
         return sorted(unmatched, key=lambda entry: (entry.at, entry.request, entry.key))
 

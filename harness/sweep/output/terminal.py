@@ -11,11 +11,14 @@ from rich.text import Text
 from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
-from cutheal.harness.sweep.results import RequestOutcome, RequestRecord
+from cutheal.harness.sweep.results import FindingGroup, RequestOutcome, RequestRecord, SweepFinding
 from cutheal.workflow_commands import escape_on_github
 
 ITEMS_MAX = 5
 """How many items of a list are shown without `-v`."""
+
+UNLISTED_GROUPS_MAX = 2
+"""This many groups fit on one screen in full."""
 
 
 def print_line(console: Console, text: str, style: str = "") -> None:
@@ -40,30 +43,52 @@ def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> No
     if verbosity > 0:
         for finding in review.accepted_findings:
             print_line(console, f"accepted: {phrases.title(finding)}")
-    for listing in [*phrases.gaps(review.result), phrases.unchecked_listing(review)]:
+    for listing in phrases.accounted_writes(review.result) if verbosity > 0 else ():
+        _print_listing(console, listing, None, style="")
+    for listing in [*phrases.gaps(review.result, shows_messages=True), phrases.unchecked_listing(review)]:
         _print_listing(console, listing, 0 if verbosity < 0 else items_max)
     _print_listing(console, phrases.stale_listing(review), None)
 
 
 def _print_findings(review: Review, console: Console, items_max: int | None, *, shows_requests: bool) -> None:
-    for group in review.new_groups:
-        findings = review.new_in(group)
+    """Many groups get a list first, so that the first screen has a line for each."""
+    groups = [(group, review.new_in(group)) for group in review.new_groups]
+    if len(groups) > UNLISTED_GROUPS_MAX:
+        console.line()
+        for _, findings in groups:
+            print_line(console, f"{findings[0].kind.heading} at {phrases.describe_briefly(findings)}", "red")
+    for group, findings in groups:
         console.line()
         print_line(console, f"{findings[0].kind.heading.upper()}  {phrases.subject(findings[0])}", "bold red")
-        for line in phrases.describe_group(group, findings, items_max):
-            print_line(console, f"  {line}")
-        if shows_requests and findings[0].requests:
-            print_line(console, "  requests around the fault:")
-            print_requests(findings[0].requests, console, indent="    ")
+        _print_details(console, group, findings, items_max, shows_requests=shows_requests)
     console.line()
     if reminder := phrases.reminder(review):
         print_line(console, reminder)
+    for group in review.new_notes:
+        print_line(console, f"note: {phrases.describe_note(review.new_in(group))}", "yellow")
+        if shows_requests:
+            _print_details(console, group, review.new_in(group), items_max, shows_requests=True)
+
+
+def _print_details(
+    console: Console,
+    group: FindingGroup,
+    findings: Sequence[SweepFinding],
+    items_max: int | None,
+    *,
+    shows_requests: bool,
+) -> None:
+    for line in phrases.describe_group(group, findings, items_max):
+        print_line(console, f"  {line}")
+    if shows_requests and findings[0].requests:
+        print_line(console, "  requests around the fault:")
+        print_requests(findings[0].requests, console, indent="    ")
 
 
 def print_verdict(review: Review, console: Console) -> None:
     """Print the last line. It is green only if everything was checked and nothing new was found."""
     color = "green" if review.result.sites and review.result.is_complete else "yellow"
-    print_line(console, phrases.verdict(review), "bold red" if review.new_findings else f"bold {color}")
+    print_line(console, phrases.verdict(review), "bold red" if review.failing_findings else f"bold {color}")
 
 
 def print_requests(requests: Sequence[RequestRecord], console: Console, *, indent: str = "  ") -> None:
@@ -94,10 +119,12 @@ def _request_cells(request: RequestRecord, *, shows_server: bool) -> list[str]:
     ]
 
 
-def _print_listing(console: Console, listing: phrases.Listing, items_max: int | None) -> None:
+def _print_listing(
+    console: Console, listing: phrases.Listing, items_max: int | None, style: str = "yellow"
+) -> None:
     if not listing.items:
         return
-    print_line(console, listing.heading, "yellow")
+    print_line(console, listing.heading, style)
     if items_max == 0:
         return
     lines = phrases.shortened(listing.items, items_max)

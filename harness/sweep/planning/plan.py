@@ -1,23 +1,20 @@
-"""Collects the call sites of the reference run, and chooses a test and a turn for each."""
+"""Collects the call sites of the reference run, and puts the tests that reach them into an order."""
 
-import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
-import msgspec
-
-from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect, WireProtocol
-from cutheal.harness.sweep.checks.effects import is_session_write, without_schema
-from cutheal.harness.sweep.checks.responses import is_refusal
-from cutheal.harness.sweep.checks.suspects import catching_frame
-from cutheal.harness.sweep.recording.call_sites import SITE_KEY_LENGTH, Owner, client_library, stable_key
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
+from cutheal.harness.sweep.checks.accounting import exemption_of
+from cutheal.harness.sweep.checks.executions import Execution
+from cutheal.harness.sweep.effects.exemptions import Exemptions
+from cutheal.harness.sweep.findings.descriptions import describe_failure
+from cutheal.harness.sweep.planning.candidates import Candidate, candidates_in
+from cutheal.harness.sweep.recording.call_sites import Owner, Project, client_library
 from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import CallSite, ExcludedTest, Server
-from cutheal.harness.sweep.workers.messages import BODY, Phase, Watch
-
-CANDIDATES_MAX = 3
-"""How many tests are kept for a call site, in case the best one cannot be repeated."""
+from cutheal.harness.sweep.workers.messages import BODY, Phase
 
 SITES_PER_TURN = 4
 """How many call sites of one operation are tried before the next operation gets its turn."""
@@ -32,76 +29,48 @@ EXCLUSION_REASONS = {
 }
 
 
-@dataclass(frozen=True, order=True)
-class Occasion:
-    """An operation in a passing test. The best one for a fault sorts first.
-
-    Attributes:
-        is_body: More can be checked in a request to a web application.
-        slowness: The test's duration, so coarse that two sweeps choose the same test.
-        fewer_writes: The negated number of writes. A lost write can show only where there is one.
-        name: The endpoint, or the test.
-        fork_at: The operations before which a fork gets a copy of all that the rest can change, best first.
-        is_isolated: Whether the test throws away whatever the operation writes.
-
-    """
-
-    is_body: bool
-    slowness: int
-    fewer_writes: int
-    test: str
-    number: int
-    name: str = field(compare=False)
-    watch: Watch = field(compare=False)
-    fork_at: tuple[int, ...] = field(compare=False)
-    is_isolated: bool = field(compare=False)
-
-
-@dataclass(frozen=True, order=True)
-class Candidate:
-    """An occasion that reaches a call site, and the key that selects the request there.
-
-    Attributes:
-        is_futile: Whether the request is a write that fails or changes nothing even without a fault, as in a
-            test of error handling. Such a write cannot be seen to be lost or repeated.
-
-    """
-
-    is_futile: bool
-    occasion: Occasion
-    fault_key: str = field(compare=False)
-    site: CallSite = field(compare=False)
-
-
 @dataclass(eq=False)
 class PlannedSite:
     """A call site of the reference run.
 
     Attributes:
         client: The protocol and the library that speaks it. Tests may start a server on a new port each time.
-        urgency: Sites with a lower value are tried first, in case the time budget runs out.
         is_in_process: As in `SentRequest`.
         has_socket: As in `SentRequest`.
+        exemptions: For each write that it has sent, why that is exempt, or None. It is empty for a read.
+        candidates: Every occasion that reaches it. Once the plan is complete, the best comes first.
 
     """
 
-    site: CallSite
     client: tuple[str, str]
-    urgency: int
     is_in_process: bool
     has_socket: bool
     requests: int = 0
+    exemptions: set[str | None] = field(default_factory=set)
     candidates: list[Candidate] = field(default_factory=list)
+
+    @property
+    def site(self) -> CallSite:
+        """The call site, as the best candidate reaches it."""
+        return self.candidates[0].site
+
+
+class Trial(NamedTuple):
+    """A call site, and one occasion to try it."""
+
+    planned: PlannedSite
+    candidate: Candidate
 
 
 class Plan:
     """Adds up the runs of the reference run. It keeps no requests, so it stays small.
 
     Args:
+        project: Tells where a test has failed.
+        exemptions: The writes that the project has exempted.
         only: Texts of which a request's description must contain one, or none to keep every request.
 
     Attributes:
-        housekeeping: Writes that even a GET request makes, such as those to counters of visits.
         timings: For each test, a run without its requests.
         unselected_sites: The keys of the call sites that `only` has left out.
         has_view_transaction: Whether any view makes several writes in a transaction that spans all of it.
@@ -109,18 +78,20 @@ class Plan:
 
     """
 
-    def __init__(self, only: Sequence[str] = ()) -> None:
+    def __init__(self, project: Project, exemptions: Exemptions, only: Sequence[str] = ()) -> None:
         self.tests = 0
         self.excluded: list[ExcludedTest] = []
         self.traffic: Counter[Server] = Counter()
-        self.housekeeping: set[str] = set()
         self.timings: dict[str, Run] = {}
         self.unselected_sites: set[str] = set()
+        self.missing_hooks: set[str] = set()
         self.has_view_transaction = False
         self.has_hanging_commit_hook = False
         self.requests_outside_body = 0
         self.requests_of_tests = 0
         self.requests_of_unusable_tests = 0
+        self._project = project
+        self._exemptions = exemptions
         self._only = only
         self._selected_stacks: dict[int, bool] = {}
         self._sites: dict[str, PlannedSite] = {}
@@ -129,9 +100,14 @@ class Plan:
         """Add the run of one test."""
         self.tests += 1
         self.requests_outside_body += run.requests_outside_body
+        self.missing_hooks.update(run.missing_hooks)
         is_unseen = run.has_passed and not run.has_body and run.requests_outside_body
         if reason := EXCLUSION_REASONS.get("no body" if is_unseen else run.outcome):
-            self.excluded.append(ExcludedTest(run.test, reason))
+            failure = describe_failure(run, self._project) if run.failures else None
+            message = run.failures[0].message if run.failures else ""
+            self.excluded.append(
+                ExcludedTest(run.test, reason, failure, message, run.outcome != "uses cutheal")
+            )
         if not run.has_passed:
             self.requests_of_unusable_tests += len(run.requests)
             return
@@ -148,55 +124,32 @@ class Plan:
                 self.requests_of_tests += (
                     request.effect > CommandEffect.HANDSHAKE and request.operation.number == BODY
                 )
-            else:
-                self.traffic[request.site.server] += 1
+                continue
+            self.traffic[request.site.server] += 1
+            if not request.begins_transaction:  # The query that follows stands for it.
                 by_operation[request.operation].append(request)
         for operation, requests in by_operation.items():
             self._add_operation(run, operation, requests)
 
     def _add_operation(self, run: Run, operation: Operation, requests: list[SentRequest]) -> None:
-        if operation.has_safe_method:
-            self.housekeeping |= _write_labels(operation.writes())
-        self.has_view_transaction |= _has_view_transaction(operation)
-        occasion = _occasion_of(run, operation)
-        # What a fault does to a request that is refused is another question, with a site of its own.
-        refusal = operation.response.status if operation.response and is_refusal(operation) else None
+        execution = Execution(run, operation, self._exemptions)
+        self.has_view_transaction |= _has_view_transaction(execution)
         seen: set[str] = set()
-        has_written = False
-        for request in requests:
-            assert request.site is not None
-            assert request.fault_key is not None
-            key = (
-                request.site.key
-                if refusal is None
-                else stable_key(request.site.key, refusal, length=SITE_KEY_LENGTH)
-            )
-            has_written |= request.effect > CommandEffect.READ
+        for request, candidate in candidates_in(execution, requests):
+            key = candidate.site.key
             if not self._is_selected(request):
                 self.unselected_sites.add(key)
                 continue
+            if key not in self._sites:
+                client = (candidate.site.server.protocol, client_library(request.stack))
+                self._sites[key] = PlannedSite(client, request.is_in_process, request.has_socket)
+            planned = self._sites[key]
+            planned.requests += 1
             if key not in seen:
                 seen.add(key)
-                site = msgspec.structs.replace(request.site, key=key, endpoint=operation.endpoint)
-                self._add_candidate(
-                    request,
-                    Candidate(_is_futile(request), occasion, request.fault_key, site),
-                    has_written=has_written,
-                )
-            self._sites[key].requests += 1
-
-    def _add_candidate(self, request: SentRequest, candidate: Candidate, *, has_written: bool) -> None:
-        site = candidate.site
-        if site.key not in self._sites:
-            client = (site.server.protocol, client_library(request.stack))
-            urgency = _urgency(request, has_written=has_written)
-            self._sites[site.key] = PlannedSite(
-                site, client, urgency, request.is_in_process, request.has_socket
-            )
-        planned = self._sites[site.key]
-        if all(other.occasion.test != candidate.occasion.test for other in planned.candidates):
-            planned.candidates = sorted([*planned.candidates, candidate])[:CANDIDATES_MAX]
-            planned.site = planned.candidates[0].site
+                planned.candidates.append(candidate)
+                if request.effect > CommandEffect.READ:
+                    planned.exemptions.add(exemption_of(run, request, self._exemptions))
 
     def _is_selected(self, request: SentRequest) -> bool:
         if not self._only:
@@ -216,21 +169,42 @@ class Plan:
         return any(text in str(part) for part in parts for text in self._only)
 
     def sites(self) -> list[PlannedSite]:
-        """Return the call sites in the order in which to try them. The operations take turns."""
-        ordered = sorted(self._sites.values(), key=lambda planned: (planned.urgency, planned.candidates[0]))
-        earlier_sites: Counter[tuple[int, str]] = Counter()
-        turns = {}
-        for planned in ordered:
-            queue = planned.urgency, planned.candidates[0].occasion.name
-            turns[planned] = earlier_sites[queue] // SITES_PER_TURN
+        """Return the call sites, most urgent first."""
+        for planned in self._sites.values():
+            planned.candidates.sort()
+        return sorted(self._sites.values(), key=lambda planned: _priority(planned.candidates[0]))
+
+
+def first_trials(sites: Sequence[PlannedSite]) -> list[Trial]:
+    """Return the best candidate for each situation of each call site. The operations take turns."""
+    earlier_sites: Counter[tuple[int, str]] = Counter()
+    order = {}
+    for planned in sites:
+        best = {candidate.situation: candidate for candidate in reversed(planned.candidates)}
+        for position, candidate in enumerate(sorted(best.values())):
+            queue = candidate.urgency, candidate.occasion.name
+            order[Trial(planned, candidate)] = (
+                candidate.urgency,
+                position > 0,
+                earlier_sites[queue] // SITES_PER_TURN,
+            )
             earlier_sites[queue] += 1
-        return sorted(ordered, key=lambda planned: (planned.urgency, turns[planned]))
+    return sorted(order, key=order.__getitem__)
 
 
-def _is_futile(request: SentRequest) -> bool:
-    reply = request.record.reply
-    has_failed = request.record.expects_reply if reply is None else reply.is_error or reply.is_empty
-    return request.effect > CommandEffect.READ and has_failed
+def all_trials(sites: Sequence[PlannedSite]) -> list[Trial]:
+    """Return every candidate of every call site. The call sites take turns."""
+    order = {
+        Trial(planned, candidate): position
+        for planned in sites
+        for position, candidate in enumerate(planned.candidates)
+    }
+    return sorted(order, key=order.__getitem__)
+
+
+def _priority(candidate: Candidate) -> tuple[object, ...]:
+    """The call sites of one operation stay in the order of their requests."""
+    return candidate.urgency, candidate.is_futile, candidate.occasion
 
 
 def _prepares_or_inspects(request: SentRequest) -> bool:
@@ -241,60 +215,16 @@ def _prepares_or_inspects(request: SentRequest) -> bool:
     return test_frames > 1 or (test_frames == 1 and not request.may_change_data)
 
 
-def _write_labels(requests: Sequence[SentRequest]) -> set[str]:
-    """A Redis command has no target, so its label would stand for every key."""
-    return {
-        without_schema(command.label)
-        for request in requests
-        if request.record.protocol in (*SQL_PROTOCOLS, WireProtocol.HTTP)
-        for command in request.record.commands
-        if command.effect is CommandEffect.WRITE
-    }
-
-
-def _has_view_transaction(operation: Operation) -> bool:
-    in_view = [request for request in operation.requests if request.phase is Phase.VIEW and request.site]
+def _has_view_transaction(execution: Execution) -> bool:
+    in_view = [request for request in execution.requests if request.phase is Phase.VIEW and request.site]
     statements = [request for request in in_view if request.record.protocol in SQL_PROTOCOLS]
-    labels = {label for label in _write_labels(statements) if not is_session_write(label)}
+    tables = {write.table for write in execution.applied_writes if write.table}
     commits = [
         request for request in statements if request.may_change_data and not _leaves_transaction_open(request)
     ]
-    return (
-        operation.number != BODY
-        and len(labels) > 1
-        and len(commits) <= 1
-        and _leaves_transaction_open(statements[0])
-    )
+    is_of_route = execution.operation.number != BODY and len(tables) > 1 and bool(statements)
+    return is_of_route and len(commits) <= 1 and _leaves_transaction_open(statements[0])
 
 
 def _leaves_transaction_open(request: SentRequest) -> bool:
     return request.record.reply is not None and request.record.reply.is_in_transaction
-
-
-def _occasion_of(run: Run, operation: Operation) -> Occasion:
-    writes = operation.writes()
-    fork_points = {operation.number: operation.requests, BODY: run.requests}
-    return Occasion(
-        is_body=operation.number == BODY,
-        slowness=int(math.log(1 + run.body_real_s, 3)),
-        fewer_writes=-len({request.record.label for request in writes}) if operation.number != BODY else 0,
-        test=run.test,
-        number=operation.number,
-        name=operation.endpoint or run.test,
-        watch=Watch(operation.number, tuple(sorted(_write_labels(writes)))),
-        fork_at=tuple(
-            number for number, requests in fork_points.items() if all(item.is_forkable for item in requests)
-        ),
-        is_isolated=all(request.is_in_process and request.has_socket for request in operation.requests),
-    )
-
-
-def _urgency(request: SentRequest, *, has_written: bool) -> int:
-    """Writes come first, and then the reads whose error the project may mishandle."""
-    is_in_body = request.operation.number == BODY
-    is_write = request.effect > CommandEffect.READ or (request.is_commit and has_written)
-    if is_write and not request.operation.has_safe_method:  # What a GET request writes is housekeeping.
-        return 1 if is_in_body else 0
-    if is_refusal(request.operation) and catching_frame(request):  # This is how a check fails open.
-        return 0
-    return 2 if has_written or catching_frame(request) else 3 + is_in_body

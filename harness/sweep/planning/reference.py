@@ -18,8 +18,8 @@ from cutheal.harness.sweep.workers.worker_pool import WorkerPool
 from cutheal.harness.sweep.workers.worker_process import RunOptions, Worker
 
 
-def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Plan:
-    """Start the workers, run all tests, and return what they sent.
+def run_reference(pool: WorkerPool, plan: Plan, console: Console) -> None:
+    """Start the workers, run all tests, and add what they sent to the plan.
 
     Raises:
         SweepInconclusive: pytest could not collect the tests, or selected none.
@@ -35,7 +35,7 @@ def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Pl
     tests = list(pool.workers[0].tests.values())
     if not tests:
         raise SweepInconclusive("pytest selected no tests")
-    plan, lock = Plan(only), threading.Lock()
+    lock = threading.Lock()
     for test in tests:
         if test.uses_cutheal:
             plan.add(Run(test.node_id, outcome="uses cutheal"))
@@ -51,7 +51,6 @@ def run_reference(pool: WorkerPool, only: Sequence[str], console: Console) -> Pl
                 advance()
 
         pool.share(_batches(usable, len(pool.workers)), run_batch)
-    return plan
 
 
 def _run_test(worker: Worker, test: str, next_test: str | None, plan: Plan) -> Run:
@@ -81,12 +80,16 @@ def explain_no_sites(plan: Plan, servers: Sequence[ServerRecord]) -> str:
     reasons = []
     if plan.excluded and not plan.timings:
         example = plan.excluded[0]
-        reasons.append(f"no usable test passed; for example, {example.test} {example.reason}")
+        error = f" ({': '.join(filter(None, [example.failure, example.message]))})" if example.failure else ""
+        reasons.append(f"no usable test passed; for example, {example.test} {example.reason}{error}")
     elif not plan.timings:
         reasons.append("all tests were skipped")
     elif plan.requests_of_unusable_tests:
         reasons.append("the tests that send requests are skipped, or fail without a fault")
-    reasons += describe_bypassed(servers)
+    reasons += [
+        *(f"cutheal cannot hook a library: {hook}" for hook in sorted(plan.missing_hooks)),
+        *describe_bypassed(servers),
+    ]
     if plan.requests_of_tests:
         reasons.append(
             "the test files send their requests themselves, and only code outside of them gets faults"

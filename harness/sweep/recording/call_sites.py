@@ -7,6 +7,7 @@ import sysconfig
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
+from itertools import takewhile
 from pathlib import Path
 
 from cutheal.harness.faults.sweep_faults import SweepFault
@@ -57,6 +58,25 @@ DATA_LAYERS = (
     "requests/",
     "httpcore/",
     "httpx/",
+)
+_VIEW_LIBRARIES = (
+    "django/views/",
+    "django/contrib/admin/",
+    "django/contrib/auth/decorators.py",
+    "django/contrib/auth/views.py",
+    "django/utils/decorators.py",
+    "rest_framework/decorators.py",
+    "rest_framework/viewsets.py",
+)
+"""A test that calls a function in one of these calls a view, which may have no code of the project."""
+DJANGO_LAYER = "convert_exception_to_response.<locals>.inner"
+"""Django puts this function around the view and around each middleware. No exception gets past it."""
+_LAYER_BOUNDARIES = (
+    DJANGO_LAYER,
+    "Flask.full_dispatch_request",
+    "ApplicationHooks._wrap_wsgi.<locals>.application",
+    "ApplicationHooks._wrap_asgi.<locals>.application",
+    "FrameworkHooks._run_view",
 )
 _DEFINITION = re.compile(r"\s*(async\s+)?def\s")
 
@@ -212,9 +232,33 @@ def project_callers(stack: Sequence[Location]) -> list[Location]:
     return callers
 
 
+def own_layer(stack: Sequence[Location]) -> list[Location]:
+    """Return the frames of the view or the middleware that has sent a request. Others only passed it on."""
+    return list(takewhile(lambda location: location.frame.function not in _LAYER_BOUNDARIES, stack))
+
+
+def position_of_call(stack: Sequence[Location]) -> int | None:
+    """Return the frame whose result the test gets: a view of a library, or the project's outermost."""
+    outermost = None
+    for position, location in enumerate(stack):
+        if location.owner is Owner.TESTS:
+            return position - 1 if position and _is_library_view(stack[position - 1]) else outermost
+        outermost = position if location.owner is Owner.PROJECT else outermost
+    return outermost
+
+
+def _is_library_view(location: Location) -> bool:
+    return location.owner is Owner.LIBRARY and location.frame.path.startswith(_VIEW_LIBRARIES)
+
+
 def is_called_by_test(stack: Sequence[Location]) -> bool:
     """Return whether a stack has a frame of the tests."""
     return any(location.owner is Owner.TESTS for location in stack)
+
+
+def statement_of_test(stack: Sequence[Location]) -> list[Location]:
+    """Return the frames of the tests. They are equal for the requests of one direct call."""
+    return [location for location in stack if location.owner is Owner.TESTS]
 
 
 def is_background_stack(stack: Sequence[Location]) -> bool:
@@ -229,7 +273,7 @@ def is_background_stack(stack: Sequence[Location]) -> bool:
 
 def is_sent_by_test(stack: Sequence[Location]) -> bool:
     """Return whether the test itself used the client, so that no code of the project could see a fault."""
-    return not project_callers(stack) and is_called_by_test(stack)
+    return position_of_call(stack) is None and is_called_by_test(stack)
 
 
 def is_preparation(stack: Sequence[Location], commands: Sequence[Command], *, is_in_body: bool) -> bool:
@@ -267,7 +311,9 @@ def call_site(server: Server, label: str, stack: Sequence[Location]) -> CallSite
         callers, place = [caller], [caller.frame.path, caller.frame.function]
     statement = statement_of(server.protocol, label) if callers else label
     key = stable_key(server.protocol, statement, *place, length=SITE_KEY_LENGTH)
-    return CallSite(key, server, label, tuple(caller.frame for caller in callers))
+    layer = own_layer(stack)
+    shown = project_callers(layer)[:depth] or list(filter(None, [_caller_of_client(layer)])) or callers
+    return CallSite(key, server, label, tuple(caller.frame for caller in shown))
 
 
 def _caller_of_client(stack: Sequence[Location]) -> Location | None:

@@ -3,7 +3,7 @@
 import ast
 import linecache
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import count
 from typing import NamedTuple
@@ -21,11 +21,15 @@ class Guard(NamedTuple):
     Attributes:
         position: Its number among the blocks of its function, which survives edits elsewhere.
         handler_line: The line that may catch a server's error and not pass it on, if there is one.
+        has_one_outcome: Whether that handler ends the function in the same way, whatever the data is.
+        is_suppress: Whether it is a `suppress` block, for any kind of error.
 
     """
 
     position: int
     handler_line: int | None
+    has_one_outcome: bool = False
+    is_suppress: bool = False
 
 
 def guards_at(filename: str, line: int) -> tuple[Guard, ...]:
@@ -33,15 +37,29 @@ def guards_at(filename: str, line: int) -> tuple[Guard, ...]:
     return _guards_by_line(filename).get(line, ())
 
 
+def is_in_handler(filename: str, line: int) -> bool:
+    """Return whether a line is in the body of an `except` clause."""
+    return any(line in lines for lines in _handler_bodies(filename))
+
+
+@cache
+def _handler_bodies(filename: str) -> list[range]:
+    handlers = (node for node in ast.walk(_parse(filename)) if isinstance(node, ast.ExceptHandler))
+    return [range(handler.lineno, (handler.end_lineno or 0) + 1) for handler in handlers]
+
+
 @cache
 def _guards_by_line(filename: str) -> dict[int, tuple[Guard, ...]]:
-    try:
-        module = ast.parse("".join(linecache.getlines(filename)))
-    except (SyntaxError, ValueError):  # The file has changed, or is a template.
-        return {}
     by_line: dict[int, tuple[Guard, ...]] = {}
-    _visit(module.body, (), count(), by_line)
+    _visit(_parse(filename).body, (), count(), by_line)
     return by_line
+
+
+def _parse(filename: str) -> ast.Module:
+    try:
+        return ast.parse("".join(linecache.getlines(filename)))
+    except (SyntaxError, ValueError):  # The file has changed, or is a template.
+        return ast.Module([], [])
 
 
 def _visit(
@@ -60,17 +78,26 @@ def _visit(
             continue
         for name in _BLOCKS:
             is_guarded = name == "body" and isinstance(node, ast.Try | ast.TryStar | ast.With | ast.AsyncWith)
-            inner = (Guard(next(positions), _handler_line(node)), *guards) if is_guarded else guards
+            inner = (_guard(next(positions), node), *guards) if is_guarded else guards
             if is_guarded and inner[0].handler_line == node.lineno:  # `with suppress(...), connect():`
                 by_line[node.lineno] = inner
             _visit(getattr(node, name, []), inner, positions, by_line)
 
 
-def _handler_line(node: ast.stmt) -> int | None:
+def _guard(position: int, node: ast.stmt) -> Guard:
     if isinstance(node, ast.With | ast.AsyncWith):
-        return node.lineno if any("suppress" in ast.unparse(item) for item in node.items) else None
+        calls = (item.context_expr for item in node.items if isinstance(item.context_expr, ast.Call))
+        suppressed = [call.args for call in calls if "suppress" in ast.unparse(call.func)]
+        is_handler = any(not types or _may_include_error(types) for types in suppressed)
+        return Guard(position, node.lineno if is_handler else None, is_suppress=bool(suppressed))
     handlers: list[ast.ExceptHandler] = vars(node)["handlers"]
-    return next((handler.lineno for handler in handlers if _may_keep_error(handler)), None)
+    handler = next(filter(_may_keep_error, handlers), None)
+    if handler is None:
+        return Guard(position, None)
+    has_branch = any(isinstance(part, ast.If | ast.IfExp | ast.Match) for part in ast.walk(handler))
+    return Guard(
+        position, handler.lineno, not has_branch and isinstance(handler.body[-1], ast.Return | ast.Raise)
+    )
 
 
 def _may_keep_error(handler: ast.ExceptHandler) -> bool:
@@ -78,4 +105,8 @@ def _may_keep_error(handler: ast.ExceptHandler) -> bool:
     if isinstance(last, ast.Raise) and (last.exc is None or ast.unparse(last.exc) == handler.name):
         return any(isinstance(node, ast.Return | ast.Continue) for node in ast.walk(handler))
     types = handler.type.elts if isinstance(handler.type, ast.Tuple) else [handler.type]
+    return _may_include_error(types)
+
+
+def _may_include_error(types: Sequence[ast.expr | None]) -> bool:
     return any(name is None or not _UNRELATED_EXCEPTION.search(ast.unparse(name)) for name in types)

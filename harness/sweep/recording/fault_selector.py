@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from cutheal._compat.sweep_keys import released_site_keys
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
-from cutheal.harness.sweep.recording.call_sites import project_callers, statement_of
+from cutheal.harness.sweep.recording.call_sites import own_layer, project_callers, statement_of
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.results import Frame
 
@@ -96,7 +96,7 @@ def selector_for_mark(run: Run, kind: SweepFault) -> FaultSelector:
     faulted = run.faulted
     assert faulted is not None
     assert faulted.site is not None
-    callers = project_callers(faulted.stack)
+    callers = project_callers(own_layer(faulted.stack))
     # In a middleware, the route may not be known yet when the request is sent.
     is_route_known = faulted.site.endpoint == faulted.operation.endpoint
     selector = FaultSelector(

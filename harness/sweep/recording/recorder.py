@@ -1,7 +1,7 @@
 """Records one run, from the proxy's requests and the worker's events, and fires its fault."""
 
 import threading
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import count
@@ -13,11 +13,11 @@ from cutheal.harness.network.protocols.exchange import Exchange
 from cutheal.harness.sweep.effects.key_value_stores import KeyWatch, RedisCommands
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import ConnectionRecord, Request
-from cutheal.harness.sweep.recording.call_sites import Owner, Project
+from cutheal.harness.sweep.recording.call_sites import Project, statement_of_test
 from cutheal.harness.sweep.recording.connection_faults import ConnectionFaults
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.injection import Injection
-from cutheal.harness.sweep.recording.runs import KeyState, Operation, Run, SentRequest
+from cutheal.harness.sweep.recording.runs import KeyState, Operation, Reading, Run, SentRequest
 from cutheal.harness.sweep.recording.site_finder import SiteFinder
 from cutheal.harness.sweep.workers import messages
 from cutheal.harness.sweep.workers.messages import BODY, Phase
@@ -126,9 +126,16 @@ class Recorder:
         run = self.run
         match event:
             case messages.TablesRead():
-                operation = run.operations[event.operation]
-                operation.stored[operation.phase].update(dict(event.changes))
-                operation.problems.update(event.problems)
+                self._add_tables(run.operations[event.operation], event)
+            case messages.RolledBack():
+                connection = self._call_connections.get((event.protocol, event.address))
+                sent = (
+                    request for request in reversed(run.requests) if request.record.connection is connection
+                )
+                if last := next(sent, None):
+                    last.precedes_rollback = True
+            case messages.Repeated():
+                run.has_second_attempt = True
             case messages.TransactionHidden():
                 run.has_hidden_transaction = True
                 run.has_deferred_hook |= event.has_deferred_hook
@@ -160,7 +167,8 @@ class Recorder:
             self._end_watch(operation)
             operation.response, self._web_request = event.response, None
             return
-        if event.phase is Phase.BEFORE_VIEW:  # What came before the framework was middleware too.
+        if event.phase is Phase.BEFORE_VIEW and not self.run.has_second_attempt:
+            # What came before the framework was middleware too.
             for request in operation.requests:
                 request.phase = event.phase
         else:
@@ -175,6 +183,11 @@ class Recorder:
             self.run.body_real_s += monotonic() - self._body_started_at
             self._end_watch(self.run.operations[BODY])
         self._body_started_at, self._web_request, self._key_watches = None, None, {}
+
+    def _add_tables(self, operation: Operation, event: messages.TablesRead) -> None:
+        operation.readings.append(Reading(Counter(dict(event.changes)), operation.phase, event.call_id))
+        operation.has_read_tables[event.call_id] = event.is_complete
+        operation.large_tables.update(event.large_tables)
 
     def _start_watch(self, operation: Operation) -> None:
         if self._watch is not None and self._watch.covers(operation.number):
@@ -191,14 +204,14 @@ class Recorder:
 
     def _read_keys(self, operation: Operation) -> None:
         if (watch := self._key_watches.get(operation)) is not None:
-            changes = watch.take_changes()
-            operation.stored[operation.phase] += changes
-            operation.key_changes[self._call_id] += changes
-            operation.problems |= watch.problems
+            operation.readings += [
+                Reading(changes, operation.phase, self._call_id, key) for key, changes in watch.take_changes()
+            ]
+            operation.has_read_keys &= watch.is_readable
 
     def _watch_keys(self, request: SentRequest) -> None:
         """A body is read after each of the test's calls, because a later one may consume a duplicate."""
-        statement = [location for location in request.stack if location.owner is Owner.TESTS]
+        statement = statement_of_test(request.stack)
         if statement and (statement, request.call_id) != (self._test_statement, self._call_id):
             self._read_keys(self.run.operations[BODY])
             self._test_statement, self._call_id = statement, request.call_id

@@ -1,18 +1,23 @@
 """What one run of one test did: its operations, their requests, and its outcome."""
 
-from collections import Counter, defaultdict
+import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cached_property
 from itertools import chain
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.network.protocols.commands import Command, CommandEffect, WireProtocol
-from cutheal.harness.sweep.effects.changes import Action, Change, Effect, Store
+from cutheal.harness.network.protocols.commands import CommandEffect, WireProtocol
+from cutheal.harness.sweep.effects.changes import Effect
 from cutheal.harness.sweep.interception.records import Request
-from cutheal.harness.sweep.recording.call_sites import Location, Owner, is_background_stack
+from cutheal.harness.sweep.recording.call_sites import (
+    Location,
+    is_background_stack,
+    is_called_by_test,
+    position_of_call,
+)
 from cutheal.harness.sweep.results import CallSite
 from cutheal.harness.sweep.workers.messages import (
     BODY,
@@ -26,7 +31,22 @@ from cutheal.harness.sweep.workers.messages import (
 
 SAFE_METHODS = ("GET ", "HEAD ", "OPTIONS ")
 _COMMIT_VERBS = ("COMMIT", "EXEC")
-_MESSAGE_VERBS = ("PUBLISH", "SPUBLISH")
+_TAKES_FROM_QUEUE = re.compile(r"^B?[LRZ]M?(POP|MOVE)|^XREADGROUP$")
+
+
+class Reading(NamedTuple):
+    """What has changed on the servers during one phase of a web request, or one direct call.
+
+    Attributes:
+        key: The key in Redis or memcached that has changed, or None for SQL tables.
+        call_id: The call, as in `SentRequest`, or 0.
+
+    """
+
+    changes: Effect
+    phase: Phase
+    call_id: int = 0
+    key: bytes | None = None
 
 
 @dataclass(eq=False)
@@ -39,9 +59,10 @@ class Operation:
         aliases: Every name by which a mark can select it.
         response: None for a body, and for a request that overlapped with another or never ended.
         requests: What it has sent to servers. Those of a body include those of its web requests.
-        stored: For a watched operation, what each phase has changed on the servers that can be read.
-        problems: Why some of them could not be read.
-        key_changes: The part of `stored` that is in Redis or memcached, by `SentRequest.call_id`.
+        readings: For a watched operation, what it has changed on the servers that can be read.
+        has_read_tables: Whether the SQL databases could be read, by `Reading.call_id`.
+        has_read_keys: Whether Redis and memcached could.
+        large_tables: As in `TablesRead`.
 
     """
 
@@ -51,9 +72,10 @@ class Operation:
     phase: Phase = Phase.VIEW
     response: Response | None = None
     requests: list["SentRequest"] = field(default_factory=list)
-    stored: dict[Phase, Effect] = field(default_factory=lambda: defaultdict(Counter))
-    problems: set[str] = field(default_factory=set)
-    key_changes: dict[int, Effect] = field(default_factory=lambda: defaultdict(Counter))
+    readings: list[Reading] = field(default_factory=list)
+    has_read_tables: dict[int, bool] = field(default_factory=dict)
+    has_read_keys: bool = True
+    large_tables: set[str] = field(default_factory=set)
 
     @property
     def has_safe_method(self) -> bool:
@@ -63,35 +85,6 @@ class Operation:
     def writes(self, phases: Collection[Phase] = tuple(Phase)) -> list["SentRequest"]:
         """Return the requests that may have changed data."""
         return [request for request in self.requests if request.may_change_data and request.phase in phases]
-
-    def effect(self, phases: Collection[Phase] = tuple(Phase)) -> Effect:
-        """Return what it has changed. A server without state to read is taken at its word."""
-        effect: Effect = sum((self.stored[phase] for phase in phases), Counter())
-        seen = set()
-        for request in self.writes(phases):
-            record = request.record
-            if not request.is_accepted:
-                continue
-            for command in record.commands:
-                identity = _identity_of_message(record.protocol, command)
-                if identity is not None and identity not in seen:
-                    seen.add(identity)
-                    is_http = record.protocol is WireProtocol.HTTP
-                    effect[
-                        Change(Store(record.protocol), command.label, Action.SEND, is_dispensable=not is_http)
-                    ] += 1
-        return effect
-
-
-def _identity_of_message(protocol: WireProtocol, command: Command) -> object:
-    """Return a value that is equal for messages of which a server applies only one, or None for others."""
-    if protocol is WireProtocol.REDIS and command.verb in _MESSAGE_VERBS:
-        return object()
-    if protocol is not WireProtocol.HTTP or command.effect is not CommandEffect.WRITE:
-        return None
-    if command.arguments:
-        return command.label, command.arguments
-    return command.digest if command.verb in ("PUT", "DELETE") else object()
 
 
 class KeyState(Enum):
@@ -120,6 +113,8 @@ class SentRequest:
         guards: Identifies the project's `try` and `with` blocks that its error would pass.
         is_skipped: Whether it is in a protocol that cannot be read, and too many before it look the same.
         claimed_key: If it has set a Redis key that did not exist, as a lock does, the state of that key.
+        precedes_rollback: Whether its transaction was rolled back next, by a call that is not a request.
+        earlier_keys: The fault keys that it had in earlier releases, where its stack does not tell them.
 
     """
 
@@ -137,16 +132,15 @@ class SentRequest:
     guards: str = ""
     is_skipped: bool = False
     claimed_key: KeyState | None = None
+    precedes_rollback: bool = False
+    earlier_keys: tuple[str, ...] = ()
 
     @cached_property
     def call_id(self) -> int:
         """Identifies the test's call into the project that has sent it, or is 0 if that is not known."""
-        outermost = 0
-        for location, call_id in zip(self.stack, self.record.call_ids, strict=False):
-            if location.owner is Owner.TESTS:
-                return outermost
-            outermost = call_id if location.owner is Owner.PROJECT else outermost
-        return 0
+        position, call_ids = position_of_call(self.stack), self.record.call_ids
+        is_known = position is not None and position < len(call_ids) and is_called_by_test(self.stack)
+        return call_ids[position or 0] if is_known else 0
 
     @cached_property
     def is_in_background(self) -> bool:
@@ -171,9 +165,20 @@ class SentRequest:
         return is_control and any(command.verb in _COMMIT_VERBS for command in self.record.commands)
 
     @property
+    def begins_transaction(self) -> bool:
+        """Whether it begins an SQL transaction or a savepoint, and does nothing else."""
+        verbs = {command.verb for command in self.record.commands}
+        return bool(verbs) and verbs <= {"BEGIN", "SAVEPOINT"}
+
+    @property
     def may_change_data(self) -> bool:
         """Whether it can matter to the server if it is executed."""
         return self.effect > CommandEffect.READ or self.is_commit
+
+    @property
+    def takes_from_queue(self) -> bool:
+        """Whether it takes the next element of a list, a sorted set or a stream in Redis."""
+        return any(_TAKES_FROM_QUEUE.search(command.verb) for command in self.record.commands)
 
     @property
     def called_functions(self) -> tuple[bytes, ...]:
@@ -186,25 +191,6 @@ class SentRequest:
     def may_be_unsafe_to_repeat(self) -> bool:
         """Whether it is worth finding out what a lost reply does."""
         return self.may_change_data or bool(self.called_functions)
-
-
-@dataclass(frozen=True)
-class Call:
-    """A call from the body of a test into the project. `CallResult` describes `features`."""
-
-    run: "Run"
-    call_id: int
-    features: frozenset[int] | None
-
-    @cached_property
-    def requests(self) -> list[SentRequest]:
-        """What it has sent to servers."""
-        return [request for request in self.run.requests if request.call_id == self.call_id]
-
-    @property
-    def key_changes(self) -> Effect:
-        """What it has changed in Redis and memcached."""
-        return self.run.operations[BODY].key_changes[self.call_id]
 
 
 @dataclass(eq=False)
@@ -227,6 +213,8 @@ class Run:
         has_hidden_transaction: Whether the test's transaction was hidden from Django.
         defers_commit_hooks: As in `RunTest`.
         has_deferred_hook: Whether an `on_commit` hook did not run because of that.
+        has_second_attempt: Whether `RunTest.repeat` could be carried out.
+        missing_hooks: As in `RunFinished`.
 
     """
 
@@ -250,6 +238,8 @@ class Run:
     has_hidden_transaction: bool = False
     defers_commit_hooks: bool = False
     has_deferred_hook: bool = False
+    has_second_attempt: bool = False
+    missing_hooks: tuple[str, ...] = ()
     body_real_s: float = 0.0
     total_real_s: float = 0.0
 
@@ -286,18 +276,18 @@ class Run:
             (item for item in attempts if item.record.connection.server == record.connection.server), None
         )
 
-    def call_of(self, request: SentRequest) -> Call | None:
+    def call_of(self, request: SentRequest) -> CallResult | None:
         """Return the call that has waited for a request. One that is sent in the background has none."""
         result = self.call_results.get(request.call_id)
         if result is None or result.time_ns < request.record.time_ns or request.operation.number != BODY:
             return None
-        return Call(self, request.call_id, result.features)
+        return result
 
     @property
     def has_faulted_call_raised(self) -> bool:
         """Whether the test's call that got the fault has raised an error."""
         call = self.call_of(self.faulted) if self.faulted else None
-        return call is not None and call.features is None
+        return call is not None and call.exception is not None
 
     def counterpart(self, operation: Operation) -> Operation | None:
         """Return this run's version of an operation in another run of the same test."""

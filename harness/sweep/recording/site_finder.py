@@ -2,6 +2,7 @@
 
 The same line of a shared helper can be handled well by one endpoint and badly by another, so a site in a view
 belongs to its endpoint. To make up for that, SQL reads whose errors take the same path are one site.
+Outside of a view, a site belongs to the function that the test has called, and to the handlers on the way.
 Likewise, a line is one site when a test calls it, and another when a worker's loop does.
 
 One call in a protocol that cannot be read may be several round trips, or one thread may send for all callers.
@@ -24,6 +25,7 @@ from cutheal.harness.sweep.recording.call_sites import (
     project_callers,
     server_of,
     stable_key,
+    statement_of_test,
 )
 from cutheal.harness.sweep.recording.error_handlers import guards_at
 from cutheal.harness.sweep.recording.runs import Operation, SentRequest
@@ -45,6 +47,7 @@ class _Origin:
         callers: Identifies all of the project's frames.
         guards: Identifies the `try` and `with` blocks around them.
         senders: Identifies the functions inside of the innermost one.
+        is_deep: Whether the project has more frames than identify the site.
 
     """
 
@@ -53,13 +56,14 @@ class _Origin:
     guards: str
     entry_point: str
     senders: str
+    is_deep: bool
 
 
 @dataclass
 class _Progress:
-    """How far an operation has got. `writes` has the places that have sent one."""
+    """How far an operation has got. `writes` has the places that have sent one, each with its last caller."""
 
-    writes: set[str] = field(default_factory=set)
+    writes: dict[str, object] = field(default_factory=dict)
     has_uncommitted_write: bool = False
     turns: Counter[tuple[object, ...]] = field(default_factory=Counter)
 
@@ -91,11 +95,12 @@ class SiteFinder:
             site_key = stable_key(base.server.protocol, *parts, length=SITE_KEY_LENGTH)
         else:
             site_key = base.key
+        if request.begins_transaction:  # A site is named after its query, and its fault hits that.
+            request.earlier_keys += (_fault_key(site_key, operation),)
+            site_key = stable_key(site_key, record.label, length=SITE_KEY_LENGTH)
         request.site = CallSite(site_key, base.server, base.label, base.frames, operation.endpoint)
         request.place_key, request.guards = base.key, origin.guards
-        request.fault_key = (
-            site_key if is_in_body else stable_key(site_key, operation.number, length=SITE_KEY_LENGTH)
-        )
+        request.fault_key = _fault_key(site_key, operation)
 
     def _identity(self, request: SentRequest, origin: _Origin) -> tuple[object, ...]:
         """Return what identifies a request's site, or nothing if that is only the place of its call."""
@@ -125,14 +130,27 @@ class SiteFinder:
                 len(progress.writes),
                 *request.called_functions,
             )
-        place = f"{origin.site.key} {origin.callers}"
+        return self._identity_by_place(request, origin, is_write=is_write)
+
+    def _identity_by_place(
+        self, request: SentRequest, origin: _Origin, *, is_write: bool
+    ) -> tuple[object, ...]:
+        operation, progress = request.operation, self._progress[request.operation]
+        is_in_body = operation.number == BODY
+        place, caller = f"{origin.site.key} {origin.callers}", statement_of_test(request.stack)
         # A fault at the first write of a loop leaves nothing behind, and one at the second does.
-        is_repeated = is_write and place in progress.writes
+        is_repeated = (
+            is_write and place in progress.writes and (not is_in_body or progress.writes[place] == caller)
+        )
         if is_write:
-            progress.writes.add(place)
+            progress.writes[place] = caller
         if request.is_in_background:
             return origin.site.key, "background"
-        return () if is_in_body else (operation.endpoint, place, is_repeated)
+        if not is_in_body:
+            return operation.endpoint, place, is_repeated
+        is_repeated &= request.record.protocol in SQL_PROTOCOLS
+        is_shared = origin.is_deep or is_repeated
+        return (origin.site.key, origin.entry_point, origin.guards, is_repeated) if is_shared else ()
 
     def _turn(self, request: SentRequest, origin: _Origin) -> tuple[object, ...]:
         first_words = [command.arguments for command in request.record.commands[:1]]
@@ -141,6 +159,11 @@ class SiteFinder:
         turns[look] += 1
         request.is_skipped = turns[look] > OPAQUE_TURNS_MAX
         return *look, min(turns[look], OPAQUE_TURNS_MAX)
+
+
+def _fault_key(site_key: str, operation: Operation) -> str:
+    is_in_body = operation.number == BODY
+    return site_key if is_in_body else stable_key(site_key, operation.number, length=SITE_KEY_LENGTH)
 
 
 def _origin_of(request: SentRequest) -> _Origin | None:
@@ -160,6 +183,7 @@ def _origin_of(request: SentRequest) -> _Origin | None:
         guards=stable_key(*map(_guard_identity, filter(_is_guarded, callers))),
         entry_point=f"{callers[-1].frame.path}::{callers[-1].frame.function}" if callers else "",
         senders=stable_key(*(location.frame.function for location in inner)),
+        is_deep=len(callers) > len(site.frames),
     )
 
 

@@ -63,19 +63,19 @@ class CollectedTest(msgspec.Struct, frozen=True):
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """An exception that failed a test. Its message may contain secrets, so only a digest is sent.
+    """An exception that failed a test.
 
     Attributes:
         phase: `setup`, `call` or `teardown`.
         exception: The name of its class.
-        message_digest: Differs between failures with different messages.
+        message: The first line of its message. It may contain secrets, so no report has it.
         traceback: The file and line of each frame, innermost first.
 
     """
 
     phase: str
     exception: str
-    message_digest: str
+    message: str
     traceback: tuple[tuple[str, int], ...]
 
 
@@ -101,18 +101,18 @@ class Phase(StrEnum):
 
 
 class Response(msgspec.Struct, frozen=True):
-    """What tells a response that reports success from one that does not.
+    """What an application has told its caller.
 
     Attributes:
         status: The HTTP status.
         location: The path to which it redirects, without identifiers.
-        error_signs: How many words in its body and its flash messages suggest an error.
+        text: Its headers, its flash messages and its decoded body, if the operation is watched.
 
     """
 
     status: int
     location: str | None = None
-    error_signs: int = 0
+    text: bytes = b""
 
 
 class RequestStarted(msgspec.Struct, frozen=True, tag=True):
@@ -135,12 +135,25 @@ class RequestFinished(msgspec.Struct, frozen=True, tag=True):
     response: Response | None
 
 
+class Repeated(msgspec.Struct, frozen=True, tag=True):
+    """The second attempt that `RunTest.repeat` has asked for begins."""
+
+
 class TablesRead(msgspec.Struct, frozen=True, tag=True):
-    """What a watched operation has changed in SQL databases since the last such message."""
+    """What a watched operation has changed in SQL databases since the last such message.
+
+    Attributes:
+        is_complete: Whether there is a database, and all of them could be read.
+        large_tables: The tables of which not every change can be seen.
+        call_id: The direct call that has made exactly these changes, or 0.
+
+    """
 
     operation: int
     changes: tuple[tuple[Change, int], ...]
-    problems: tuple[str, ...] = ()
+    is_complete: bool
+    large_tables: tuple[str, ...] = ()
+    call_id: int = 0
 
 
 class CallStarted(msgspec.Struct, frozen=True, tag=True):
@@ -174,6 +187,13 @@ class CallEnded(msgspec.Struct, frozen=True, tag=True):
     reply: Reply
 
 
+class RolledBack(msgspec.Struct, frozen=True, tag=True):
+    """The application has rolled back its transaction on a connection whose requests are reported here."""
+
+    protocol: WireProtocol
+    address: str
+
+
 class TransactionHidden(msgspec.Struct, frozen=True, tag=True):
     """The application does not see the test's transaction, or one of its `on_commit` hooks was held back."""
 
@@ -185,13 +205,21 @@ class CallResult(msgspec.Struct, frozen=True, tag=True):
 
     Attributes:
         call_id: The ID of its frame, as in `Request.call_ids`.
-        features: Digests that describe the returned value, or None if it has raised.
+        number: Its position among the calls of the test that have sent requests.
+        features: Digests that describe the returned value, or the class of the exception.
+        exception: The name of that class, if it has raised.
+        response: What a client would get, if it is a view.
+        is_atomic: Whether it is a view that its framework runs in one transaction in production.
 
     """
 
     call_id: int
+    number: int
     time_ns: int
-    features: frozenset[int] | None
+    features: frozenset[int]
+    exception: str | None = None
+    response: Response | None = None
+    is_atomic: bool = False
 
 
 class SleepMocked(msgspec.Struct, frozen=True, tag=True):
@@ -221,9 +249,11 @@ Event = (
     | RequestStarted
     | PhaseChanged
     | RequestFinished
+    | Repeated
     | TablesRead
     | CallStarted
     | CallEnded
+    | RolledBack
     | TransactionHidden
     | CallResult
     | SleepMocked
@@ -249,6 +279,7 @@ class RunFinished(msgspec.Struct, frozen=True, tag=True):
         failures: The failures of all three phases.
         reports: pytest's reports as JSON, if they were requested.
         has_failed_reset: Whether the reset hook raised after a fault, which may have broken its client.
+        missing_hooks: What the installed libraries lack, as phrases.
 
     """
 
@@ -256,6 +287,7 @@ class RunFinished(msgspec.Struct, frozen=True, tag=True):
     failures: tuple[Failure, ...] = ()
     reports: tuple[str, ...] = ()
     has_failed_reset: bool = False
+    missing_hooks: tuple[str, ...] = ()
 
 
 class ResetFailed(msgspec.Struct, frozen=True, tag=True):
@@ -281,12 +313,19 @@ class Watch(msgspec.Struct, frozen=True):
         return self.operation in (None, operation)
 
 
+class Repeat(msgspec.Struct, frozen=True):
+    """The web request, or the call of the body, that is made twice in a row. The test sees it only once."""
+
+    operation: int
+    call: int | None = None
+
+
 class RunTest(msgspec.Struct, frozen=True, tag=True):
     """Run one test.
 
     Attributes:
         test: Its node ID.
-        next_test: The test whose fixtures are kept. Without one, only session fixtures are kept.
+        next_test: The test whose fixtures are kept. Without one, those of packages and the session are.
         resets_servers: Whether to call the project's reset hook first, because the last process could not.
         is_reported: Whether the user sees this run. It then returns reports, and may enter the debugger.
         has_fault: Whether a fault is armed. The reset hook then runs last.
@@ -295,6 +334,7 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
         keeps_fixtures: Whether to keep the fixtures of the test's class and module for its next run.
         uses_sockets: Whether to leave connections to servers to the proxy, even in a test's transaction.
         defers_commit_hooks: Whether `on_commit` hooks wait for the test's transaction, as they usually do.
+        repeat: What gets a second attempt.
 
     """
 
@@ -308,6 +348,7 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
     keeps_fixtures: bool = False
     uses_sockets: bool = False
     defers_commit_hooks: bool = False
+    repeat: Repeat | None = None
 
 
 class Proceed(msgspec.Struct, frozen=True, tag=True):

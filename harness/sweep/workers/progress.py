@@ -1,12 +1,13 @@
 """Shows how far a sweep is: as a bar on a terminal, and as an occasional line in a log."""
 
+import math
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
+from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import printable
@@ -25,15 +26,37 @@ class Activity(NamedTuple):
     started_at: float
 
 
+class Advance(Protocol):
+    """Counts steps. Any thread can call it."""
+
+    def __call__(self, steps: float = 1) -> None: ...  # noqa: D102 - see the class
+
+
 @contextmanager
 def show_progress(
-    console: Console, description: str, total: int, activities: Callable[[], Sequence[Activity]]
-) -> Iterator[Callable[[], None]]:
-    """Yield a function that any thread can call to count one step."""
-    columns = (TextColumn(description), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
+    console: Console,
+    description: str,
+    total: int,
+    activities: Callable[[], Sequence[Activity]],
+    ends_by: float = math.inf,
+) -> Iterator[Advance]:
+    """Show the share of the steps that are done, and estimate the time that remains."""
+    columns = (
+        TextColumn(description),
+        BarColumn(),
+        TaskProgressColumn(),
+        TextColumn("{task.fields[remaining]}"),
+    )
     has_bar = console.is_terminal and total > 0
     progress = Progress(*columns, console=console, transient=True, refresh_per_second=4)
-    task, has_ended = progress.add_task(description, total=total), threading.Event()
+    task, has_ended = progress.add_task(description, total=total, remaining=""), threading.Event()
+    state, started_at = progress.tasks[0], monotonic()
+
+    def advance(steps: float = 1) -> None:
+        progress.advance(task, steps)
+        now = monotonic()
+        remaining_s = min((now - started_at) * (total / state.completed - 1), ends_by - now)
+        progress.update(task, remaining=f"about {_round_duration(remaining_s)} left")
 
     def log() -> None:
         while not has_ended.wait(LOG_INTERVAL_REAL_S):
@@ -44,15 +67,18 @@ def show_progress(
                 if duration_s >= SLOW_REAL_S
             ]
             if slow or not has_bar:
-                console.print(
-                    f"{description}: {progress.tasks[0].completed:,.0f} of {total:,}{''.join(slow)}"
-                )
+                share = ", ".join(filter(None, [f"{state.percentage:.0f}%", state.fields["remaining"]]))
+                console.print(f"{description}: {share}{''.join(slow)}")
 
     logger = threading.Thread(target=log, name="cutheal-sweep-progress", daemon=True)
     logger.start()
     try:
         with progress if has_bar else nullcontext():
-            yield lambda: progress.advance(task)
+            yield advance
     finally:
         has_ended.set()
         logger.join()
+
+
+def _round_duration(duration_s: float) -> str:
+    return f"{duration_s / 60:.0f} min" if duration_s > 90 else f"{max(5, 5 * round(duration_s / 5))} s"

@@ -93,6 +93,7 @@ class RunOptions:
     keeps_fixtures: bool = False
     uses_sockets: bool = False
     defers_commit_hooks: bool = False
+    repeat: messages.Repeat | None = None
 
 
 RunInFork = Callable[[FaultSelector | None], Run]
@@ -190,7 +191,9 @@ class Worker:
             settings.keeps_bodies,
             settings.temporary_directory,
         )
-        environment = os.environ | {messages.WORKER_VARIABLE: msgspec.json.encode(setup).decode()}
+        # Up to version 6, pytest-cov starts to measure in every process that has these variables.
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("COV_CORE_")}
+        environment[messages.WORKER_VARIABLE] = msgspec.json.encode(setup).decode()
         if xdist := settings.xdist_input:
             environment["PYTEST_XDIST_WORKER"] = str(xdist["workerid"])
             environment["PYTEST_XDIST_WORKER_COUNT"] = str(xdist["workercount"])
@@ -303,13 +306,14 @@ class Worker:
             options.next_test,
             resets_servers=self._needs_reset,
             is_reported=options.is_reported,
-            has_fault=selector is not None,
+            has_fault=selector is not None or options.repeat is not None,
             watch=options.watch,
             fork_at=fork_at,
             keeps_fixtures=options.keeps_fixtures,
             uses_sockets=options.uses_sockets
             or (selector is not None and selector.kind not in IN_PROCESS_FAULTS),
             defers_commit_hooks=options.defers_commit_hooks,
+            repeat=options.repeat,
         )
         self._is_busy, self.activity = True, Activity(test, monotonic())
         self._channel.send(command)
@@ -354,6 +358,7 @@ class Worker:
         if isinstance(message, messages.RunFinished):
             run = recorder.run
             run.outcome, run.failures, run.reports = message.outcome, message.failures, message.reports
+            run.missing_hooks = message.missing_hooks
             run.has_failed_in_project = run.outcome == "failed" and self._is_in_project(message.failures[:1])
         return message
 

@@ -6,7 +6,8 @@ from contextlib import closing
 import pytest
 
 from cutheal.harness.network.protocols.commands import WireProtocol
-from cutheal.harness.sweep.effects.comparison import compare, describe, describe_excess
+from cutheal.harness.sweep.effects.comparison import compare
+from cutheal.harness.sweep.effects.phrases import describe, describe_excess
 from cutheal.harness.sweep.effects.sql_tables import SMALL_ROWS_MAX, TableReader
 from cutheal.harness.sweep.in_process.calling import run_blocking
 from cutheal.harness.sweep.in_process.side_connections import fetch_all
@@ -74,10 +75,18 @@ def test_a_repeated_update_is_excess_only_if_it_changes_the_result(database, sta
     assert [change for change in comparison.missing if change.is_countable] == []
 
 
-def test_a_new_timestamp_counts_only_where_there_was_none(database):
-    database.execute("INSERT INTO stock VALUES (1, 0, NULL)")
-    assert "seen" in describe(database.effect_of("UPDATE stock SET seen = '2020-01-01 10:00:00'"))
-    assert not database.effect_of("UPDATE stock SET seen = '2020-01-01 10:00:01'")
+def test_a_timestamp_is_a_value_like_any_other(database):
+    database.execute("INSERT INTO stock VALUES (1, 0, '2020-01-01 10:00:00')")
+    assert "seen" in describe(database.effect_of("UPDATE stock SET seen = '2020-01-01 10:00:01'"))
+
+
+def test_only_a_declared_foreign_key_has_values_that_do_not_count(database):
+    database.execute(
+        "CREATE TABLE moves (stock integer REFERENCES stock, other_id integer)",
+        "INSERT INTO stock VALUES (1, 0, NULL), (2, 0, NULL)",
+    )
+    first, second = (database.effect_of(f"INSERT INTO moves VALUES ({n}, {n})") for n in (1, 2))
+    assert {change.column for change in compare(second, [first]).missing} == {"other_id"}
 
 
 @pytest.mark.slow

@@ -145,5 +145,11 @@ def test_an_update_that_only_a_failed_deletion_leaves_behind_is_a_partial_write(
         """,
     )
     run = sql_shop.sweep("checks/own_checks.py")
-    assert kinds_by_function(run) == {"buggy": "partial_write"}
+    ((note,),) = [group["findings"] for group in run.report["notes"]]
+    assert (note["kind"], note["site"]["endpoint"], note["second_attempt"]) == (
+        "partial_write",
+        "POST /buggy",
+        "completes",
+    )
+    assert run.findings == []
     assert set(run.statuses) == {"tried"}

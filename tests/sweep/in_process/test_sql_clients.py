@@ -7,6 +7,7 @@ import pytest
 
 from tests.doubles.mysql_server import MISSING, mariadb_server, running_mariadb
 from tests.sweep.in_process.comparison import observe, verdicts
+from tests.sweep.rules.projects import accounts, project_in
 
 pytestmark = pytest.mark.takes_long
 
@@ -54,13 +55,34 @@ def mariadb_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         yield port
 
 
+@pytest.mark.slow
+@pytest.mark.frameworks
+def test_a_sweep_of_litestar_on_aiomysql_tells_the_view_from_its_background_task(
+    tmp_path, mariadb_port
+) -> None:
+    for library in ("litestar", "aiomysql"):
+        pytest.importorskip(library)
+    project = project_in(tmp_path)
+    project.environment["MYSQL_PORT"] = str(mariadb_port)
+    run = project.sweep("kiosk_checks.py")
+    (finding,) = run.findings
+    assert (finding["site"]["endpoint"], finding["kind"]) == ("POST /orders/{number}", "partial_write")
+    assert finding["second_attempt"] == "leaves_duplicates"
+    assert "1 row was not inserted into order_lines" in finding["explanation"][1]
+    assert sorted(accounts(run).values()) == ["checked", "checked", "exempt"]
+
+
 @pytest.mark.parametrize(
-    "client", [pytest.param(name, marks=[] if name == "asyncpg" else [pytest.mark.slow]) for name in CLIENTS]
+    "client",
+    [
+        *(pytest.param(name, marks=[] if name == "asyncpg" else [pytest.mark.slow]) for name in CLIENTS),
+        pytest.param("django+mysqldb", marks=[pytest.mark.slow, pytest.mark.frameworks]),
+    ],
 )
 def test_a_rolled_back_test_gives_the_exceptions_rows_and_verdicts_of_the_socket(
     request: pytest.FixtureRequest, tmp_path: Path, client: str
 ) -> None:
-    for library in ("httpx", *client.removeprefix("async_").split("+")):
+    for library in ("httpx", *client.removeprefix("async_").replace("mysqldb", "MySQLdb").split("+")):
         pytest.importorskip(library)
     observed = observe(
         tmp_path,

@@ -87,7 +87,13 @@ def sweep(
     """Return a result with one group for each list of findings."""
     groups = [FindingGroup(f"cause-{cause[0].key}", cause[0].kind, RETRY, tuple(cause)) for cause in causes]
     sites = (*(tried(member.site) for cause in causes for member in cause), *other_sites)
-    defaults = {"root": "/project", "servers": (ServerTraffic(REDIS, 1022, 40),), "fault_runs": 80}
+    defaults = {
+        "root": "/project",
+        "servers": (ServerTraffic(REDIS, 1022, 40),),
+        "fault_runs": 80,
+        "tests": 10,
+        "usable_tests": 9,
+    }
     return SweepResult(groups=tuple(groups), sites=sites, **(defaults | fields))
 
 

@@ -19,7 +19,7 @@ GUIDE = DOCS / "guides/sweep.md"
 MODELS, VIEWS, TESTS, FIXED_VIEW, REGRESSION_TEST, STOCK, STOCK_TEST, FIXED_STOCK, RESET_HOOK = examples(
     GUIDE, "py"
 )
-(INI,) = examples(GUIDE, "ini")
+INI, EXEMPTIONS = examples(GUIDE, "ini")
 SWEEP, ACCEPT, SWEEP_IN_CI = (commands.splitlines()[0] for commands in examples(GUIDE, "sh"))
 RUN_LIMIT_REAL_S = 300
 
@@ -36,23 +36,6 @@ from shop.views import place_order
 
 urlpatterns = [path("orders", place_order)]
 """
-DJANGO_CONFTEST = """
-import os, django, pytest
-from django.test import utils
-
-def pytest_addoption(parser):
-    parser.addini("DJANGO_SETTINGS_MODULE", "")
-
-def pytest_configure(config):
-    os.environ["DJANGO_SETTINGS_MODULE"] = config.getini("DJANGO_SETTINGS_MODULE")
-    django.setup()
-
-@pytest.fixture(scope="session", autouse=True)
-def database():
-    utils.setup_test_environment()
-    utils.setup_databases(verbosity=0, interactive=False)
-"""
-"""Does the work of pytest-django, which the test extra does not include."""
 
 
 class Reader:
@@ -73,7 +56,7 @@ class Reader:
         done = subprocess.run(
             [sys.executable, "-m", *shlex.split(command)],
             cwd=self.directory,
-            env=inherited | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": "-p cutheal"},
+            env=inherited | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": "-p cutheal -p django"},
             capture_output=True,
             text=True,
             timeout=RUN_LIMIT_REAL_S,
@@ -85,10 +68,9 @@ class Reader:
 
 @pytest.fixture
 def django_reader(tmp_path: Path) -> Reader:
-    pytest.importorskip("django")
+    pytest.importorskip("pytest_django")
     files = {
         "pytest.ini": INI,
-        "conftest.py": DJANGO_CONFTEST,
         "mysite/settings.py": SETTINGS,
         "mysite/urls.py": URLS,
         "shop/__init__.py": "",
@@ -130,6 +112,13 @@ def test_the_sweep_prints_what_the_pages_show_and_its_command_reproduces_the_bug
         assert missing_lines(page, "PARTIAL WRITE", output) == []
     (reproduce,) = re.findall(r"reproduce: (.*)", output)
     assert "OperationalError" in django_reader.run(reproduce, exit_code=1)
+
+
+def test_the_setting_is_valid_as_the_guide_shows_it_and_takes_the_printed_entry(
+    django_reader: Reader,
+) -> None:
+    django_reader.save("pytest.ini", f"{INI}{EXEMPTIONS.removeprefix('[pytest]')}    table shop_line\n")
+    assert "2 exempt" in django_reader.run(SWEEP, exit_code=0)
 
 
 def test_the_regression_test_fails_until_the_fix_and_then_the_sweep_passes(django_reader: Reader) -> None:

@@ -1,5 +1,6 @@
 """The summary in the terminal, and the annotations that GitHub Actions reads from it."""
 
+from html import unescape
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
 
@@ -8,7 +9,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from cutheal.harness.sweep.output import github
-from cutheal.harness.sweep.output.phrases import SWEEP_AGAIN
+from cutheal.harness.sweep.output.phrases import NO_TRANSACTIONS
 from cutheal.harness.sweep.output.publish import OutputOptions, publish
 from cutheal.harness.sweep.results import (
     BlindSpot,
@@ -73,14 +74,16 @@ def test_a_finding_in_an_endpoint_is_headed_by_the_function_that_has_to_change()
 
 
 @pytest.mark.parametrize(("make_finding", "reminders"), [(partial_write, 1), (finding, 0)])
-def test_only_partial_writes_get_the_reminder_that_a_route_may_have_more(
+def test_only_partial_writes_get_the_advice_to_use_transactions(
     make_finding, reminders: int, job_summary: Path, tmp_path: Path
 ) -> None:
     page = tmp_path / "sweep.html"
-    terminal = published(sweep([make_finding("order"), make_finding("bill")]), html_path=page).output
-    assert terminal.count(SWEEP_AGAIN) == reminders
-    assert page.read_text().count(SWEEP_AGAIN) == reminders
-    assert job_summary.read_text().count(SWEEP_AGAIN) == reminders
+    terminal = published(
+        sweep([make_finding("order"), make_finding("bill")], lacks_transactions=True), html_path=page
+    ).output
+    assert terminal.count(NO_TRANSACTIONS) == reminders
+    assert unescape(page.read_text()).count(NO_TRANSACTIONS) == reminders
+    assert unescape(job_summary.read_text()).count(NO_TRANSACTIONS) == reminders
 
 
 def test_a_cause_that_is_in_no_single_function_is_stated_once_instead_of_a_frame() -> None:

@@ -91,7 +91,7 @@ class Sqlalchemy:
     def __init__(self, driver):
         self._text = importlib.import_module("sqlalchemy").text
         self._session_type = importlib.import_module("sqlalchemy.orm").Session
-        dialect = "mysql" if driver == "pymysql" else "postgresql"
+        dialect = "mysql" if "mysql" in driver else "postgresql"
         url = f"{dialect}+{driver}://postgres@127.0.0.1:{PORT}/postgres"
         self.engine = importlib.import_module("sqlalchemy").create_engine(url)
 
@@ -124,7 +124,7 @@ class Django:
         elif driver == "psycopg2":
             sys.modules["psycopg"] = None  # Django would prefer it.
         settings = {name.upper(): value for name, value in SERVER.items()} | {
-            "ENGINE": f"django.db.backends.{'mysql' if driver == 'pymysql' else 'postgresql'}",
+            "ENGINE": f"django.db.backends.{'mysql' if 'mysql' in driver else 'postgresql'}",
             "NAME": "postgres",
         }
         importlib.import_module("django.conf").settings.configure(DATABASES={"default": settings})

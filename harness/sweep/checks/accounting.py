@@ -1,0 +1,73 @@
+"""Says of each write of a control whether it is checked, exempt or unchecked."""
+
+from typing import NamedTuple
+
+from cutheal.harness.network.protocols.commands import KEY_PROTOCOLS, SQL_PROTOCOLS, WireProtocol
+from cutheal.harness.sweep.checks.executions import Execution, effects_of, execution_with, is_message
+from cutheal.harness.sweep.effects.changes import Store
+from cutheal.harness.sweep.effects.exemptions import BY_PROJECT, Exemptions
+from cutheal.harness.sweep.effects.statements import Write, writes_of
+from cutheal.harness.sweep.recording.runs import Run, SentRequest
+from cutheal.harness.sweep.results import WriteStatus
+from cutheal.harness.sweep.workers.messages import BODY
+
+CHANGES_NOTHING = "it changes nothing that cutheal can read in the tests that send it"
+_NO_CALL = "no call of the test waits for it"
+_OVERLAP = "the test makes several requests at the same time"
+_UNREADABLE_PROTOCOLS = {
+    WireProtocol.TLS: "encrypted requests",
+    WireProtocol.UNKNOWN: "requests in an unknown protocol",
+    WireProtocol.HTTP2: "HTTP/2 requests",
+    WireProtocol.HTTP: "HTTP requests that may only read",
+}
+
+
+class Account(NamedTuple):
+    """The status of a write, and the reason unless it is checked."""
+
+    status: WriteStatus
+    reason: str | None = None
+
+
+def exemption_of(run: Run, request: SentRequest, exemptions: Exemptions) -> str | None:
+    """Return why all writes of a request are exempt. That needs no watch."""
+    execution = Execution(run, request.operation, exemptions)
+    reasons = [execution.exemption_of(write) for write in writes_of(request)]
+    return reasons[0] if reasons and all(reasons) else None
+
+
+def account_for(control: Run, request: SentRequest, exemptions: Exemptions) -> Account:
+    """Say whether a check would notice if a request of a watched control had no effect."""
+    if reason := exemption_of(control, request, exemptions):
+        return Account(WriteStatus.EXEMPT, reason)
+    execution = execution_with(control, request, exemptions)
+    if execution is None:
+        return Account(WriteStatus.UNCHECKED, _NO_CALL if request.operation.number == BODY else _OVERLAP)
+    writes = [write for write in execution.applied_writes if write.request is request]
+    if any(_is_visible(write, execution) for write in writes):
+        return Account(WriteStatus.CHECKED)
+    changed = {change.table for reading in execution.readings for change in reading.changes}
+    if any(write.table and write.table in changed and exemptions.tables for write in writes):
+        return Account(WriteStatus.EXEMPT, BY_PROJECT)  # It changes only columns that are exempt.
+    if (protocol := request.record.protocol) in _UNREADABLE_PROTOCOLS and request.is_accepted:
+        return Account(
+            WriteStatus.UNCHECKED, f"cutheal cannot tell what {_UNREADABLE_PROTOCOLS[protocol]} change"
+        )
+    return Account(WriteStatus.UNCHECKED, CHANGES_NOTHING)
+
+
+def _is_visible(write: Write, execution: Execution) -> bool:
+    (effect,) = effects_of([execution])
+    record = write.request.record
+    if is_message(write):
+        return True
+    if record.protocol in KEY_PROTOCOLS:
+        keys = [reading.key for reading in execution.readings if reading.key is not None]
+        is_named = any(write in execution.writers_of(key) for key in keys)
+        return is_named or any(change.target == write.label for change in effect)
+    if write.table is not None:
+        return any(change.table == write.table for change in effect)
+    # A procedure, or a statement under TLS, shows in the tables that no other statement names.
+    is_sql = record.protocol in SQL_PROTOCOLS or record.connection.first_protocol in SQL_PROTOCOLS
+    named = {other.table for other in execution.writes}
+    return is_sql and any(change.store is Store.SQL and change.table not in named for change in effect)
