@@ -1,0 +1,66 @@
+"""What the sweep of release 0.9 wrote and printed still works, although its rules have been replaced.
+
+`sweeps/` has the accepted file and the JSON report that the release wrote for two applications of
+`tests/sweep/rules`, with `--cutheal-sweep-accept --cutheal-sweep-json=report.json`. Only `root` and the white
+space have been changed.
+"""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.released.test_sweep import fields_of
+from tests.sweep.rules.projects import WITH_DJANGO, name_of, project_in
+from tests.sweep.sample_project import PytestRun
+
+for library in ("flask", "sqlalchemy", "pytest_django"):
+    pytest.importorskip(library)
+pytestmark = [pytest.mark.slow, pytest.mark.takes_long]
+
+RECORDED = Path(__file__).parent / "sweeps/2d074c59"
+OPTIONS = {"hotel": (), "garden": WITH_DJANGO}
+FALSE_ALARMS = ("french", "compressed", "visit", "cached")
+"""These routes are correct. A mark for one of them no longer fails."""
+
+
+def released_sweep(suite: str) -> PytestRun:
+    return PytestRun(0, "", json.loads((RECORDED / suite / "report.json").read_text()))
+
+
+def true_findings(suite: str) -> list[dict]:
+    return [finding for finding in released_sweep(suite).findings if name_of(finding) not in FALSE_ALARMS]
+
+
+@pytest.mark.parametrize("suite", OPTIONS)
+def test_accepted_findings_stay_accepted_and_the_report_keeps_its_fields(tmp_path, suite):
+    project = project_in(tmp_path)
+    shutil.copy(RECORDED / suite / "cutheal-accepted.toml", project.path)
+    run = project.sweep(*OPTIONS[suite], f"{suite}_checks.py")
+    reported = [item for group in run.report["groups"] + run.report["notes"] for item in group["findings"]]
+    accepted = {(name_of(item), item["kind"]) for item in reported if not item["is_new"]}
+    new = {(name_of(item), item["kind"]) for item in reported if item["is_new"]}
+    released = {(name_of(item), item["kind"]) for item in true_findings(suite)}
+    assert (released - accepted, released & new) == (set(), set())
+    old_paths, paths = ({path for path, _ in fields_of(each.report)} for each in (released_sweep(suite), run))
+    # The release left out a test that counts its queries.
+    assert {path for path in old_paths - paths if not path.startswith(".excluded_tests[]")} == set()
+
+
+@pytest.mark.parametrize("suite", OPTIONS)
+def test_released_fault_ids_still_show_their_bugs(tmp_path, suite):
+    project = project_in(tmp_path)
+    for finding in true_findings(suite):
+        assert f"{finding['kind'].replace('_', ' ')}:" in project.reproduce(finding, *OPTIONS[suite]).output
+
+
+@pytest.mark.parametrize("suite", OPTIONS)
+def test_released_marks_still_show_their_bugs(tmp_path, suite):
+    project, findings = project_in(tmp_path), true_findings(suite)
+    for finding in findings:
+        definition = f"def {finding['test'].partition('::')[2].partition('[')[0]}("
+        project.edit(f"{suite}_checks.py", definition, f"{finding['mark']}\n{definition}")
+    for finding in findings:
+        output = project.pytest(*OPTIONS[suite], finding["test"]).output
+        assert f"{finding['kind'].replace('_', ' ')}:" in output
