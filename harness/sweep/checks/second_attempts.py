@@ -33,10 +33,11 @@ def harm_of(both: EffectCheck) -> Harm:
     if both.outcome is Outcome.FAILURE and (execution.response or execution.has_failed):
         if execution.response is None and execution.call is not None:
             return Harm(SecondAttempt.FAILS, f"a second attempt raises {execution.call.exception}")
-        assert execution.response is not None
-        return Harm(
-            SecondAttempt.FAILS, f"a second attempt is refused with status {execution.response.status}"
+        status, usual_status = (
+            item.response and item.response.status for item in (execution, both.controls[-1])
         )
+        how = "another redirect" if status == usual_status else f"{status} instead of {usual_status}"
+        return Harm(SecondAttempt.FAILS, f"a second attempt is refused: it responds with {how}")
     if lost := select(missing, lambda change: change.is_countable):
         return Harm(
             SecondAttempt.FAILS,

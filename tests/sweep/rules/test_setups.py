@@ -298,3 +298,18 @@ def test_a_call_site_whose_second_fault_never_fires_does_not_count_as_tried(tmp_
     )
     run = project.sweep("own_checks.py")
     assert (set(run.statuses), run.exit_code) == ({"not_reached"}, 3)
+
+
+def test_a_worker_stays_one_if_a_plugin_replaces_its_process(tmp_path):
+    project = project_in(tmp_path)
+    project.write(
+        "conftest.py",
+        """
+        import os, sys
+
+        def pytest_configure():
+            if os.environ.pop("HAS_RESTARTED", None) is None:
+                os.execve(sys.executable, sys.orig_argv, os.environ | {"HAS_RESTARTED": "1"})
+        """,
+    )
+    assert verdicts(project.sweep("lockers_checks.py::test_undone_later")) == {("undone_later", "lost_write")}
