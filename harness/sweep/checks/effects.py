@@ -60,11 +60,10 @@ class EffectCheck:
         """The same writes have another effect on data that an earlier run has left behind."""
         if self._lacking_writes:
             return False
-        own, usual = (
-            Counter(write.command.digest for write in execution.applied_writes)
-            for execution in (self.execution, self.controls[-1])
-        )
-        return own >= usual or any(change.is_countable for change in self.comparison.novel)
+        replaced = {change.target for change in self.comparison.novel if change.is_countable}
+        if all(change.target in replaced for change in self.comparison.missing):
+            return True
+        return _accepted_commands(self.execution) >= _accepted_commands(self.controls[-1])
 
     @cached_property
     def _lacking_writes(self) -> list[Write]:
@@ -121,7 +120,7 @@ class EffectCheck:
             return None
         if self._runs_worker():
             return _IN_WORKER
-        return None if self.faulted.may_change_data else _AFTER_READ
+        return None if self.faulted.may_be_unsafe_to_repeat else _AFTER_READ
 
     def _fills_key(self, write: Write) -> bool:
         if write.request.record.protocol not in KEY_PROTOCOLS or not write.command.verb.upper().startswith(
@@ -188,3 +187,9 @@ class EffectCheck:
             doubt=doubt,
             missing_write=next(iter(self._missing_writes), None),
         )
+
+
+def _accepted_commands(execution: Execution) -> Counter[bytes]:
+    """Count whatever may have changed data. That includes commits, and queries that call functions."""
+    requests = (item for item in execution.requests if item.is_accepted and item.may_be_unsafe_to_repeat)
+    return Counter(command.digest for request in requests for command in request.record.commands)

@@ -58,6 +58,11 @@ class Execution:
         return self.call.response if self.call else self.operation.response
 
     @property
+    def has_safe_method(self) -> bool:
+        """Whether it serves a request that is not meant to change anything."""
+        return self.call.has_safe_method if self.call else self.operation.has_safe_method
+
+    @property
     def has_failed(self) -> bool:
         """Whether it has passed an error on, as a 5xx status or as an exception."""
         if self.response is not None:

@@ -35,7 +35,7 @@ def may_be_refusal(execution: Execution) -> bool:
     """Return whether a view has a 4xx status, or redirects or gets a form without changing anything."""
     if execution.response is None or execution.response.status >= 400:
         return execution.response is not None and execution.response.status < 500
-    is_plain_read = execution.operation.has_safe_method and execution.response.location is None
+    is_plain_read = execution.has_safe_method and execution.response.location is None
     return not (is_plain_read or execution.applied_writes)
 
 
@@ -66,7 +66,7 @@ def fails_open(check: EffectCheck) -> Suspect | None:
     response, usual = check.execution.response, control.response
     if response is None or usual is None or response.status >= 400 or not may_be_refusal(control):
         return None
-    was_denied = usual.status >= 400 or control.operation.has_safe_method
+    was_denied = usual.status >= 400 or control.has_safe_method
     new_writes = _new_writes(check)
     if not ((was_denied and response.status < 300) or (new_writes and check.outcome is not Outcome.SUCCESS)):
         return None

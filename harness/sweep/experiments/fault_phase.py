@@ -35,6 +35,12 @@ from cutheal.harness.sweep.workers.worker_process import ForkFailed, RunOptions,
 
 Task = TypeVar("Task")
 
+STAGES = (
+    (Urgency.WRITE_OF_ROUTE, Urgency.OTHER_WRITE),
+    (Urgency.FUTILE_WRITE,),
+    (Urgency.DOUBTFUL_READ, Urgency.OTHER_READ),
+)
+
 ADVICE_SITES_MAX = 3
 """At how many call sites a question about a client is tried before it is left open."""
 
@@ -93,13 +99,14 @@ class FaultPhase:
         for worker in self._pool.workers:
             worker.out_of_time_at = ends_at + GRACE_REAL_S
         first, others = first_trials(self._sites), all_trials(self._sites)
-        writes = [trial for trial in first if trial.candidate.urgency <= Urgency.OTHER_WRITE]
+        # Without stages, a paused test would take all of its trials along, also the reads.
+        stages = [[trial for trial in first if trial.candidate.urgency in stage] for stage in STAGES]
         others_share = OTHER_TESTS_SHARE * len(first)
         total = len(first) + round(others_share)
         with show_progress(console, "faults", total, self._pool.activities, ends_at) as advance:
             for share in (SITES_SHARE, 1):
                 self._deadline = started_at + share * budget_real_s
-                for trials in (writes, first[len(writes) :]):
+                for trials in stages:
                     self._try_all(trials, advance)
                 self._deadline = ends_at
                 self._share(self._untried_clients(), self._try_client)

@@ -27,6 +27,7 @@ from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.in_process.responses import is_instance, response_of_view, response_to_exception
 from cutheal.harness.sweep.interception.journal_writer import CallId
 from cutheal.harness.sweep.recording.call_sites import is_called_by_test, position_of_call, statement_of_test
+from cutheal.harness.sweep.recording.runs import SAFE_METHODS
 from cutheal.harness.sweep.workers import messages
 from cutheal.harness.sweep.workers.messages import BODY
 
@@ -163,6 +164,7 @@ def _result_of(call: _Call, value: object, error: BaseException | None) -> messa
         features_of(value if error is None else ("raised", exception)),
         exception,
         response,
+        has_safe_method=f"{getattr(call.request, 'method', '')} " in SAFE_METHODS,
         is_atomic=call.request is not None and error is not None and _has_atomic_requests(),
     )
 

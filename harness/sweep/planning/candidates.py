@@ -23,9 +23,11 @@ class Urgency(IntEnum):
 
     WRITE_OF_ROUTE = 0
     OTHER_WRITE = 1
-    DOUBTFUL_READ = 2
+    FUTILE_WRITE = 2
+    """It changes nothing, as most statements of a cascading delete do in a test."""
+    DOUBTFUL_READ = 3
     """It follows a write, or the project may mishandle its error."""
-    OTHER_READ = 3
+    OTHER_READ = 4
 
 
 @dataclass(frozen=True, order=True)
@@ -145,6 +147,8 @@ def _occasion_of(execution: Execution) -> Occasion:
 
 
 def _urgency(request: SentRequest, *, has_written: bool) -> Urgency:
+    if _is_futile(request):
+        return Urgency.FUTILE_WRITE
     if request.effect > CommandEffect.READ or (request.is_commit and has_written):
         is_of_route = request.operation.number != BODY and not request.operation.has_safe_method
         return Urgency.WRITE_OF_ROUTE if is_of_route else Urgency.OTHER_WRITE

@@ -209,6 +209,7 @@ class CallResult(msgspec.Struct, frozen=True, tag=True):
         features: Digests that describe the returned value, or the class of the exception.
         exception: The name of that class, if it has raised.
         response: What a client would get, if it is a view.
+        has_safe_method: Whether it is a view of Django whose request is not meant to change anything.
         is_atomic: Whether it is a view that its framework runs in one transaction in production.
 
     """
@@ -219,6 +220,7 @@ class CallResult(msgspec.Struct, frozen=True, tag=True):
     features: frozenset[int]
     exception: str | None = None
     response: Response | None = None
+    has_safe_method: bool = False
     is_atomic: bool = False
 
 

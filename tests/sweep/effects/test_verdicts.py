@@ -99,6 +99,13 @@ def test_sql_retries_are_reported_only_if_the_tables_differ(sql_shop: SampleProj
     assert set(run.statuses) == {"tried"}
 
 
+def test_a_query_whose_function_writes_can_be_a_lost_write(sql_shop: SampleProject) -> None:
+    pytest.importorskip("psycopg2")
+    source = SQL.replace("range(2)", "range(1)").replace("def buggy_", "def ").replace("def correct_", "def ")
+    run = sweep(sql_shop, source + "def buggy_quiet(): function()")
+    assert kinds_by_function(run) == {"buggy_quiet": "lost_write"}
+
+
 def test_redis_retries_are_reported_only_if_the_keys_differ(shop: SampleProject) -> None:
     run = sweep(shop, REDIS)
     buggy = ("buggy_trim", "buggy_group_read", "buggy_script", "buggy_consumed")

@@ -28,6 +28,7 @@ def test_exactly_the_buggy_views_have_findings_however_they_are_called(run, port
         ("count_in_transaction", "lost_write"),
         ("plant", "partial_write"),
         ("direct_plant", "partial_write"),
+        ("direct_redirect", "fails_open"),
         ("direct_show", "wrong_status"),
     }
     # After a reset, a real connection stays broken until the request ends, so no vote can be stored.

@@ -57,3 +57,7 @@ def test_direct_vote(rf):
 
 def test_direct_plant(rf):
     assert views.plant(rf.post("/", {"seeds": [1]})).status_code == 302
+
+
+def test_direct_redirect(rf):
+    assert views.members_only(rf.get("/")).status_code == 302

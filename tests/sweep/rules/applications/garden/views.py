@@ -59,6 +59,13 @@ def show(request):
     return HttpResponse()
 
 
+def members_only(request):
+    with suppress(DatabaseError):
+        if not Pot.objects.exists():
+            return HttpResponse(status=302, headers={"Location": "/anmelden"})
+    return HttpResponse()
+
+
 def vote(request):
     with suppress(DatabaseError):
         if Ban.objects.exists():
