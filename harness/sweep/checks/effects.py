@@ -77,8 +77,11 @@ class EffectCheck:
 
     @cached_property
     def _missing_writes(self) -> list[Write]:
+        """Those to a table that got nothing come first, before those to a log that each commit adds to."""
         tables = {change.table for change in self.missing}
-        return [write for write in self._lacking_writes if write.table in tables] or self._lacking_writes
+        begun = {change.table for change in self.comparison.done if change.table}
+        writes = [write for write in self._lacking_writes if write.table in tables] or self._lacking_writes
+        return sorted(writes, key=lambda write: write.table in begun)
 
     def suspect(self) -> Suspect | None:
         """Apply the rule."""
