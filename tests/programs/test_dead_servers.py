@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import Command, ExternalProgram, NodeDied, ProcessDied
-from cutheal.harness.cluster.nodes import server_watch
+from cutheal.harness.cluster.nodes import lifecycle, server_watch
 from cutheal.harness.machine.processes import linux
 from cutheal.harness.machine.processes.waiting import wait_for
 
@@ -79,6 +79,13 @@ def test_stopping_a_node_does_not_hide_its_dead_server(start, call):
     getattr(cluster["s1"], call)()
     with pytest.raises(NodeDied):
         cluster.check_alive()
+
+
+def test_terminate_also_ends_a_helper_that_was_started_during_the_shutdown(start, monkeypatch):
+    monkeypatch.setattr(lifecycle, "EXIT_REAL_S", 1)
+    node = start(f"trap 'trap - TERM; sleep 600' TERM; {SERVER} & wait")["s1"]
+    node.terminate()
+    assert not node.process.live_pids
 
 
 def test_a_server_that_dies_at_its_start_ends_the_wait(start):
@@ -161,7 +168,7 @@ def test_a_main_port_that_is_sometimes_closed_is_not_watched(start):
 
 INNER = """
 from cutheal import Command, ExternalProgram
-from cutheal.harness.cluster.nodes import server_watch
+from cutheal.harness.cluster.nodes import lifecycle, server_watch
 from cutheal.harness.machine.processes.waiting import wait_for
 
 server_watch.IDLE_REAL_S = 1.5

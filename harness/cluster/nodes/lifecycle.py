@@ -6,7 +6,7 @@ an open port, because its proxy would still accept connections.
 
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -30,7 +30,7 @@ from cutheal.harness.machine.processes import Exit, Launch, Launcher, Mark, Proc
 from cutheal.harness.machine.processes.launch_spec import ContainerRef, NamespaceSpec
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.processes.users import hand_over, login_variables
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.container_status import ContainerReport
 from cutheal.harness.programs.files import write_files
@@ -182,10 +182,22 @@ class NodeLifecycle:
                 node.process.terminate()
             # A slow sync may finish only after SIGKILL, or the node could still acknowledge that write.
             with node.disk_at_full_speed() if by_force else nullcontext():
-                # A server that is slow to start is slow to shut down too.
-                end = node.process.wait(max(EXIT_REAL_S, 0 if by_force else node.program.boot_real_s or 0))
+                end = node.process.wait(EXIT_REAL_S) if by_force else self._await_termination()
         self.crashes.examine_stop(end, was_killed=by_force)
         return end
+
+    def _await_termination(self) -> Exit:
+        """A server that is slow to start is slow to shut down too, and gets the signal a second time.
+
+        PostgreSQL replaces a helper that the first signal has ended, and may then wait for it forever.
+        """
+        process, limit_real_s = self._node.process, self._node.program.boot_real_s or 0
+        if limit_real_s <= EXIT_REAL_S:
+            return process.wait(EXIT_REAL_S)
+        with suppress(WaitTimeout):
+            return process.wait(EXIT_REAL_S)
+        process.terminate()
+        return process.wait(limit_real_s - EXIT_REAL_S)
 
     @contextmanager
     def expecting_silence(self) -> Iterator[None]:
