@@ -46,6 +46,15 @@ jobs:
       - run: git config --system safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run install lowest
 
+  frameworks:
+    runs-on: ubuntu-latest
+    container:
+      image: python:3.11-bookworm # the oldest Django and SQLAlchemy do not support a later Python
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: bash .ci/run packages install frameworks
+
   kernel:
     runs-on: ubuntu-latest
     container:
