@@ -110,7 +110,8 @@ def test_the_report_shows_a_server_that_died_at_a_start_that_nothing_waited_for(
     with cluster.expect_crash(broken):
         broken.restart()  # It does not wait while another node is down.
         other.restart()
-        wait_for("the script to end", lambda: len(broken.process.live_pids), lambda left: left == 1, WITHIN_S)
+        broken.log.wait_for("bad data", within_s=WITHIN_S)
+        wait_for("the script to end", lambda: not linux.is_running(broken.process.pid), bool, WITHIN_S)
         cluster.describe()
         assert broken.state.condition == "crashed"
 
