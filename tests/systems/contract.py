@@ -71,8 +71,12 @@ class Contract:
         return cluster.wait_leader(within_s=within_s(cluster)) if self.has_leader else cluster["db"].nodes[0]
 
     def fail_over(self, cluster, **options) -> tuple[Node, Node]:
+        """Return the node that was removed, and its successor. The leader may change just before that."""
         old = self.target(cluster)
-        return old, cluster.fail_over(None if self.has_leader else old, **options)
+        new = cluster.fail_over(None if self.has_leader else old, **options)
+        isolated = cluster.faults[-1].description.split()[:2] if options else []
+        removed = (node for node in cluster["db"].nodes if not node.is_running or node.name in isolated)
+        return next(removed, old), new
 
     def store(self, cluster, client) -> int:
         number = next(NUMBERS)
