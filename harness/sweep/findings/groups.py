@@ -82,7 +82,7 @@ def _has_place(caused: CausedFinding) -> bool:
 
 
 def _rank(finding: SweepFinding) -> tuple[int, int]:
-    """A partial write that a second attempt does not mend is as bad as a lost write."""
+    """A partial write that a second attempt does not repair is as bad as a lost write."""
     if finding.second_attempt in _FIRST_RANKS:
         return _KIND_RANKS[FindingKind.LOST_WRITE], 1 + _FIRST_RANKS.index(finding.second_attempt)
     return _KIND_RANKS[finding.kind], 0

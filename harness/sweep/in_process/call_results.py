@@ -32,7 +32,7 @@ from cutheal.harness.sweep.workers import messages
 from cutheal.harness.sweep.workers.messages import BODY
 
 READ_CALLS_MAX = 2
-"""Of the calls in a test's loop, this many have the tables read around them. Statements show the others."""
+"""The tables are read for this many calls of a test's loop. For later calls, statements are the evidence."""
 
 _SUSPENDING_OPERATIONS = ("YIELD_VALUE", "RESUME")
 _SUSPENDABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
