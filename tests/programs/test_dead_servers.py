@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal import Command, ExternalProgram, NodeDied, ProcessDied
+from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProcessDied
 from cutheal.harness.cluster.nodes import lifecycle, server_watch
 from cutheal.harness.machine.processes import linux
 from cutheal.harness.machine.processes.waiting import wait_for
@@ -63,6 +63,15 @@ def test_a_dead_server_is_a_crash_although_other_processes_live(start, script, n
     assert not any(map(linux.is_running, pids))
     node.restart()
     assert node.api.get("/").ok
+
+
+def test_a_script_that_exits_at_once_leaves_only_its_own_processes_in_the_node(cluster_factory):
+    """The init process of the namespace would look like a manager that has stopped the server on purpose."""
+    command = Command(["sh", "-c", "sleep 600 & echo started"], netns=True)
+    [node] = cluster_factory(nodes=1, program=ExternalProgram(command, ready=LogLine("started"))).nodes
+    for _ in range(100):
+        assert node.process.root_pid not in node.process.live_pids
+        node.restart()
 
 
 def test_a_dead_server_is_noticed_in_accelerated_time(start):

@@ -11,6 +11,7 @@ Three processes are involved:
 
 import os
 import re
+import socket
 import struct
 from collections.abc import Callable
 from contextlib import suppress
@@ -24,23 +25,28 @@ from cutheal.harness.machine.processes.supervisor import exit_like
 _REPORT = struct.Struct("!Q")
 """Init sends two of these: the node's pid inside the namespace, and later the node's wait status."""
 
+_TRANSLATED = b"."
 _INNER_PID = re.compile(r"^NSpid:.*\s(\d+)$", re.MULTILINE)
 _NS_LAST_PID = Path("/proc/sys/kernel/ns_last_pid")
 
 
 class InitProcess:
-    """The init process's end of the pipe to its parent outside the PID namespace."""
+    """The init process's end of the connection to its parent outside the PID namespace."""
 
-    def __init__(self, write_fd: int) -> None:
-        self._write_fd = write_fd
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
 
     def report_started(self, node_pid: int) -> None:
-        """Report that the node is running, with its pid inside the namespace."""
-        os.write(self._write_fd, _REPORT.pack(node_pid))
+        """Report that the node is running, and wait until the parent has translated its pid.
+
+        A command that starts a daemon exits at once, and its pid can be translated only until it is reaped.
+        """
+        os.write(self._descriptor, _REPORT.pack(node_pid))
+        os.read(self._descriptor, len(_TRANSLATED))
 
     def exit(self, wait_status: int) -> NoReturn:
         """Exit, which kills the rest of the namespace. The parent then exits with this wait status."""
-        os.write(self._write_fd, _REPORT.pack(wait_status))
+        os.write(self._descriptor, _REPORT.pack(wait_status))
         os._exit(0)
 
 
@@ -54,18 +60,18 @@ def enter_host(home: NamespaceSpec, on_started: Callable[[int, int], None]) -> I
     _enter_network(home)
     mounts_fd = os.open(f"/proc/{home.mounts_pid}/ns/mnt", os.O_RDONLY) if home.mounts_pid else None
     namespaces.unshare(namespaces.CLONE_NEWPID, "a PID namespace")
-    read_fd, write_fd = os.pipe()
+    outside_fd, init_fd = (end.detach() for end in socket.socketpair())
     init_pid = os.fork()
     if init_pid:
-        os.close(write_fd)
-        _wait_outside(init_pid, read_fd, on_started)
-    os.close(read_fd)
+        os.close(init_fd)
+        _wait_outside(init_pid, outside_fd, on_started)
+    os.close(outside_fd)
     linux.arm_parent_death()
     if mounts_fd is not None:
         namespaces.enter(mounts_fd, f"the mount namespace of pid {home.mounts_pid}")
         os.close(mounts_fd)
     _set_up_host(home)
-    return InitProcess(write_fd)
+    return InitProcess(init_fd)
 
 
 def _enter_network(home: NamespaceSpec) -> None:
@@ -109,23 +115,28 @@ def _mount_private_directories(home: NamespaceSpec) -> None:
         os.close(descriptor)
 
 
-def _wait_outside(init_pid: int, read_fd: int, on_started: Callable[[int, int], None]) -> NoReturn:
+def _wait_outside(init_pid: int, descriptor: int, on_started: Callable[[int, int], None]) -> NoReturn:
     """Announce the node once it is running, and then exit the way it did."""
-    if inner_pid := _read_report(read_fd):
-        on_started(_outer_pid(init_pid, inner_pid), init_pid)
-    node_status = _read_report(read_fd)
+    if inner_pid := _read_report(descriptor):
+        outer_pid = _outer_pid(init_pid, inner_pid)
+        with suppress(ConnectionError):  # Init has been killed.
+            os.write(descriptor, _TRANSLATED)
+        on_started(outer_pid, init_pid)
+    node_status = _read_report(descriptor)
     _, init_status = os.waitpid(init_pid, 0)
     exit_like(init_status if node_status is None else node_status)
 
 
-def _read_report(read_fd: int) -> int | None:
+def _read_report(descriptor: int) -> int | None:
     """Return the next number from init, or None if init has exited."""
-    report = os.read(read_fd, _REPORT.size)
-    return int(_REPORT.unpack(report)[0]) if report else None
+    with suppress(ConnectionError):
+        if report := os.read(descriptor, _REPORT.size):
+            return int(_REPORT.unpack(report)[0])
+    return None
 
 
 def _outer_pid(init_pid: int, inner_pid: int) -> int:
-    """Translate the pid of one of init's children. If that child has exited already, return init's pid."""
+    """Translate the pid of one of init's children, which may be a zombie. Return init's if /proc hides it."""
     for pid in linux.children(init_pid):
         with suppress(OSError):
             match = _INNER_PID.search(Path(f"/proc/{pid}/status").read_text())
