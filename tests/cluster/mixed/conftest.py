@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from contextlib import ExitStack
 from shutil import which
 from typing import Any, NamedTuple
 
@@ -66,15 +67,24 @@ def mode(request: pytest.FixtureRequest) -> Mode:
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(mode: Mode, cluster_factory_module) -> Iterator[Cluster]:
-    cluster = cluster_factory_module(**mode.keywords)
-    wait_healthy(cluster)
-    yield cluster
-    cluster.close()  # The next mode needs its slots.
+def idle_clusters(mode: Mode) -> Iterator[list[Cluster]]:
+    """Holds the cluster that a test has left healthy for the next one."""
+    clusters = []
+    yield clusters
+    for cluster in clusters:
+        cluster.close()  # The next mode needs its slots.
 
 
 @pytest.fixture
-def mixed(shared_cluster: Cluster) -> Iterator[Cluster]:
-    """The running system, with store1 as its leader. Each test must leave it so."""
-    yield shared_cluster
-    wait_healthy(shared_cluster)
+def mixed(mode: Mode, idle_clusters: list[Cluster], cluster_factory_module) -> Iterator[Cluster]:
+    """The running system, with store1 as its leader. A test that does not leave it so fails."""
+    is_new = not idle_clusters
+    cluster = cluster_factory_module(**mode.keywords) if is_new else idle_clusters.pop()
+    with ExitStack() as unless_healthy:
+        unless_healthy.callback(cluster.close)  # Otherwise every later test would wait for it in vain.
+        if is_new:
+            wait_healthy(cluster)
+        yield cluster
+        wait_healthy(cluster)
+        unless_healthy.pop_all()
+    idle_clusters.append(cluster)

@@ -297,7 +297,7 @@ def test_the_nemesis_injects_each_kind(mixed: Cluster, request: pytest.FixtureRe
 def test_roles_follow_the_leader_of_the_stores(mixed: Cluster) -> None:
     ask(mixed["store1"], "/role/follows/2")
     ask(mixed["store3"], "/role/leads/2")
-    assert mixed.wait_leader(within_s=WITHIN_S).name == "store3"
+    mixed.wait_until(mixed.leader, mixed["store3"], within_s=WITHIN_S)  # A container's log arrives late.
     mixed.wait_until(lambda: mixed.leader(among=["store1"]), None, within_s=WITHIN_S)
     with playing(mixed, scheduled.Partition(sides=(("leader",), ("others",)), **UNTIL_HEALED)):
         assert [name for name in NAMES[:-1] if reaches(mixed["store3"], name, SILENCE_S)] == []
