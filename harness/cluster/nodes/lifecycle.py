@@ -197,7 +197,6 @@ class NodeLifecycle:
         with suppress(WaitTimeout):
             return process.wait(EXIT_REAL_S)
         process.terminate()
-        process.wake()  # Signaling stops the tree for a moment, and a traced process may have stayed stopped.
         return process.wait(limit_real_s - EXIT_REAL_S)
 
     @contextmanager

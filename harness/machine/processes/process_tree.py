@@ -56,17 +56,24 @@ def send(signal_number: int, pids: Iterable[int]) -> None:
             os.kill(pid, signal_number)
 
 
-def signal_all(signal_number: int, scan: Callable[[], list[int]]) -> None:
-    """Send a signal once to every process that `scan` returns. `scan` must list parents before their
-    children.
+def signal_all(signal_number: int, scan: Callable[[], list[int]], *, is_paused: bool = False) -> None:
+    """Send a signal once to every process that `scan` returns.
 
     SIGTERM is sent to a frozen snapshot of the tree, so that helpers started by the shutdown handlers are
-    spared.
+    spared. A process that was stopped before stays stopped.
+
+    Args:
+        signal_number: The signal.
+        scan: Returns the processes, parents before their children.
+        is_paused: Whether the tree has been sent SIGSTOP and no SIGCONT since. A traced process also stops
+            for its tracer, and /proc does not tell the two apart.
     """
     if signal_number == signal.SIGCONT:
         send(signal_number, scan()[::-1])  # Children first, so that no parent sees a stopped child.
     elif signal_number == signal.SIGTERM:
-        already_stopped = [pid for pid in scan() if linux.is_stopped(pid)]
+        already_stopped = [
+            pid for pid in scan() if linux.is_stopped(pid) and (is_paused or linux.tracer_of(pid) is None)
+        ]
         tree = _signal_until_stable(signal.SIGSTOP, lambda: without_tracers(scan()))
         send(signal_number, tree)
         send(signal.SIGCONT, [pid for pid in tree[::-1] if pid not in already_stopped])

@@ -64,6 +64,7 @@ class Supervisor:
         self._may_leave_daemon = may_leave_daemon
         self._was_signaled = False
         self._is_killing = False
+        self._is_paused = False
         self._terminated: set[int] | None = None
         """The processes that have got SIGTERM since `TERMINATE_PARENTS_FIRST`."""
         self._gives_up_at = math.inf
@@ -121,7 +122,9 @@ class Supervisor:
         elif number == TERMINATE_PARENTS_FIRST:
             self._terminated = set()
         elif number in TREE_SIGNALS:
-            signal_all(number, self._descendants)
+            signal_all(number, self._descendants, is_paused=self._is_paused)
+            if number != signal.SIGTERM:
+                self._is_paused = number == signal.SIGSTOP
         elif self._command_status is None:
             os.kill(self.pid, number)
 

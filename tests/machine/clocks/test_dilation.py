@@ -163,6 +163,23 @@ def test_every_thread_of_a_child_process_is_paused_and_terminated(cluster_factor
     assert node.terminate().signal == signal.SIGTERM
 
 
+ALWAYS_AT_THE_TRACER = """
+import signal
+print("looping", flush=True)
+while True:
+    signal.raise_signal(signal.SIGWINCH)  # The tracer sees every signal.
+"""
+
+
+def test_terminate_ends_a_process_that_is_waiting_for_its_tracer(cluster_factory):
+    command = Command([*PYTHON, ALWAYS_AT_THE_TRACER], netns=True)
+    program = ForeignProgram(command, ready=LogLine("looping"))
+    [node] = cluster_factory(program=program, nodes=1, speed=2).nodes
+    for _ in range(10):
+        assert node.terminate().signal == signal.SIGTERM
+        node.restart()
+
+
 def test_failure_during_a_machine_stall_is_inconclusive(cluster_factory, monkeypatch):
     """At speed 10, a stall of half a second lasts five for the nodes, which may mark each other as down."""
     program = ForeignProgram(FORMS["command"], ready=LogLine("it is"), timeout_s=10)
