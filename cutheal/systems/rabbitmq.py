@@ -152,7 +152,10 @@ class RabbitMQ(ReadyMade):
             netns=True,
             port=port,
         )
-        node = self._program(command, Management, ready=_serves, leader=_leads_queue, timeout_s=5)
+        # A node that joins one which is still enabling its feature flags crashes, so the first starts alone.
+        node = self._program(
+            command, Management, ready=_serves, leader=_leads_queue, timeout_s=5, after=names[:1]
+        )
         return dict.fromkeys(names, node)
 
     def url(self, addresses: Sequence[HostPort]) -> str:
