@@ -157,6 +157,14 @@ class Contract:
         with pytest.raises(NotInstalled, match=f"^bin_dir: .*{tmp_path}.*$"):
             replace(self.system, bin_dir=tmp_path).programs("")
 
+    @pytest.fixture
+    def beside_a_paused_twin(self, cluster):
+        """The shared cluster keeps its ports and files, but leaves the CPUs to the last test's own."""
+        for node in cluster.nodes:
+            if node.is_running:
+                node.pause()
+
+    @pytest.mark.usefixtures("beside_a_paused_twin")
     def test_it_survives_a_rolling_upgrade_a_skewed_clock_and_a_power_loss(self, cluster_factory):
         cluster = cluster_factory(program=require(self.system), speed=self.speed, disk=True)
         name, value = self.setting

@@ -5,7 +5,7 @@ from tests.systems.contract import Contract
 
 class TestMongoReplicaSet(Contract):
     system = MongoReplicaSet()
-    speed = 5
+    speed = 2
     application = applications.MongoApplication
     setting = ("operationProfiling.slowOpThresholdMs", 200)
     rejected = {"storage.jornal": True}

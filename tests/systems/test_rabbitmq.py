@@ -5,7 +5,7 @@ from tests.systems.contract import Contract
 
 class TestRabbitMQ(Contract):
     system = RabbitMQ()
-    speed = 5
+    speed = 1  # Its start computes for 10 s, and has timeouts of 5 s.
     application = applications.RabbitApplication
     setting = ("cluster_name", "shop")
     rejected = {"chanel_max": 100}
