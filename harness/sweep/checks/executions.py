@@ -21,7 +21,7 @@ from cutheal.harness.sweep.effects.exemptions import (
     store_of,
 )
 from cutheal.harness.sweep.effects.statements import Ledger, Write, ledger_of, writes_of
-from cutheal.harness.sweep.recording.call_sites import position_of_call
+from cutheal.harness.sweep.recording.call_sites import Owner, position_of_call
 from cutheal.harness.sweep.recording.runs import Operation, Reading, Run, SentRequest
 from cutheal.harness.sweep.workers.messages import BODY, CallResult, Phase, Response
 
@@ -50,7 +50,10 @@ class Execution:
         if self.call is None:
             return self.operation.endpoint or self.run.test
         stack = self.requests[0].stack
-        return f"{stack[position_of_call(stack) or 0].frame.function}()"
+        inside = stack[: (position_of_call(stack) or 0) + 1]
+        # A class-based view is called through a function of the framework, whose name says nothing.
+        own = [location for location in inside if location.owner is Owner.PROJECT]
+        return f"{(own or inside)[-1].frame.function}()"
 
     @property
     def response(self) -> Response | None:

@@ -27,16 +27,15 @@ def describe(effect: Effect, *, has_happened: bool = True) -> str:
         is_plural = change.store is Store.SQL and len(columns) > 1
         what = _key_phrase(change)
         if change.store is Store.SQL:
-            what = f"the column{'s' * is_plural} {_join(columns, ', ')} of {change.target}"
+            what = f"the column{'s' * is_plural} {_join(columns, 'others')} of {change.target}"
         phrases.append(f"{what} {'were' if is_plural else 'was'} {'' if has_happened else 'not '}updated")
-    return _join(phrases, " and ")
+    return _join(phrases)
 
 
 def describe_part(done: Effect, missing: Effect) -> str:
     """Say what has happened and what has not. A change that is in both is named once, as a fraction."""
     fractions = _join(
-        (_describe_fraction(change, done[change], missing[change]) for change in sorted(done & missing)),
-        " and ",
+        _describe_fraction(change, done[change], missing[change]) for change in sorted(done & missing)
     )
     halfway = {(change.store, change.target) for change in done & missing}
     whole = describe(select(done, lambda change: change not in missing))
@@ -104,8 +103,8 @@ def _key_phrase(change: Change) -> str:
     return f"a {change.store} {_TYPE_NAMES.get(change.target, change.target)}"
 
 
-def _join(phrases: Iterable[str], separator: str) -> str:
+def _join(phrases: Iterable[str], rest: str = "more changes") -> str:
     distinct = list(dict.fromkeys(phrases))
     if len(distinct) > PHRASES_MAX + 1:
-        distinct[PHRASES_MAX:] = [f"{len(distinct) - PHRASES_MAX} more"]
-    return separator.join(distinct)
+        distinct[PHRASES_MAX:] = [f"{len(distinct) - PHRASES_MAX} {rest}"]
+    return " and ".join(filter(None, [", ".join(distinct[:-1]), *distinct[-1:]]))

@@ -24,7 +24,8 @@ TABLES_PER_STATEMENT = 500
 _COLUMNS = {
     WireProtocol.SQLITE: """
         SELECT '', t.name, c.name, lower(c.type), c.pk > 0,
-            c.name IN (SELECT "from" FROM pragma_foreign_key_list(t.name))
+            (t.name, c.name) IN (SELECT m.name, f."from" FROM sqlite_master m,
+                pragma_foreign_key_list(m.name) f WHERE m.type = 'table' AND m.rootpage > 0)
         FROM sqlite_master t, pragma_table_info(t.name) c
         WHERE t.type = 'table' AND t.rootpage > 0 AND substr(t.name, 1, 7) <> 'sqlite_' AND NOT EXISTS (
             SELECT 1 FROM sqlite_master v
@@ -58,6 +59,12 @@ _COLUMNS = {
 
 SQLite's full-text indexes are tables too, whose size depends on when the index is merged.
 """
+
+_SCHEMA_VERSIONS = {
+    WireProtocol.SQLITE: "SELECT schema_version FROM pragma_schema_version",
+    WireProtocol.POSTGRESQL: "SELECT count(*), sum(xmin::text::bigint) FROM pg_attribute",
+}
+"""The result changes with the tables and their columns, and takes a fraction of the time to get."""
 
 _INTEGER_TYPES = frozenset(("integer", "int", "bigint", "smallint", "mediumint", "tinyint"))
 _NUMBER_TYPES = _INTEGER_TYPES | {"numeric", "decimal", "real", "float", "double"}
@@ -94,6 +101,7 @@ class TableReader:
         self._protocol = protocol
         self._usual_writes = usual_writes
         self._tables: dict[_Definition, Table] | None = None
+        self._schema: tuple[object, list[_Definition]] | None = None
         self._large_tables: dict[_Definition, str | None] = {}
         """The condition that selects the newest rows of each, or None if it is summed up."""
 
@@ -119,6 +127,13 @@ class TableReader:
         return effect
 
     async def _definitions(self, query: Query) -> list[_Definition]:
+        statement = _SCHEMA_VERSIONS.get(self._protocol)
+        version = [*map(tuple, await query(statement))] if statement else object()
+        if self._schema is None or self._schema[0] != version:
+            self._schema = version, await self._read_definitions(query)
+        return self._schema[1]
+
+    async def _read_definitions(self, query: Query) -> list[_Definition]:
         columns = defaultdict(list)
         for row in await query(_COLUMNS[self._protocol]):
             schema, table, name, type_name, is_key, is_reference = map(_text, row)

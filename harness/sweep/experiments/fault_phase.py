@@ -10,6 +10,7 @@ from typing import TypeVar
 from rich.console import Console
 
 from cutheal.clock import monotonic
+from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.errors import OutOfTime
 from cutheal.harness.sweep.experiments.client_experiments import ClientExperiments
@@ -207,7 +208,12 @@ class FaultPhase:
         needs_new_process: bool = False,
     ) -> None:
         """Try a call site with a whole test. `suspects` are from forks."""
-        with self._experiments(worker, trial, needs_new_process=needs_new_process) as experiments:
+        # A fault on a socket may break a client that belongs to the fixture of a module. The pool of an SQL
+        # client replaces the connection, and otherwise the next control run shows it.
+        survives = trial.planned.is_in_process or trial.planned.client[0] in SQL_PROTOCOLS
+        with self._experiments(
+            worker, trial, keeps_fixtures=survives, needs_new_process=needs_new_process
+        ) as experiments:
             outcome = experiments.outcome
             try:
                 experiments.try_resets(suspects)
@@ -259,7 +265,12 @@ class FaultPhase:
                     break
                 trial, *untried = untried
                 candidate = trial.candidate
-                with suppress(NotRepeatable), self._experiments(worker, trial) as experiments:
+                with (
+                    suppress(NotRepeatable),
+                    self._experiments(
+                        worker, trial, keeps_fixtures=trial.planned.is_in_process
+                    ) as experiments,
+                ):
                     if try_question(experiments):  # The client of another server may have other settings.
                         untried = [
                             other for other in untried if other.candidate.site.server != candidate.site.server
@@ -280,12 +291,11 @@ class FaultPhase:
 
     @contextmanager
     def _experiments(
-        self, worker: Worker, trial: Trial, *, needs_new_process: bool = False
+        self, worker: Worker, trial: Trial, *, keeps_fixtures: bool, needs_new_process: bool = False
     ) -> Iterator[ClientExperiments]:
-        planned, candidate = trial
+        candidate = trial.candidate
         occasion, is_deep = candidate.occasion, self._settings.is_deep
-        # A fault on a socket may break a connection that belongs to the fixture of a module.
-        options = self._options(occasion, keeps_fixtures=planned.is_in_process and not is_deep)
+        options = self._options(occasion, keeps_fixtures=keeps_fixtures and not is_deep)
         test = RepeatedTest(
             worker,
             self.histories[worker],

@@ -115,14 +115,7 @@ class RepeatedTest:
         history = self._history
         if self._test in history.not_repeatable:
             raise NotRepeatable
-        run = self._run(None)
-        if (
-            not run.has_passed
-            and self._options.keeps_fixtures
-            and self._test not in history.needs_new_fixtures
-        ):
-            history.needs_new_fixtures.add(self._test)
-            run = self._run(None)
+        run = self._run_without_fault()
         if not run.has_passed and not self.is_single_use:
             run = self._control_in_new_process()
         if not run.has_passed:
@@ -130,6 +123,14 @@ class RepeatedTest:
             self._worker.stop()
             raise NotRepeatable
         self._keep_control(run)
+
+    def _run_without_fault(self) -> Run:
+        """If the test fails with the fixtures that were kept, it gets new ones from now on."""
+        run, needs_new_fixtures = self._run(None), self._history.needs_new_fixtures
+        if run.has_passed or not self._options.keeps_fixtures or self._test in needs_new_fixtures:
+            return run
+        needs_new_fixtures.add(self._test)
+        return self._run(None)
 
     def _control_in_new_process(self) -> Run:
         """Tell a process that an earlier fault has broken from a test that cannot run twice."""
@@ -155,7 +156,7 @@ class RepeatedTest:
 
     def run_again(self) -> Run:
         """Run the test without a fault in the state that the last run has left. A pass is a control."""
-        run = self._run(None)
+        run = self._run_without_fault()
         if run.has_passed:
             self._keep_control(run)
         return run

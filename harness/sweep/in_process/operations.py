@@ -17,6 +17,7 @@ from cutheal.harness.sweep.in_process.databases import Databases, Observation
 from cutheal.harness.sweep.in_process.django_orm import DjangoHooks
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.in_process.responses import ResponseParts
+from cutheal.harness.sweep.in_process.sqlalchemy_engine import roll_back_broken_sessions
 from cutheal.harness.sweep.interception.hooks import observe
 from cutheal.harness.sweep.workers import messages
 from cutheal.harness.sweep.workers.messages import BODY, Phase
@@ -67,7 +68,7 @@ class Operations:
         self._reporter = reporter
         self._databases = databases
         self._django = django
-        self._call_results = CallResults(reporter, databases, lambda: run_blocking(self._end_attempt()))
+        self._call_results = CallResults(reporter, databases, self._end_attempt_of_call)
         self._background = BackgroundWork(reporter)
         observe(self._call_results.follow, self._background.add_task)
         self._body_resources = ExitStack()
@@ -167,6 +168,11 @@ class Operations:
         # Each change of the phase reads the tables, except for the one into the first middleware.
         for phase in (Phase.AFTER_VIEW, Phase.BEFORE_VIEW) if request.has_views else (Phase.VIEW,):
             await self.change_phase(phase)
+
+    def _end_attempt_of_call(self) -> None:
+        """After a web request, the framework ends the sessions itself."""
+        roll_back_broken_sessions()
+        run_blocking(self._end_attempt())
 
     async def _end_attempt(self) -> None:
         await self._databases.abandon_transactions()

@@ -7,6 +7,7 @@ joins it gets a savepoint, whose release is the application's commit.
 import asyncio
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from types import ModuleType
@@ -51,6 +52,16 @@ class _TestTransaction:
 
     connection: HeldConnection
     joined: WeakSet[Any] = field(default_factory=WeakSet)
+
+
+def roll_back_broken_sessions() -> None:
+    """Do what a caller does before it tries again. A session refuses all work after a failure until then."""
+    module = sys.modules.get("sqlalchemy.orm.session")
+    for session in list(module._sessions.values()) if module else ():
+        connections = session._transaction._connections.values() if session._transaction else ()
+        if not session.is_active or any(entry[0].invalidated for entry in connections):
+            with suppress(Exception):  # The second attempt then fails, and is reported as not made.
+                session.rollback()
 
 
 class SqlalchemyHooks:
