@@ -24,18 +24,19 @@ _STORES = {
     BY_SESSION_STORE: (
         "django/contrib/sessions/backends/",
         "flask_session/",
-        "litestar/middleware/session/",
-        "starsessions/",
+        "litestar/middleware/session/server_side",
+        "starsessions/stores/",
     ),
     BY_CACHE: (
         "django/core/cache/",
         "django_redis/",
-        "flask_caching/",
-        "fastapi_cache/",
+        "flask_caching/backends/",
+        "cachelib/",  # Most of Flask-Caching's backends inherit their methods from it.
+        "fastapi_cache/backends/",
         "litestar/middleware/response_cache",
     ),
 }
-"""The libraries that keep sessions and cache entries, wherever the project has told them to."""
+"""The backends of sessions and caches. Their middlewares and decorators surround other writes too."""
 
 _ENTRY = re.compile(r"(table|key|route)\s+(\S.*)", re.IGNORECASE)
 _ROUTE = re.compile(r"([a-z]+|\*)\s+([/*].*)", re.IGNORECASE)

@@ -50,3 +50,40 @@ def test_a_tracer_of_the_project_is_suspended_only_while_a_body_is_watched(tmp_p
     )
     run = project.sweep("lockers_checks.py::test_undone_later")
     assert verdicts(run) == {("undone_later", "lost_write")}
+
+
+def test_a_second_attempt_of_a_call_gets_a_session_that_has_been_rolled_back(tmp_path):
+    project = project_in(tmp_path)
+    project.write(
+        "desk.py",
+        """
+        from database import engine
+        from sqlalchemy import Column, Integer, Text
+        from sqlalchemy.orm import Session, declarative_base
+
+        session = Session(engine)
+
+        class Ticket(declarative_base()):
+            __tablename__ = "tickets"
+            id, name = Column(Integer, primary_key=True), Column(Text)
+
+        def open_two():
+            for name in "ab":
+                session.add(Ticket(name=name))
+                session.commit()
+        """,
+    )
+    project.write(
+        "desk_checks.py",
+        """
+        import database, desk, pytest
+
+        @pytest.fixture(autouse=True)
+        def tables():
+            desk.session.close()
+            database.reset("tickets")
+
+        def test_open_two(): desk.open_two()
+        """,
+    )
+    assert finding_of(project.sweep("desk_checks.py"), "open_two")["second_attempt"] == "leaves_duplicates"
