@@ -118,7 +118,7 @@ CASES = [
 CONDITIONS = {"cores": 2, "python": "CPython 3.11", "links": "toxiproxy 2.12.0"}
 
 
-def test_a_table_has_medians_quartiles_and_goals_and_progress_goes_to_stderr(
+def test_a_table_has_medians_and_quartiles_but_no_goals_and_progress_goes_to_stderr(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def three_floors(run: BenchRun) -> None:
@@ -128,18 +128,19 @@ def test_a_table_has_medians_quartiles_and_goals_and_progress_goes_to_stderr(
     assert cli.main(["bench", "cut"]) == 0
     output = capsys.readouterr()
     figures = "3.00 (3.00 to 3.00)  │ 1.00 (1.00 to 1.00)  │ ms   │ 3.00 (3.00 to 3.00)"
-    assert f"│ a case │ {figures} │ at most 5 │ yes │" in output.out.splitlines()
+    assert f"│ a case │ {figures} │" in output.out.splitlines()
     assert output.err == "cut: a case, 2 pairs\n"
 
 
-def test_each_bench_has_a_chart_with_its_cases_and_goals(tmp_path: Path) -> None:
+def test_each_bench_has_a_chart_with_its_cases(tmp_path: Path) -> None:
     """The labels of an SVG are text, so the test can read them."""
     written = draw(document("cut", CASES, CONDITIONS), tmp_path)
     assert [path.name for path in written] == ["bench-cut.png", "bench-cut.svg"]
     assert written[0].read_bytes().startswith(b"\x89PNG")
     drawn = written[1].read_text()
-    for text in ("met: 3 ms", "(at most 5)", "no goal: 3 ms", "goal met", "cutheal bench cut: 2 cores"):
+    for text in ("met: 3 ms", "no goal: 3 ms", "baseline", "cutheal bench cut: 2 cores"):
         assert text in drawn
+    assert "at most 5" not in drawn
 
 
 def test_without_matplotlib_charts_are_refused_before_anything_is_measured(

@@ -6,11 +6,6 @@ from pathlib import Path
 from cutheal.harness.cli.commands.bench.results import Document
 from cutheal.harness.load.figures import new_figure, save_figure
 
-_LEGEND_BY_GOAL_MET = {
-    None: ("no goal", "#4d4d4d"),
-    True: ("goal met", "#1b9e77"),
-    False: ("goal missed", "#d95f02"),
-}
 _LABELED_DIGITS = "258"
 """The leading digits of the minor ticks that get a label on the logarithmic axis."""
 
@@ -36,14 +31,9 @@ def _draw_bench(bench: str, results: Document, directory: Path) -> Sequence[Path
     heading = f"cutheal bench {bench}: {machine['cores']} cores, {machine['python']}, {machine['links']}"
     figure, (axes,) = new_figure(heading)
     figure.set_figheight(_HEAD_INCHES + _CASE_INCHES * len(cases))
-    for met, (legend, color) in _LEGEND_BY_GOAL_MET.items():
-        rows = [row for row, case in enumerate(cases) if case["met"] is met]
-        if rows:
-            ratios = [cases[row]["ratio"] for row in rows]
-            quartiles = [cases[row]["ratio_quartiles"] for row in rows]
-            left = [abs(ratio - lower) for ratio, (lower, _) in zip(ratios, quartiles, strict=True)]
-            right = [abs(upper - ratio) for ratio, (_, upper) in zip(ratios, quartiles, strict=True)]
-            axes.errorbar(ratios, rows, xerr=[left, right], fmt="o", capsize=3, color=color, label=legend)
+    ratios = [case["ratio"] for case in cases]
+    left, right = ([abs(case["ratio"] - case["ratio_quartiles"][side]) for case in cases] for side in (0, 1))
+    axes.errorbar(ratios, range(len(cases)), xerr=[left, right], fmt="o", capsize=3, color="#4d4d4d")
     axes.axvline(1.0, color="#999999", lw=1, ls="--", label="baseline")
     axes.set_yticks(range(len(cases)), [_label(case) for case in cases])
     axes.set_ylim(len(cases) - 0.4, -0.6)
@@ -61,5 +51,4 @@ def _minor_tick_label(value: float, _position: float) -> str:
 
 
 def _label(case: Document) -> str:
-    goal = f"\n({case['goal']})" if case["goal"] else ""
-    return f"{case['case']}: {case['measured']:.4g} {case['unit']}{goal}"
+    return f"{case['case']}: {case['measured']:.4g} {case['unit']}"

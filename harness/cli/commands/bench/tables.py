@@ -20,8 +20,6 @@ MEASURED: Columns = (
     ("baseline (quartiles)", "{floor:.2f} ({floor_quartiles[0]:.2f} to {floor_quartiles[1]:.2f})"),
     ("unit", "{unit}"),
     ("ratio (quartiles)", "{ratio:.2f} ({ratio_quartiles[0]:.2f} to {ratio_quartiles[1]:.2f})"),
-    ("goal", "{goal}"),
-    ("met", "{met}"),
 )
 COMPARED: Columns = (
     ("case", "{bench}: {case}"),
@@ -38,9 +36,7 @@ COMPARED: Columns = (
 
 def show(bench: str, cases: Sequence[Document]) -> None:
     """Print the table of one bench."""
-    met = {None: "-", True: "yes", False: "NO"}
-    rows = [{**case, "goal": case["goal"] or "-", "met": met[case["met"]]} for case in cases]
-    _print_table(f"cutheal bench {bench}", MEASURED, rows)
+    _print_table(f"cutheal bench {bench}", MEASURED, cases)
 
 
 def show_compared(rows: Sequence[Document], before: Path) -> None:
