@@ -1,12 +1,16 @@
 """The partition-and-heal scenario of R22-R24, with three servers and three clients."""
 
+from contextlib import nullcontext
+from runpy import run_path
+
 import pytest
 
 from cutheal.harness.cli.commands.demo_scenario import Tables, await_phase
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.nodecore_program.ownership import owner_of
-from tests.integration.profiles import CORRECTED
+from tests.integration.profiles import CORRECTED, both_profiles
 from tests.messages import in_order
+from tests.pages import ROOT
 
 SERVICES = ("ServiceA0", "ServiceB1", "ServiceC5")
 
@@ -67,3 +71,13 @@ def test_nodes_and_harness_compute_the_same_owners(cluster: Cluster) -> None:
     expected = {service: owner_of(service, ring) for service in services}
     for node in cluster.nodes:
         assert {service: node.api.responsible(service) for service in services} == expected
+
+
+@both_profiles
+def test_the_readmes_partition_bug_exists_only_in_the_documented_protocol(
+    cluster: Cluster, profile: str
+) -> None:
+    example = run_path(str(ROOT / "examples" / "bugs" / "nodecore_lost_registration.py"))
+    with nullcontext() if profile == CORRECTED else pytest.raises(AssertionError) as caught:
+        example["test_registrations_on_both_sides_of_a_partition_survive_the_heal"](cluster)
+    assert caught is None or caught.type is AssertionError  # A wait that times out raises a subclass.
