@@ -97,15 +97,10 @@ def _stagger_collection(config: pytest.Config) -> None:
     A fresh clone has no bytecode yet, and otherwise all workers would compile the same files at once.
     """
     worker = getattr(config, "workerinput", None)
-    if worker is None or config.args != config.getini("testpaths"):
+    if worker is None or not all(Path(argument).is_dir() for argument in config.args):
         return
-    tests_directory = Path(__file__).parent
-    directories = [file.parent for file in tests_directory.glob("*/__init__.py")]
-    paths = sorted(
-        map(str, [*directories, *tests_directory.glob("test_*.py"), tests_directory.parent / "examples"])
-    )
-    start = len(paths) * int(worker["workerid"].removeprefix("gw")) // worker["workercount"]
-    config.args = paths[start:] + paths[:start]
+    start = len(config.args) * int(worker["workerid"].removeprefix("gw")) // worker["workercount"]
+    config.args = config.args[start:] + config.args[:start]
 
 
 def _enable_bytecode_cache() -> None:

@@ -1,8 +1,11 @@
 """The CI script, the GitHub workflow and the suite's own configuration keep their promises."""
 
+import configparser
 import re
 import socket
 import subprocess
+import tomllib
+from collections import Counter
 from socketserver import BaseRequestHandler, TCPServer
 
 import pytest
@@ -25,6 +28,26 @@ def test_github_workflow_runs_every_step():
     workflow = (ROOT / ".github" / "workflows" / "ci.yml").read_text()
     arguments = re.findall(r"(?:bash \.ci/run |suite: \[)([a-z, ]+)", workflow)
     assert set(re.findall(r"[a-z]+", " ".join(arguments))) == set(steps)
+
+
+def files_below(paths):
+    found = [path for pattern in paths for path in ROOT.glob(pattern)]
+    return {file for path in found for file in ([path] if path.is_file() else path.rglob("test_*.py"))}
+
+
+def test_every_test_file_belongs_to_exactly_one_suite_that_ci_runs():
+    """The slow tests of all files belong to further environments, by their marks."""
+    steps = subprocess.check_output(["bash", SCRIPT, "--list"], text=True).split()
+    tox = configparser.ConfigParser()
+    tox.read(ROOT / "tox.ini")
+    options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
+    suites = Counter(files_below(options["testpaths"]))
+    for name in ("namespaces", "servers", "containers", "sweeps"):
+        assert name in steps
+        words = re.search(r"{posargs:(.*)}", tox[f"testenv:{name}"]["commands"], re.DOTALL)[1].split()
+        ignored = [word.removeprefix("--ignore=") for word in words if word.startswith("--ignore=")]
+        suites.update(files_below(words) - files_below(ignored))
+    assert {file: suites[file] for file in files_below(["tests", "examples"]) if suites[file] != 1} == {}
 
 
 def test_unknown_step_is_rejected_before_any_step_runs():

@@ -31,7 +31,7 @@ BANNED_WORDS = ("TO" + "DO", "FIX" + "ME", "XX" + "X", "NotImplemented" + "Error
         "ruff check .",
         "ruff format --check .",
         "lint-imports",
-        pytest.param(MYPY, id="mypy", marks=[pytest.mark.slow, pytest.mark.takes_long]),
+        pytest.param(MYPY, id="mypy", marks=pytest.mark.takes_long),
     ],
 )
 def test_linter_passes(command: str) -> None:

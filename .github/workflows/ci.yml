@@ -75,7 +75,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [test, slow, systems]
+        suite: [test, namespaces, servers, containers, sweeps, slow, systems]
         python: ["3.11", "3.12", "3.13", "3.14"]
     container:
       image: python:${{ matrix.python }}-bookworm
@@ -90,5 +90,5 @@ jobs:
           path: ~/.cache/cutheal/exact
           key: kernel-${{ hashFiles('harness/machine/deterministic/kernel/**') }}
       - uses: mamba-org/setup-micromamba@v2
-      - run: bash .ci/run packages install compose servers kernel
+      - run: bash .ci/run packages install compose downloads kernel
       - run: bash .ci/run ${{ matrix.suite }}

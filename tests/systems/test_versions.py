@@ -1,4 +1,4 @@
-"""The contract also holds for other versions, which `.ci/run servers` installs."""
+"""The contract also holds for other versions, which `.ci/run downloads` installs."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -1,4 +1,4 @@
-<!-- The jars that `.ci/run servers` puts into /opt/kafka/libs. Kafka's releases are not in any package registry. -->
+<!-- The jars that `.ci/run downloads` puts into /opt/kafka/libs. Kafka's releases are not in any package registry. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>cutheal</groupId>
