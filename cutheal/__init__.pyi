@@ -58,12 +58,12 @@ from .harness.link.link import ServerLink as ServerLink
 from .harness.load import BadLoad as BadLoad
 from .harness.load import Load as Load
 from .harness.load.running_load import LoadStuck as LoadStuck
+from .harness.machine.containers.engine import NoContainers as NoContainers
+from .harness.machine.cpus.slots import NoFreeSlots as NoFreeSlots
 from .harness.machine.processes import LauncherDied as LauncherDied
 from .harness.machine.processes import ProcessDied as ProcessDied
 from .harness.machine.processes import ProcessesSurvived as ProcessesSurvived
-from .harness.machine.processes.engine import NoContainers as NoContainers
-from .harness.machine.processes.slots import NoFreeSlots as NoFreeSlots
-from .harness.machine.processes.waiting import WaitTimeout as WaitTimeout
+from .harness.machine.waits.waiting import WaitTimeout as WaitTimeout
 from .harness.network.namespaces.unavailable import NamespacesUnavailable as NamespacesUnavailable
 from .harness.network.proxies.backends import NoLinkServer as NoLinkServer
 from .harness.network.proxies.toxiproxy_api import LinkServerDied as LinkServerDied

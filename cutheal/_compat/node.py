@@ -10,7 +10,8 @@ if TYPE_CHECKING:
     from cutheal.harness.cluster.nodes.faults import NodeFaults
     from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
     from cutheal.harness.cluster.nodes.state import NodeState
-    from cutheal.harness.machine.processes import Exit, Launch, Mark, Process
+    from cutheal.harness.machine.logs.logs import Mark
+    from cutheal.harness.machine.processes import Exit, Launch, Process
     from cutheal.harness.machine.processes.launch_spec import NamespaceSpec
 
 

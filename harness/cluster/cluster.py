@@ -36,7 +36,7 @@ from cutheal.harness.faults.selector import Direction, Matching, Times
 from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.processes import Exit
-from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S
+from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S
 from cutheal.harness.nodecore_program.agent import Agent, start_agent
 from cutheal.harness.nodecore_program.checked_instance import CheckedInstance
 from cutheal.harness.nodecore_program.client import grouped_names

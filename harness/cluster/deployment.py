@@ -20,16 +20,18 @@ from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
 from cutheal.harness.cluster.systems.membership import SystemMembership
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.active import ActiveFault, FaultCallback
+from cutheal.harness.machine.containers.engine import find_engine
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.harness.machine.cpus.slots import ExtraSlots
 from cutheal.harness.machine.disks.mount import can_attach_for
 from cutheal.harness.machine.disks.sync_interception import sync_warning
-from cutheal.harness.machine.processes import Launcher, LauncherDied, Mark, Process
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
-from cutheal.harness.machine.processes.engine import find_engine
-from cutheal.harness.machine.processes.node_log import Arrivals, NodeLog
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.logs.logs import Mark
+from cutheal.harness.machine.logs.node_log import Arrivals, NodeLog
+from cutheal.harness.machine.processes import LauncherDied, Process
 from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, ProcessState, stop_processes
-from cutheal.harness.machine.processes.slots import ExtraSlots
-from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.plan import Address, NodePlan, Ports
 from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container

@@ -12,10 +12,10 @@ from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.faults.topology import EndpointOrName, HasName
+from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
-from cutheal.harness.machine.processes.node_log import NodeLog
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Capability, Unsupported, require

@@ -42,20 +42,15 @@ from cutheal.harness.cluster.systems.formation import finish_forming, raise_if_r
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_problem
-from cutheal.harness.machine.processes import (
-    Launcher,
-    LauncherDied,
-    LaunchRefused,
-    RunDirectory,
-    run_directories,
-)
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
-from cutheal.harness.machine.processes.linux import raise_open_file_limit
-from cutheal.harness.machine.processes.open_connections import connected_to
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.slots import ExtraSlots, Slots, capacity_for
-from cutheal.harness.machine.processes.stall_canary import Canary
-from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.harness.machine.cpus.slots import ExtraSlots, Slots, capacity_for
+from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.machine.kernel.linux import raise_open_file_limit
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import LauncherDied, LaunchRefused, RunDirectory, run_directories
+from cutheal.harness.machine.sockets.open_connections import connected_to
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
 from cutheal.harness.network.namespaces.hosts import Hosts
 from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork, host_names

@@ -18,8 +18,8 @@ from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.faults.active import ActiveCut, ActiveFault
 from cutheal.harness.interactive.live_events import JsonObject, LiveEventLog
 from cutheal.harness.interactive.session_roles import SessionRoles
+from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.processes import LauncherDied, ProcessDied
-from cutheal.harness.machine.processes.logs import LogFollower
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.forwarding.message_log import SILENCE_NS
 from cutheal.harness.report import leaders, node_logs

@@ -18,7 +18,7 @@ import requests
 from cutheal.excerpt import excerpt
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.faults.operation import NodeCommand
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.programs.protocol import uses_netns
 from cutheal.harness.search.syntax_trees import parse_expression
 from cutheal.text_files import check_json_limits

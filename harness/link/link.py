@@ -16,7 +16,7 @@ from cutheal.harness.link import rules
 from cutheal.harness.link.address import POSTGRESQL_SOCKET_PREFIX, ServerAddress, format_address
 from cutheal.harness.link.injector import FaultInjector, LinkFault
 from cutheal.harness.link.link_matrix import matrix_of
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.verification.matrix import Matrix
 

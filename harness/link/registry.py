@@ -26,7 +26,7 @@ from cutheal.harness.link.proxy.active_rule import DROPPING_KINDS
 from cutheal.harness.link.proxy.commands import Message
 from cutheal.harness.link.proxy_process import ProxyProcess
 from cutheal.harness.link.shared_link import SharedLink
-from cutheal.harness.machine.processes.ports import PortTaken
+from cutheal.harness.machine.sockets.ports import PortTaken
 from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied

@@ -16,7 +16,7 @@ from cutheal.harness.load.load_directory import LoadDirectory, Record, all_loads
 from cutheal.harness.load.load_plan import LoadPlan
 from cutheal.harness.load.load_result import speed_of
 from cutheal.harness.load.samples import SampleWriter
-from cutheal.harness.machine.processes.linux import is_running
+from cutheal.harness.machine.kernel.linux import is_running
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, ProgramError
 

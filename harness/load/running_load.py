@@ -20,7 +20,7 @@ from cutheal.harness.load.load_directory import LoadDirectory
 from cutheal.harness.load.load_plan import LoadPlan
 from cutheal.harness.load.load_result import FaultBand
 from cutheal.harness.load.samples import SampleWriter
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 
 __tracebackhide__ = True  # an error is shown at the test's own line; --full-trace shows these frames too
 

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from cutheal.clock import monotonic
 from cutheal.harness.load.latencies import Latencies
-from cutheal.harness.machine.processes.stall_canary import Canary
+from cutheal.harness.machine.cpus.stall_canary import Canary
 
 SAMPLE_REAL_S = 1.0
 BUCKET_REAL_S = 0.1

@@ -8,9 +8,9 @@ from collections.abc import Collection
 from pathlib import Path
 
 from cutheal.harness.load.load_directory import LOADS_DIRECTORY, write_atomically
+from cutheal.harness.machine.kernel.linux import is_running
 from cutheal.harness.machine.processes import run_directories
-from cutheal.harness.machine.processes.linux import is_running
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 STANDBY_MAX_S = 24 * 3600.0
 POLL_INTERVAL_S = 0.02

@@ -1,1 +1,1 @@
-"""What cutheal does with the operating system: processes, disks, clocks and deterministic guests."""
+"""What cutheal does with the operating system: processes, sockets, CPUs, disks, clocks and guests."""

@@ -12,7 +12,7 @@ from typing import Any
 
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.event_loop import READ, EventLoop, Listener
-from cutheal.harness.machine.processes.socket_paths import short_socket_path
+from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 
 BACKLOG = 1024
 LINE_BYTES_MAX = 1 << 20

@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from cutheal.harness.machine.processes import Mark, Process
-from cutheal.harness.machine.processes.node_log import NodeLog
+from cutheal.harness.machine.logs.logs import Mark
+from cutheal.harness.machine.logs.node_log import NodeLog
+from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
-from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
 from cutheal.harness.nodecore_program.agent_plan import AgentPlan
 from cutheal.harness.nodecore_program.client import Instance, grouped_name, instance_from_json

@@ -19,7 +19,7 @@ from tempfile import TemporaryFile
 from typing import Any
 
 from cutheal.excerpt import excerpt
-from cutheal.harness.machine.processes.engine import NoContainers, run_captured
+from cutheal.harness.machine.containers.engine import NoContainers, run_captured
 from cutheal.harness.programs.compose_project import Project
 from cutheal.harness.programs.compose_service import containers_of
 from cutheal.harness.programs.external import ScaledTimeProgram

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from cutheal.harness.machine.processes.engine import HOST_MACHINE_NAMES
+from cutheal.harness.machine.containers.engine import HOST_MACHINE_NAMES
 from cutheal.harness.programs import compose_keys
 from cutheal.harness.programs.compose_keys import flags_for
 from cutheal.harness.programs.compose_mounts import Mounts

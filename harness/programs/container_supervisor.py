@@ -14,9 +14,9 @@ from threading import Thread
 
 import msgspec
 
+from cutheal.harness.machine.containers.engine import Engine, EngineRefused
 from cutheal.harness.machine.disks.mount import attach_for, detach
-from cutheal.harness.machine.processes.engine import Engine, EngineRefused
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs import container_status
 from cutheal.harness.programs.container_launch import ContainerLaunch
 from cutheal.harness.programs.container_status import ContainerReport, ContainerStage

@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryFile, mkdtemp
 from typing import NamedTuple
 
-from cutheal.harness.machine.processes.engine import Engine, EngineRefused
+from cutheal.harness.machine.containers.engine import Engine, EngineRefused
 from cutheal.harness.programs.container_launch import DiskVolume
 
 _PATH_NOT_IN_IMAGE = re.compile(

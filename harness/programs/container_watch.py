@@ -9,13 +9,13 @@ from threading import Lock
 import msgspec
 
 from cutheal.clock import monotonic
+from cutheal.harness.machine.containers.engine import Engine, EngineRefused
 from cutheal.harness.machine.disks.mount import detach
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.engine import Engine, EngineRefused
-from cutheal.harness.machine.processes.host_sockets import socket_on
-from cutheal.harness.machine.processes.sock_diag import SOCK_DIAG
-from cutheal.harness.machine.processes.sockets import SocketTable
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.sockets.host_sockets import socket_on
+from cutheal.harness.machine.sockets.sock_diag import SOCK_DIAG
+from cutheal.harness.machine.sockets.sockets import SocketTable
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs import container_status
 from cutheal.harness.programs.container_launch import ContainerLaunch
 from cutheal.harness.programs.container_status import CheckResult, ContainerReport, ContainerStage

@@ -18,8 +18,7 @@ from zlib import crc32
 import msgspec
 
 from cutheal.harness.machine.clocks.dilation import SHIM_IN_CONTAINER
-from cutheal.harness.machine.disks.sync_interception import podman_profile, sync_warning
-from cutheal.harness.machine.processes.engine import (
+from cutheal.harness.machine.containers.engine import (
     Engine,
     EngineRefused,
     Image,
@@ -27,7 +26,8 @@ from cutheal.harness.machine.processes.engine import (
     find_engine,
     image_of,
 )
-from cutheal.harness.machine.processes.reaper import disk_mount_point
+from cutheal.harness.machine.containers.reaper import disk_mount_point
+from cutheal.harness.machine.disks.sync_interception import podman_profile, sync_warning
 from cutheal.harness.programs import forms, placeholders
 from cutheal.harness.programs.container_launch import (
     DEFAULT_CHECK_TIMEOUT_REAL_S,

@@ -9,7 +9,7 @@ from typing import ClassVar, Protocol
 from cutheal.coroutines import SyncWrapper
 from cutheal.excerpt import excerpt
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
-from cutheal.harness.machine.processes.ports import CONNECT_REAL_S, accepts
+from cutheal.harness.machine.sockets.ports import CONNECT_REAL_S, accepts
 from cutheal.harness.programs import container_status, protocol
 from cutheal.harness.programs.container_status import ContainerReport, ContainerStage
 from cutheal.harness.programs.containers import Container, awaited_stages

@@ -18,7 +18,7 @@ from waitress import wasyncore
 from waitress.channel import HTTPChannel
 from waitress.server import create_server
 
-from cutheal.harness.machine.processes.linux import raise_open_file_limit
+from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 from cutheal.harness.programs.protocol import PROBE_PATH
 
 WsgiApplication = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]

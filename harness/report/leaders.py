@@ -7,7 +7,7 @@ and the report must show exactly that.
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from cutheal.harness.machine.processes import leader_lines
+from cutheal.harness.machine.logs import leader_lines
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.node_logs import LoggedLine
 from cutheal.harness.report.run_record import NodeRecord, Span

@@ -27,7 +27,7 @@ from cutheal.harness.link.proxy.commands import Fate, Message
 from cutheal.harness.link.registry import ServerLinks
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.process_errors import ProcessDied
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.network.forwarding.preview import preview
 from cutheal.harness.report.failure_reason import exception_message
 from cutheal.text_files import read_json_text

@@ -20,9 +20,9 @@ from typing import IO, Self
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
-from cutheal.harness.machine.processes.socket_paths import short_socket_path
-from cutheal.harness.machine.processes.stall_canary import Canary
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 from cutheal.harness.search import run_protocol
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.run_throttle import RunThrottle

@@ -14,7 +14,7 @@ from collections.abc import Callable
 import psutil
 
 from cutheal.clock import monotonic
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 
 MAX_WORKERS_PER_CORE = 8
 """More workers than this did not increase throughput for any system that we tried."""

@@ -15,7 +15,7 @@ from cutheal.clock import monotonic
 from cutheal.coroutines import resolve_awaitable
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.workload.call_generator import CallGenerator
 from cutheal.harness.workload.plan import WorkloadPlan
 

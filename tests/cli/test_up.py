@@ -9,7 +9,7 @@ from typing import Any
 import psutil
 import requests
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 EXIT_REAL_S = 60.0
 

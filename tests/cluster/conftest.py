@@ -7,7 +7,7 @@ import pytest
 
 from cutheal.fixtures.configuration.settings import settings_of
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.machine.processes import launcher_client
+from cutheal.harness.machine.launcher import launcher_client
 from tests.doubles.warm_launchers import warm_launcher
 
 

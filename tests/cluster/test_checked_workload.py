@@ -14,7 +14,7 @@ import pytest
 from cutheal import Cluster, HttpClient, Indeterminate, NodeDied, Refused, Unreachable, WorkloadPlan
 from cutheal.harness.checkers.operation import Outcome
 from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
-from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from cutheal.harness.workload.clients import FunctionClient
 
 CLOSED = "closed on Sundays"

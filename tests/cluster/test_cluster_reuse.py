@@ -12,7 +12,7 @@ from cutheal.harness.cluster.reuse.search_reuse import ReuseMode
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waiting.waits import NodeDied
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs.protocol import Capability
 from tests.integration.registrations import lasting, register
 from tests.programs.test_counter import COUNTER

@@ -16,7 +16,7 @@ from cutheal.coroutines import (
     resolve_in_test_loop,
     wait_in_thread,
 )
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 
 async def echo(word: str = "hello") -> str:

@@ -7,7 +7,7 @@ import pytest
 
 from cutheal import ConditionNotMet, NodeDied, Schedule
 from cutheal.harness.faults import scheduled
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 WITHIN_S = 600
 

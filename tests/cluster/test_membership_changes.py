@@ -8,8 +8,8 @@ import pytest
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
+from cutheal.harness.machine.cpus.slots import ExtraSlots, NoFreeSlots, Slots
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.slots import ExtraSlots, NoFreeSlots, Slots
 from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import ALL_CAPABILITIES, Capability, Start, Unsupported

@@ -15,7 +15,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from cutheal.harness.machine.processes.linux import arm_parent_death
+from cutheal.harness.machine.kernel.linux import arm_parent_death
 
 FORKS = get_context("forkserver")
 FORKS.set_forkserver_preload(
@@ -25,7 +25,7 @@ FORKS.set_forkserver_preload(
         "cutheal.harness.nodecore_program.client",
         "cutheal.harness.machine.disks.disk_server",
         "cutheal.harness.network.proxies.embedded.main",
-        "cutheal.harness.machine.processes.launcher",
+        "cutheal.harness.machine.launcher.launcher",
         __name__,
     ]
 )

@@ -6,7 +6,7 @@ tested with real interpreters in `tests/machine/processes/`.
 
 import os
 
-from cutheal.harness.machine.processes import launcher
+from cutheal.harness.machine.launcher import launcher
 from tests.doubles.forked import Forked
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from cutheal.harness.faults.node_links import Channel, Link
 from cutheal.harness.faults.topology import Edge
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.network.proxies.backends import find_server, server_argv, wait_ready
 from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.proxies import Proxies

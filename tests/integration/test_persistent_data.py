@@ -9,7 +9,7 @@ import pytest
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.nodecore_program.client import Instance, grouped_name
 
 pytestmark = pytest.mark.cluster(nodes=3, cp=True)

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.interactive.conftest import chromium, running_cluster
 
 if TYPE_CHECKING:

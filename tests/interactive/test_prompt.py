@@ -18,7 +18,7 @@ from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS, MalformedCommand
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.prompt_syntax import command_help, parse_line
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.interactive.conftest import TIMEOUT_REAL_S, UP_COMMAND
 
 SIDES = (("web",), ("db", "worker"))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.interactive.conftest import TIMEOUT_REAL_S, UP_COMMAND, ControlClient, running_cluster
 from tests.interactive.picture import UP_ARGUMENTS, isolate_leader, live_page
 

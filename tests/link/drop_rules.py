@@ -21,7 +21,7 @@ from threading import Lock
 
 from cutheal.harness.link.proxy.commands import CountPendingConnects
 from cutheal.harness.link.registry import ServerLinks
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.link.ends import DEADLINE_S, abort, accept_and_close
 
 STEPS = 30

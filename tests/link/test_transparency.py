@@ -13,7 +13,7 @@ import pytest
 
 from cutheal import LinkServerDied, TargetNotAnswering
 from cutheal.harness.link.registry import ServerLinks
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.link.ends import DEADLINE_S, abort, assert_reset, assert_silent, exchange, passes, receive
 
 MIB = 1024 * 1024

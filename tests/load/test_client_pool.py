@@ -20,7 +20,7 @@ from cutheal.harness.load.latencies import Latencies
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_plan import LoadPlan, scheduled_times_s
 from cutheal.harness.load.samples import CompletedCall, SampleWriter, read_samples
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.load.fake_program import FakeProgram, Refused, node_plans
 
 DEADLINE_S = 30.0

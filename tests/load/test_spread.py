@@ -26,7 +26,7 @@ from cutheal.harness.load.running_load import XdistWorkers
 from cutheal.harness.load.sample_merge import read_result
 from cutheal.harness.load.samples import CompletedCall, SampleWriter
 from cutheal.harness.load.worker_roster import WorkerRoster, mark_run_over
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from tests.load.fake_program import FakeProgram, node_plans
 
 DEADLINE_S = 30.0

@@ -23,8 +23,8 @@ import psutil
 from cryptography.fernet import Fernet
 
 from cutheal.harness.http.client import ApiError
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.nodecore_program.client import Instance, NodeApi
 from tests.integration.cp.registers import SERVICE, create_service
 

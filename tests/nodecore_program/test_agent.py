@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.nodecore_program.agent_plan import AgentPlan
 from cutheal.harness.nodecore_program.agent_process import Registration, connections_of
 from tests.doubles.peer import serving

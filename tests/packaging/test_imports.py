@@ -12,7 +12,7 @@ import pytest
 import cutheal
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.load import RunningLoad
-from cutheal.harness.machine.processes.node_log import NodeLog
+from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.network.proxies.links import Links
 from cutheal.version import __version__
 from tests.pages import ROOT

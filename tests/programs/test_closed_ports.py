@@ -4,7 +4,7 @@ import pytest
 
 from cutheal import Command, ExternalProgram, ProgramError, TargetNotAnswering
 from cutheal.harness.faults.node_links import Channel, Target
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.network.proxies.verification.targets import Targets
 
 START = "echo {listen[quorum]} {nodes[s1][quorum]}; exec python3 -m http.server {port} --bind {host}"

@@ -8,8 +8,8 @@ import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProcessDied
 from cutheal.harness.cluster.nodes import lifecycle, server_watch
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.waits.waiting import wait_for
 
 pytestmark = pytest.mark.takes_long
 
@@ -179,7 +179,7 @@ def test_a_main_port_that_is_sometimes_closed_is_not_watched(start):
 INNER = """
 from cutheal import Command, ExternalProgram
 from cutheal.harness.cluster.nodes import lifecycle, server_watch
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 server_watch.IDLE_REAL_S = 1.5
 

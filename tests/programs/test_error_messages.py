@@ -9,7 +9,7 @@ import pytest
 
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.programs import (
     Capability,
     Command,

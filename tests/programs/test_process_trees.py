@@ -11,9 +11,9 @@ import psutil
 import pytest
 
 from cutheal import Command, ExternalProgram, ProcessDied, ProcessesSurvived, Unreachable
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 SERVER = shlex.join([sys.executable, str(Path(__file__).parent / "pid_server.py")])
 SOON_REAL_S = 60.0

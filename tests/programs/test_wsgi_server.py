@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 from cutheal import ExternalProgram, Nodecore, Wsgi
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 CONNECTIONS = 990
 """This leaves room for cutheal's own connections."""

@@ -8,10 +8,10 @@ import pytest
 
 from cutheal.clock import monotonic_ns
 from cutheal.failure_facts import FailureFacts, NodeExit
+from cutheal.harness.machine.logs.node_log import Arrivals
+from cutheal.harness.machine.logs.node_log import NodeLog as Log
 from cutheal.harness.machine.processes import Exit, ProcessDied
-from cutheal.harness.machine.processes.node_log import Arrivals
-from cutheal.harness.machine.processes.node_log import NodeLog as Log
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.report.document import build_document
 from cutheal.harness.report.leaders import leaderships
 from cutheal.harness.report.log_times import LogTimes
@@ -20,7 +20,7 @@ from cutheal.harness.report.run_record import Span, record_of
 from tests.report.bundles import BEGIN, S, write_bundle
 
 if TYPE_CHECKING:
-    from cutheal.harness.machine.processes.timeout_policy import TimeoutPolicy
+    from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 
 Request = tuple[float, str, str, str, str | None]
 """The time of the response, the node, the function, the key and the value."""

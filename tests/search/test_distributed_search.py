@@ -42,7 +42,7 @@ def test_a_failure_on_one_machine_is_copied_home_although_another_cannot_start(i
 SHARES_AND_RECEIVES = """
 import json
 from cutheal.harness.cli.commands import machines
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.search.run_protocol import RunRequest, RunOutcome, RunReport
 
 def search(argv, peers):

@@ -14,8 +14,8 @@ from cutheal.fixtures.search.replays import fail_after
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.machine.clocks.dilation import dilation_problem
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.replay_case import ReplayCase
 from tests.fixtures.conftest import InnerRun

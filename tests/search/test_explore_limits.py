@@ -12,8 +12,8 @@ from cutheal.harness.cli.commands import explore_result
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import SchedulePlan
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.search import failure_search, tally, time_limits
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.pytest_runner import PytestRunner

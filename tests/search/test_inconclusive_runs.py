@@ -4,7 +4,7 @@ import pytest
 
 from cutheal.fixtures.search.inconclusive_runs import timed_out_in_stall
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.reuse.age import EarlierRun
 from cutheal.harness.faults.schedule import OneWay, Partition, Pause, Schedule
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.search.replay_case import ReplayCase
 from tests.fixtures.conftest import InnerRun
 

@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.search import run_throttle
 from cutheal.harness.search.pytest_runner import PytestRunner
 from cutheal.harness.search.run_protocol import RunOutcome
@@ -66,7 +66,7 @@ def test_a_second_run_starts_as_soon_as_the_throttle_allows_it(inner: InnerRun) 
         test="""
         from pathlib import Path
 
-        from cutheal.harness.machine.processes.waiting import wait_for
+        from cutheal.harness.machine.waits.waiting import wait_for
 
         def test_is_not_alone():
             Path(f"here-{os.getpid()}").touch()

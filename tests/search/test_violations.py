@@ -22,7 +22,7 @@ from cutheal.harness.cluster.reuse.age import EarlierRun
 from cutheal.harness.faults.schedule import SchedulePlan
 from cutheal.harness.machine.clocks.dilation import dilation_problem
 from cutheal.harness.machine.deterministic.kernel import VARIABLE, platform_problem
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.search import deterministic_runner
 from cutheal.harness.search.failure_search import NOT_ON_NEW_CLUSTER, FailureSearch, SearchOptions
 from cutheal.harness.search.replay_case import ReplayCase

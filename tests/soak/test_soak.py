@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.soak.census import growth_kib, take_census
 
 SOAK = [sys.executable, "-m", "tests.soak", "--busy", "0"]

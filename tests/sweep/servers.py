@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from tests.doubles.bound import bound
 
 NOBODY = 65534

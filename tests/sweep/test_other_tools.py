@@ -8,8 +8,8 @@ import sys
 import psutil
 import pytest
 
-from cutheal.harness.machine.processes.linux import is_running
-from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.kernel.linux import is_running
+from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from tests.sweep.sample_project import SampleProject
 from tests.sweep.test_sweep_runs import OWN, functions_of_sites, write_tests
 

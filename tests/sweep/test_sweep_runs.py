@@ -6,8 +6,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from cutheal.harness.machine.processes.linux import is_running
-from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.kernel.linux import is_running
+from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from tests.sweep.sample_project import SampleProject
 
 pytestmark = pytest.mark.takes_long

@@ -32,7 +32,7 @@ from cutheal.harness.checkers.dependencies import transactions_of
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.cluster.checks.check_plan import plan_for, scale_plan
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.workload.call_generator import CallGenerator
 from cutheal.harness.workload.clients import FunctionClient, Functions
 from cutheal.harness.workload.workload import perform, read_each

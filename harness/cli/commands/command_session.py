@@ -15,11 +15,11 @@ from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT, BadSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.http.client import ApiError, Unreachable
+from cutheal.harness.machine.containers.engine import NoContainers
+from cutheal.harness.machine.logs.log_tail import lack_of_files
 from cutheal.harness.machine.processes import LauncherDied, LaunchRefused, ProcessDied
-from cutheal.harness.machine.processes.engine import NoContainers
-from cutheal.harness.machine.processes.log_tail import lack_of_files
-from cutheal.harness.machine.processes.ports import NoPortsLeft
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.sockets.ports import NoPortsLeft
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.network.namespaces.unavailable import NamespacesUnavailable
 from cutheal.harness.network.proxies.backends import AUTO, CHOICES, NoLinkServer
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied

@@ -21,8 +21,8 @@ from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, prin
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 
 PHASE_TITLES = {

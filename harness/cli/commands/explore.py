@@ -24,8 +24,8 @@ from cutheal.harness.cli.commands.output import (
 from cutheal.harness.cli.commands.search_arguments import add_deterministic, add_workers, parse_duration
 from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS
 from cutheal.harness.faults.schedule import kinds_of
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.deterministic.kernel import NoKernel
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
 from cutheal.harness.search.deterministic_runner import DeterministicRunner
 from cutheal.harness.search.failure_search import FailureSearch, Runner, SearchOptions
 from cutheal.harness.search.pytest_runner import CannotRun, throttled_runner

@@ -19,8 +19,8 @@ from cutheal.harness.cli.commands.output import (
     print_result,
 )
 from cutheal.harness.faults.cut import PORT_MAX
-from cutheal.harness.machine.processes import arm_parent_death
-from cutheal.harness.machine.processes.ports import HOST
+from cutheal.harness.machine.kernel.linux import arm_parent_death
+from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.proxies.backends import (
     EMBEDDED,
     TOXIPROXY,

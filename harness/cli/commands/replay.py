@@ -15,8 +15,8 @@ from cutheal.harness.cli.commands.search_arguments import (
     bundle_directory,
 )
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.deterministic.kernel import NoKernel
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
 from cutheal.harness.search.deterministic_runner import DeterministicRunner, recorded_task
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.failure_signature import FailureSignature

@@ -28,7 +28,7 @@ from cutheal.harness.cluster.spec import (
 )
 from cutheal.harness.interactive.control_api import serve_control_api
 from cutheal.harness.interactive.recorded_session import ClusterSetup
-from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
+from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
 from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs import Compose, program_named
 from cutheal.harness.programs.protocol import Capability, Program, ProgramError, require, uses_netns

@@ -24,7 +24,7 @@ from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.workload.clients import FunctionClient, Functions
 from cutheal.harness.workload.plan import WorkloadPlan

@@ -7,9 +7,9 @@ from threading import Lock
 
 from cutheal.harness.cluster.leaders.leader import Claim
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.machine.processes import Mark, Process
-from cutheal.harness.machine.processes.leader_lines import claims_leadership, system_of, term_of
-from cutheal.harness.machine.processes.logs import LogFollower
+from cutheal.harness.machine.logs.leader_lines import claims_leadership, system_of, term_of
+from cutheal.harness.machine.logs.logs import LogFollower, Mark
+from cutheal.harness.machine.processes import Process
 
 LINE_CHARACTERS_MAX = 4000
 """Only this much of a line is matched, which bounds the time that a huge line takes."""

@@ -5,7 +5,7 @@ from functools import partial
 
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.programs.distributed import DistributedSystem
 from cutheal.harness.programs.protocol import Capability, Program, ProgramError, require
 from cutheal.harness.programs.upgrade import NewProgram, new_program_of

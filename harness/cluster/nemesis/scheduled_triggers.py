@@ -26,7 +26,7 @@ from cutheal.harness.machine.processes.process import ProcessState
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.nodes.node import Node
-    from cutheal.harness.machine.processes import Mark
+    from cutheal.harness.machine.logs.logs import Mark
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 

@@ -6,9 +6,9 @@ from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.startup import summarize_view
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.faults.node_links import socket_address
-from cutheal.harness.machine.processes.ports import check_refused
-from cutheal.harness.machine.processes.server_owner import Holder, Server, server_at
-from cutheal.harness.machine.processes.sockets import ANY, listening_addresses
+from cutheal.harness.machine.sockets.ports import check_refused
+from cutheal.harness.machine.sockets.server_owner import Holder, Server, server_at
+from cutheal.harness.machine.sockets.sockets import ANY, listening_addresses
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.protocol import Capability, Unsupported, View
 

@@ -6,7 +6,7 @@ from typing import Any
 from cutheal.harness.cluster.nodes.host_sockets import API_HOLDERS, outside_hosts
 from cutheal.harness.http.client import HttpClient
 from cutheal.harness.http.own_requests import OwnRequests
-from cutheal.harness.machine.processes.open_connections import leads_to
+from cutheal.harness.machine.sockets.open_connections import leads_to
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, close_api
 

@@ -13,7 +13,7 @@ from cutheal.harness.faults.active import ActiveFault, ClockFault, FaultCallback
 from cutheal.harness.machine.clocks import skew
 from cutheal.harness.machine.clocks.dilation import ClusterTime
 from cutheal.harness.machine.processes import Process, ProcessDied
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs.protocol import Unsupported
 
 APPLY_WITHIN_REAL_S = 5.0

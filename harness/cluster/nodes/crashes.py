@@ -19,9 +19,10 @@ from cutheal.harness.cluster.nodes.server_watch import (
     ServerWatch,
 )
 from cutheal.harness.cluster.nodes.state import UP, NodeState
-from cutheal.harness.machine.processes import Exit, Process, linux
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs import protocol
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too

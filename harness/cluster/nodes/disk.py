@@ -8,7 +8,8 @@ from pathlib import Path
 from cutheal.harness.faults.active import FaultCallback
 from cutheal.harness.machine.control_channel import CommandClient
 from cutheal.harness.machine.disks.disk_control import NO_DISK, DiskControl
-from cutheal.harness.machine.processes import Launch, Launcher, Process, ProcessDied
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import Launch, Process, ProcessDied
 from cutheal.harness.machine.processes.process import wait_until_reachable
 from cutheal.harness.programs.protocol import Unsupported
 

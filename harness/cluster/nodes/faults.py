@@ -9,13 +9,13 @@ from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.faults.active import ClockFault
 from cutheal.harness.faults.parameters import require_integer
+from cutheal.harness.machine.containers.engine import find_engine
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.disks.mount import can_attach_for
 from cutheal.harness.machine.processes import Exit
-from cutheal.harness.machine.processes.engine import find_engine
 from cutheal.harness.machine.processes.freeze import freeze
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.server_owner import Holder
+from cutheal.harness.machine.sockets.server_owner import Holder
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.protocol import Capability, Unsupported
 from cutheal.harness.programs.upgrade import NewProgram, new_program_of

@@ -26,11 +26,13 @@ from cutheal.harness.cluster.nodes.startup import (
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.faults.active import record_instant_fault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
-from cutheal.harness.machine.processes import Exit, Launch, Launcher, Mark, Process, ProcessDied
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.logs.logs import Mark
+from cutheal.harness.machine.processes import Exit, Launch, Process, ProcessDied
 from cutheal.harness.machine.processes.launch_spec import ContainerRef, NamespaceSpec
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.processes.users import hand_over, login_variables
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.container_status import ContainerReport
 from cutheal.harness.programs.files import write_files

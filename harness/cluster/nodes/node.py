@@ -15,7 +15,8 @@ from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.faults.active import ClockFault
 from cutheal.harness.http.client import HttpClient
 from cutheal.harness.machine.disks.disk_control import LostPower
-from cutheal.harness.machine.processes import Exit, Launcher, Process
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.plan import NodePlan

@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cutheal.clock import monotonic
-from cutheal.harness.machine.processes import Process, linux
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process_status import (
     ProcessStatus,
     executable_of,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
-from cutheal.harness.machine.processes.node_log import NodeLog
+from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.programs.protocol import Program, View
 
 READY_WITHIN_S = 200.0

@@ -11,9 +11,9 @@ from cutheal.harness.cluster.nodes.client import NodeClient
 from cutheal.harness.cluster.nodes.clock import NodeClock
 from cutheal.harness.faults.active import FaultCallback
 from cutheal.harness.faults.cause import current_cause
+from cutheal.harness.machine.logs.logs import LogFollower
+from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
-from cutheal.harness.machine.processes.logs import LogFollower
-from cutheal.harness.machine.processes.node_log import NodeLog
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.plan import NodePlan

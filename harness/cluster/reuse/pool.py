@@ -21,7 +21,7 @@ from cutheal.harness.cluster.reuse.search_reuse import ReuseMode, SearchReuse
 from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice, speed_in_search
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
-from cutheal.harness.machine.processes.slots import Slots
+from cutheal.harness.machine.cpus.slots import Slots
 from cutheal.harness.programs.protocol import View, resets_quickly
 
 

@@ -7,7 +7,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.usage import CheckedKeys
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.machine.processes import LauncherDied
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, LinkServerRefused
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering

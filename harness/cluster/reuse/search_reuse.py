@@ -23,9 +23,10 @@ from cutheal.harness.cluster.reuse.age import (
 from cutheal.harness.cluster.start_order import OrderedStart
 from cutheal.harness.cluster.usage import CheckedKeys
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied, Waits
-from cutheal.harness.machine.processes import LauncherDied, Mark, ProcessDied, ProcessesSurvived
+from cutheal.harness.machine.logs.logs import Mark
+from cutheal.harness.machine.processes import LauncherDied, ProcessDied, ProcessesSurvived
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork
 from cutheal.harness.programs.protocol import Capability, Unsupported, names_of_container
 from cutheal.harness.programs.system import program_of

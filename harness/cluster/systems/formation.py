@@ -8,7 +8,7 @@ from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.machine.processes import Mark
+from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import ProgramError
 

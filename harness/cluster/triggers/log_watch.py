@@ -8,8 +8,8 @@ from contextlib import suppress
 
 from cutheal.excerpt import excerpt, pluralize
 from cutheal.harness.faults.events import Event
-from cutheal.harness.machine.processes.linux import writes_in
-from cutheal.harness.machine.processes.logs import LogFile, LogFollower
+from cutheal.harness.machine.kernel.linux import writes_in
+from cutheal.harness.machine.logs.logs import LogFile, LogFollower
 
 _INOTIFY_BYTES = 64 * 1024
 _QUOTED_CHARS = 80

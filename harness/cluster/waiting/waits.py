@@ -24,10 +24,10 @@ from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.waiting.convergence import DisagreementAges, NodeViews, disagreements
 from cutheal.harness.cluster.waiting.observation import Expected, Observation, Observe
 from cutheal.harness.machine.clocks.dilation import SHIM_NOT_PERMITTED
+from cutheal.harness.machine.kernel.linux import is_ending
 from cutheal.harness.machine.processes import Exit, Process, ProcessDied
-from cutheal.harness.machine.processes.linux import is_ending
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
-from cutheal.harness.machine.processes.waiting import POLL_MIN_REAL_S, WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S, WaitTimeout, wait_for
 from cutheal.harness.programs.container_status import UP, ContainerReport
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import (

@@ -15,7 +15,7 @@ from cutheal.harness.link.proxy import commands
 from cutheal.harness.link.proxy.packet_drop import why_unavailable
 from cutheal.harness.link.proxy.proxied_link import ProxiedLink
 from cutheal.harness.machine.event_loop import READ, EventLoop
-from cutheal.harness.machine.processes.linux import raise_open_file_limit
+from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 
 
 class LinkProxy:

@@ -13,7 +13,7 @@ import sys
 import termios
 from contextlib import suppress
 
-from cutheal.harness.machine.processes.socket_state import SocketState, TcpCounters, find_socket
+from cutheal.harness.machine.sockets.socket_state import SocketState, TcpCounters, find_socket
 
 IP_MINTTL = 21
 IPV6_MINHOPCOUNT = 73

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cutheal.harness.machine.event_loop import READ, EventLoop
-from cutheal.harness.machine.processes.socket_state import (
+from cutheal.harness.machine.sockets.socket_state import (
     read_destroyed_sockets,
     subscribe_to_destroyed_sockets,
 )

@@ -22,8 +22,8 @@ from msgspec import Struct
 from cutheal.clock import Pace
 from cutheal.harness.machine.clocks.skew import CannotSetClock, ClockShift, memory_access_error
 from cutheal.harness.machine.clocks.yama import ptrace_advice, traceable_by_descendants
-from cutheal.harness.machine.processes.child_setup import run_entry
-from cutheal.harness.machine.processes.engine import run_captured
+from cutheal.harness.machine.containers.engine import run_captured
+from cutheal.harness.machine.launcher.child_setup import run_entry
 from cutheal.harness.machine.processes.process_tree import tracers_of
 
 SHIM = Path(__file__).with_name("timeshim")

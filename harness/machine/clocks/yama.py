@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 SCOPE_FILE = Path("/proc/sys/kernel/yama/ptrace_scope")
 

@@ -8,7 +8,7 @@ from time import monotonic
 
 from cutheal.harness.machine.clocks.yama import ptrace_advice
 from cutheal.harness.machine.deterministic import kernel
-from cutheal.harness.machine.processes.namespace_diagnosis import Diagnosis
+from cutheal.harness.machine.kernel.namespace_diagnosis import Diagnosis
 
 BOOT_TIMEOUT_S = 120.0
 

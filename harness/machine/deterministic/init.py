@@ -24,8 +24,8 @@ from cutheal.harness.machine.deterministic.kernel import (
     STATUS_FILE,
     Job,
 )
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.namespaces import MS_BIND, mount, set_host_name
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.kernel.namespaces import MS_BIND, mount, set_host_name
 
 OVERLAY_STAGING = Path("/run")
 """Where the overlay is assembled. It exists on every host, and the guest needs nothing in it."""

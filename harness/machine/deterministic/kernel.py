@@ -22,7 +22,7 @@ from typing import IO
 from msgspec import Struct, json
 
 from cutheal.errors import CuthealError
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 INSTALL_COMMAND = "cutheal deterministic install"
 VARIABLE = "CUTHEAL_EXACT_KERNEL"

@@ -28,8 +28,8 @@ from cutheal.harness.machine.disks.open_files import OpenFiles
 from cutheal.harness.machine.disks.simulated_disk import IoFault, SimulatedDisk
 from cutheal.harness.machine.disks.sync_interception import supervise
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes import namespaces
-from cutheal.harness.machine.processes.linux import raise_open_file_limit
+from cutheal.harness.machine.kernel import namespaces
+from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 
 _MESSAGE_BYTES_MAX = 1 << 16
 """Podman sends the state of its container along with the seccomp listener."""

@@ -8,7 +8,7 @@ from ctypes import c_long
 from msgspec import Struct
 
 from cutheal.harness.machine.disks.ext4 import BLOCK, DurableState, Ext4File, Ext4Journal
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 CLOSED = -1
 """Stands for a file descriptor that is not open."""

@@ -11,12 +11,12 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from cutheal.harness.machine.containers.engine import Engine, EngineRefused
 from cutheal.harness.machine.disks.open_files import SOURCE
 from cutheal.harness.machine.disks.sync_interception import install_sync_filter
-from cutheal.harness.machine.processes import linux, namespaces
-from cutheal.harness.machine.processes.engine import Engine, EngineRefused
-from cutheal.harness.machine.processes.namespace_diagnosis import Diagnosis, try_in_child
-from cutheal.harness.machine.processes.socket_paths import short_socket_path
+from cutheal.harness.machine.kernel import linux, namespaces
+from cutheal.harness.machine.kernel.namespace_diagnosis import Diagnosis, try_in_child
+from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 
 DEVICE = "/dev/fuse"
 

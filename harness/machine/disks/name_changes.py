@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple, Protocol
 
 from cutheal.harness.machine.disks.ext4 import Ext4Journal, UncommittedChange
 from cutheal.harness.machine.disks.inodes import TRASH, DirectoryEntry, InodeTable
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 

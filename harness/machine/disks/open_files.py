@@ -8,7 +8,7 @@ from pathlib import Path
 from threading import Lock
 from typing import NoReturn
 
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 SOURCE = "cutheal"
 """The source of a disk's mount, as `mount` lists it."""

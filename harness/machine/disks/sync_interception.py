@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from cutheal.harness.machine.processes import seccomp
+from cutheal.harness.machine.kernel import seccomp
 
 _SYSCALL_NAMES = ["sync", "syncfs"]
 _PODMAN_PROFILES = [Path(directory, "containers/seccomp.json") for directory in ("/etc", "/usr/share")]

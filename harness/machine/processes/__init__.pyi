@@ -1,10 +1,6 @@
 from .launch_spec import Exit as Exit
 from .launch_spec import Launch as Launch
 from .launch_spec import RunDirectory as RunDirectory
-from .launcher_client import Launcher as Launcher
-from .linux import arm_parent_death as arm_parent_death
-from .logs import Log as Log
-from .logs import Mark as Mark
 from .process import Process as Process
 from .process_errors import LauncherDied as LauncherDied
 from .process_errors import LaunchRefused as LaunchRefused

@@ -9,13 +9,14 @@ from collections.abc import Callable, Iterable
 from enum import StrEnum
 from typing import Protocol, TypeVar
 
-from cutheal.harness.machine.processes import linux, process_tree
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.launcher.launcher_protocol import Spawned
+from cutheal.harness.machine.logs.logs import Log
+from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.machine.processes.coverage_support import coverage_is_active
 from cutheal.harness.machine.processes.launch_spec import Exit, Launch
-from cutheal.harness.machine.processes.launcher_protocol import Spawned
-from cutheal.harness.machine.processes.logs import Log
 from cutheal.harness.machine.processes.process_errors import ProcessDied
-from cutheal.harness.machine.processes.waiting import START_REAL_S, WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import START_REAL_S, WaitTimeout, wait_for
 
 T = TypeVar("T")
 STATE_CHANGE_TIMEOUT_REAL_S = 10.0

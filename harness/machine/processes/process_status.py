@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _TCP_LISTEN = "0A"

@@ -15,7 +15,8 @@ import signal
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
-from cutheal.harness.machine.processes import linux, waiting
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.waits import waiting
 
 TREE_SIGNALS = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP, signal.SIGCONT})
 """The signals that go to all processes of a node. Any other signal goes only to its main process."""

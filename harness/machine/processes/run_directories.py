@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from enum import StrEnum
 from pathlib import Path
 
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 OWNER_FILE = "owner"
 PATTERN = "cutheal-*"

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from cutheal.harness.machine.event_loop import READ, RESET_ON_CLOSE, EventLoop
-from cutheal.harness.machine.processes.socket_state import find_socket
+from cutheal.harness.machine.sockets.socket_state import find_socket
 
 
 def reset(loop: EventLoop, sock: socket.socket) -> None:

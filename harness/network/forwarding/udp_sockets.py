@@ -6,8 +6,8 @@ from collections.abc import Callable, Hashable
 from contextlib import suppress
 
 from cutheal.harness.machine.event_loop import READ, EventLoop
-from cutheal.harness.machine.processes.ports import HOST
-from cutheal.harness.machine.processes.sockets import SocketAddress
+from cutheal.harness.machine.sockets.ports import HOST
+from cutheal.harness.machine.sockets.sockets import SocketAddress
 
 DATAGRAM_BYTES_MAX = 65_535
 

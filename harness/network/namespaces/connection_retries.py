@@ -8,7 +8,7 @@ import socket
 from pathlib import Path
 
 from cutheal.harness.machine.event_loop import READ, EventLoop
-from cutheal.harness.machine.processes.socket_paths import short_socket_path
+from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 from cutheal.harness.network.namespaces.address_fallback import AddressFallback
 from cutheal.harness.network.namespaces.egress import Egress
 from cutheal.harness.network.namespaces.route import Route

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from cutheal.harness.machine.containers.engine import HOLDER_IMAGE, Engine, EngineRefused, NoContainers
 from cutheal.harness.machine.processes import Launch
-from cutheal.harness.machine.processes.engine import HOLDER_IMAGE, Engine, EngineRefused, NoContainers
 from cutheal.harness.machine.processes.launch_spec import ContainerRef
 from cutheal.harness.network.namespaces import socket_names, tun_device
 from cutheal.harness.network.namespaces.unavailable import NamespacesUnavailable

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cutheal.harness.machine.clocks.tsc import CPUINFO, cpuinfo_without_invariant_tsc
-from cutheal.harness.machine.processes.ports import HOST
+from cutheal.harness.machine.sockets.ports import HOST
 
 RUN = "/run"
 SHARED_MEMORY = "/dev/shm"

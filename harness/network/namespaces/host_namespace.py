@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from cutheal.harness.machine.processes import namespaces
-from cutheal.harness.machine.processes.sockets import SocketTable
+from cutheal.harness.machine.kernel import namespaces
+from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.namespaces.tun_device import make_network
 
 SocketFactory = Callable[[int, int, int], socket.socket]

@@ -15,27 +15,28 @@ from pathlib import Path
 from random import Random
 
 from cutheal.harness.machine.clocks.dilation import REAL_TIME, SHIM, SHIM_IN_CONTAINER, ClusterTime
-from cutheal.harness.machine.control_channel import CommandClient
-from cutheal.harness.machine.processes import Launch, Launcher, Process, ProcessDied
-from cutheal.harness.machine.processes.engine import (
+from cutheal.harness.machine.containers.engine import (
     HOLDER_IMAGE,
     HOST_MACHINE_NAMES,
     Engine,
     EngineRefused,
     find_engine,
 )
-from cutheal.harness.machine.processes.host_sockets import socket_on
+from cutheal.harness.machine.containers.reaper import start_reaper
+from cutheal.harness.machine.control_channel import CommandClient
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import Launch, Process, ProcessDied
 from cutheal.harness.machine.processes.launch_spec import NamespaceSpec
-from cutheal.harness.machine.processes.ports import HOST, Reservations
 from cutheal.harness.machine.processes.process import (
     KILL_TIMEOUT_REAL_S,
     stop_processes,
     wait_until_reachable,
 )
-from cutheal.harness.machine.processes.reaper import start_reaper
-from cutheal.harness.machine.processes.sockets import SocketAddress
 from cutheal.harness.machine.processes.users import closed_parent
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.host_sockets import socket_on
+from cutheal.harness.machine.sockets.ports import HOST, Reservations
+from cutheal.harness.machine.sockets.sockets import SocketAddress
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.namespaces.bypass import ForwardedConnection, ForwardedPortAudit
 from cutheal.harness.network.namespaces.holder_launch import holder_error, holder_launch
 from cutheal.harness.network.namespaces.host_files import HostAddresses, HostFiles

@@ -7,7 +7,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from cutheal.harness.faults.events import Event
-from cutheal.harness.machine.processes.ports import HOST
+from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.namespaces.selective_cuts import describe_traffic, new_watch_id
 from cutheal.harness.network.namespaces.switch_control import SwitchControl
 from cutheal.harness.network.namespaces.switch_faults import switch_must_respond

@@ -22,10 +22,10 @@ from typing import Any, NamedTuple
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.control_channel import BACKLOG, CommandServer, listen_unix
 from cutheal.harness.machine.event_loop import EventLoop, Listener
-from cutheal.harness.machine.processes import ports
-from cutheal.harness.machine.processes.host_sockets import SOCKET_REQUESTS
-from cutheal.harness.machine.processes.namespace_diagnosis import diagnose
-from cutheal.harness.machine.processes.sockets import ANY, SocketAddress
+from cutheal.harness.machine.kernel.namespace_diagnosis import diagnose
+from cutheal.harness.machine.sockets import ports
+from cutheal.harness.machine.sockets.host_sockets import SOCKET_REQUESTS
+from cutheal.harness.machine.sockets.sockets import ANY, SocketAddress
 from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder
 from cutheal.harness.network.namespaces import socket_names
 from cutheal.harness.network.namespaces.bypass import ForwardedConnection

@@ -7,8 +7,8 @@ from collections.abc import Collection
 from time import process_time
 from typing import NoReturn
 
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.sockets import LOCALHOST_6, SocketTable, inodes_of
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.sockets.sockets import LOCALHOST_6, SocketTable, inodes_of
 
 _RESPONSE_BYTES_MAX = 1 << 18
 """This is enough for ten thousand ports."""

@@ -10,7 +10,7 @@ from msgspec import Struct, convert, to_builtins
 from msgspec.structs import astuple
 
 from cutheal.harness.machine.control_channel import CommandClient
-from cutheal.harness.machine.processes.socket_paths import short_socket_path
+from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.namespaces import socket_names
 from cutheal.harness.network.namespaces.capture import Capture

@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
-from cutheal.harness.machine.processes import Exit, Launch, Launcher, Process
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import Exit, Launch, Process
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.network.proxies.backends import Backend, server_argv, wait_ready
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
 

@@ -17,7 +17,8 @@ from msgspec import Struct
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.builds import cache_directory
-from cutheal.harness.machine.processes import linux, waiting
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.waits import waiting
 from cutheal.harness.network.proxies.embedded import BACKEND
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
 

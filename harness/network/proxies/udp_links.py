@@ -14,9 +14,9 @@ from typing import Any
 from cutheal.harness.faults.node_links import Channel, Link
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.control_channel import CommandClient
-from cutheal.harness.machine.processes import Launcher
-from cutheal.harness.machine.processes.ports import HOST
+from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes.process import wait_until_reachable
+from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.comparison import VerificationResult, cells_of
 from cutheal.harness.network.proxies.verification.matrix import DELIVERED, Cell, Evidence, Reading, RoundTrip

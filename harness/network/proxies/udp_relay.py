@@ -14,7 +14,7 @@ from typing import Any
 from cutheal.harness.faults.node_links import address_text, socket_address
 from cutheal.harness.machine.control_channel import CommandServer
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes.sockets import SocketAddress
+from cutheal.harness.machine.sockets.sockets import SocketAddress
 from cutheal.harness.network.forwarding.udp_sockets import DATAGRAM_BYTES_MAX, NatTable, open_udp_socket
 
 SENDERS_MAX = 16

@@ -6,7 +6,7 @@ from functools import partial
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
-from cutheal.harness.machine.processes import waiting
+from cutheal.harness.machine.waits import waiting
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.planning.candidates import Occasion
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector

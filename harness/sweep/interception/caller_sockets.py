@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import NamedTuple, Protocol
 
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes.seccomp import CallFilter, Notification, syscall
+from cutheal.harness.machine.kernel.seccomp import CallFilter, Notification, syscall
 from cutheal.harness.sweep.interception.threads import inode_of, shares_our_network, thread_status
 
 Handlers = dict[CallFilter, Callable[[Notification], object]]

@@ -7,7 +7,7 @@ import struct
 import sys
 from typing import Any
 
-from cutheal.harness.machine.processes.seccomp import syscall
+from cutheal.harness.machine.kernel.seccomp import syscall
 from cutheal.harness.sweep.interception.destinations import Destination, TcpDestination
 
 ACCEPT_TIMEOUT_S = 5.0

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Self
 
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 from cutheal.harness.sweep.interception.connection import ProxiedConnection
 from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.records import (

@@ -6,7 +6,7 @@ import os
 from array import array
 from collections.abc import Callable, Iterable
 
-from cutheal.harness.machine.processes.seccomp import syscall
+from cutheal.harness.machine.kernel.seccomp import syscall
 from cutheal.harness.sweep.interception import journal_format
 from cutheal.harness.sweep.interception.journal_format import HEADER
 from cutheal.harness.sweep.interception.records import Stack, StackFrame

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from contextlib import suppress
 
-from cutheal.harness.machine.processes.seccomp import Notification
+from cutheal.harness.machine.kernel.seccomp import Notification
 
 EXIT_GRACE_MS = 100
 """The kernel releases the filter of a thread shortly after that thread has been joined."""

@@ -12,7 +12,7 @@ from threading import get_native_id
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes.seccomp import CallFilter, Notification
+from cutheal.harness.machine.kernel.seccomp import CallFilter, Notification
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception import journal_format
 from cutheal.harness.sweep.interception.caller_sockets import Handlers, caller_sockets

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from cutheal.harness.machine.event_loop import WRITE, EventLoop
-from cutheal.harness.machine.processes.seccomp import Notification, syscall
+from cutheal.harness.machine.kernel.seccomp import Notification, syscall
 from cutheal.harness.sweep.interception.caller_sockets import CallerSockets
 from cutheal.harness.sweep.interception.destinations import (
     Destination,

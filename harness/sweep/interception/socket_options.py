@@ -4,7 +4,7 @@ import socket
 import struct
 from dataclasses import dataclass
 
-from cutheal.harness.machine.processes.seccomp import Notification
+from cutheal.harness.machine.kernel.seccomp import Notification
 from cutheal.harness.sweep.interception.threads import read_memory
 
 _TIMEVAL = struct.Struct("qq")

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes.seccomp import Notification, syscall
+from cutheal.harness.machine.kernel.seccomp import Notification, syscall
 from cutheal.harness.sweep.interception.journal_format import STACK_DUMP_SIGNAL
 from cutheal.harness.sweep.interception.journal_reader import create_memory_file
 

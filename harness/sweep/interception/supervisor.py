@@ -17,7 +17,8 @@ from threading import Thread
 from typing import Any, TypeVar
 
 from cutheal.harness.machine.event_loop import READ, EventLoop
-from cutheal.harness.machine.processes import linux, process_tree, seccomp
+from cutheal.harness.machine.kernel import linux, seccomp
+from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
 from cutheal.harness.sweep.interception.keeper import keep_daemons_working

@@ -7,7 +7,7 @@ import struct
 from contextlib import suppress
 from pathlib import Path
 
-from cutheal.harness.machine.processes.seccomp import SYSCALL_NAMES
+from cutheal.harness.machine.kernel.seccomp import SYSCALL_NAMES
 from cutheal.harness.sweep.interception.records import BlockedWait
 from cutheal.harness.sweep.interception.socket_options import SocketOptions
 from cutheal.harness.sweep.interception.threads import inode_of, read_memory

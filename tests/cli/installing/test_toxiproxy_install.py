@@ -15,7 +15,7 @@ import pytest
 
 from cutheal.harness.cli.commands.installing import InstallFailed
 from cutheal.harness.cli.commands.toxiproxy import install_from
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies import toxiproxy_build
 from cutheal.harness.network.proxies.backends import NoLinkServer, choose, find_server
 from tests.cli.installing.conftest import custom, pinned, script, sha256, toxiproxy, web

@@ -29,7 +29,7 @@ from cutheal.harness.faults.catalog import KillNode, PartitionNodes, PauseNode
 from cutheal.harness.faults.commands import Restart, Resume
 from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.faults.schedule import Fault, Kill, Partition, Pause
-from cutheal.harness.machine.processes import Mark
+from cutheal.harness.machine.logs.logs import Mark
 from tests.search.examples.elected import LOGS_ITS_ROLE, NAMES_THE_LEADER, REPORTS_ITS_ROLE
 
 QUIET = {"quiet": True}

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import Cluster, Command, ExternalProgram, LogLine, Node
-from cutheal.harness.machine.processes import Mark
+from cutheal.harness.machine.logs.logs import Mark
 from tests.cluster.triggers.recorder import PORT
 
 SOURCE = Path(__file__).with_name("recorder.py").read_text()

@@ -18,8 +18,8 @@ from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
-from cutheal.harness.machine.processes.stall_canary import Canary
-from cutheal.harness.machine.processes.waiting import WaitTimeout
+from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.workload.workload import Workload, WorkloadPlan, read_each
 from tests.integration.cp.registers import Registers, keys, prepare
 

@@ -12,7 +12,7 @@ from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_proble
 pytestmark = pytest.mark.skipif(dilation_problem() is not None, reason=dilation_problem() or "")
 
 RUN_ENTRY = (
-    "import sys; from cutheal.harness.machine.processes.child_setup import run_entry; "
+    "import sys; from cutheal.harness.machine.launcher.child_setup import run_entry; "
     "sys.exit(run_entry('node', sys.argv[1], sys.argv[2:]))"
 )
 

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.usefixtures("kernel_path")
 INTERLEAVING = """
 import os, random, socket, time
 from threading import Event
-from cutheal.harness.machine.processes.linux import wake_at
+from cutheal.harness.machine.kernel.linux import wake_at
 wake_at(60 * 10**9)
 print(60, open("/proc/meminfo").readline(), flush=True)  # NATS and Java write it into their logs
 server = socket.create_server(("127.0.0.1", 7000))

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from cutheal.harness.machine.disks.mount import mount_disk, send_to_server
-from cutheal.harness.machine.processes import namespaces
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.kernel import namespaces
+from cutheal.harness.machine.waits.waiting import wait_for
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 AT_FDCWD = -100

@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 from cutheal.harness.machine.disks.mount import DEVICE, attach_and_watch_syncs
-from cutheal.harness.machine.processes import namespaces
+from cutheal.harness.machine.kernel import namespaces
 from tests.doubles.forked import become_user
 
 

@@ -5,7 +5,7 @@ from errno import ENOSPC
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.machine.disks.machine import TIMEOUT_REAL_S, Machine
 
 INSERT_ROW = """

@@ -1,1 +1,1 @@
-"""Tests of the launcher, and of the ports, slots, logs and waits around it."""
+"""Tests of the launcher, its processes, and the waits for them."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.machine.processes import launcher_client
+from cutheal.harness.machine.launcher import launcher_client
 from tests.doubles.warm_launchers import warm_launcher
 
 

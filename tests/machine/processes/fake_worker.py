@@ -9,7 +9,8 @@ import signal
 import sys
 from pathlib import Path
 
-from cutheal.harness.machine.processes import Launch, Launcher, RunDirectory
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import Launch, RunDirectory
 
 
 def main(directory: Path, spawned_path: Path, owner_pid: int, *options: str) -> None:

@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 
 from cutheal import fixtures
-from cutheal.harness.machine.processes import Launcher, linux
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 
 VICTIM, PHASE, NUMBER = os.environ["CUTHEAL_STORM"].split(":")
 NAMES = {"proxy": ("toxiproxy", "embedded")}.get(VICTIM, (VICTIM,))

@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from cutheal.fixtures.configuration.settings import SETTINGS
-from cutheal.harness.machine.processes.stall_canary import Canary
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from tests.fixtures.warm_pytest import DISABLED_PLUGINS, WarmPytest
 
 HERE = Path(__file__).parent

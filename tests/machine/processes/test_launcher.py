@@ -14,18 +14,17 @@ import pytest
 
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.launcher.launcher_client import Launcher, PendingRequests
+from cutheal.harness.machine.launcher.launcher_protocol import Decoder, LauncherReady, Signal, Spawn, encode
 from cutheal.harness.machine.processes import (
     Launch,
-    Launcher,
     LauncherDied,
     LaunchRefused,
     ProcessDied,
     ProcessesSurvived,
-    linux,
 )
-from cutheal.harness.machine.processes.launcher_client import PendingRequests
-from cutheal.harness.machine.processes.launcher_protocol import Decoder, LauncherReady, Signal, Spawn, encode
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.machine.processes.alarms import Interrupted, alarms, call_with_alarm
 
 TIMEOUT_REAL_S = 60.0

@@ -11,8 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.machine.processes import Launch, Launcher, LaunchRefused, ProcessDied, linux
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import Launch, LaunchRefused, ProcessDied
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 
 TIMEOUT_REAL_S = 60.0
 

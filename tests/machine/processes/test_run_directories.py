@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.machine.processes import linux, run_directories
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.processes import run_directories
 from cutheal.harness.machine.processes.run_directories import Owner
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 
 TIMEOUT_REAL_S = 60.0
 
@@ -84,7 +85,8 @@ HIDEPID_PROGRAM = """
 import subprocess, sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from cutheal.harness.machine.processes import linux, run_directories
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.processes import run_directories
 
 HIDDEN = "import ctypes, sys; ctypes.CDLL(None).prctl(4, 0); print(flush=True); sys.stdin.read()"
 with (

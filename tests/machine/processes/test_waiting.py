@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import WaitTimeout, poll_interval_after, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, poll_interval_after, wait_for
 from tests.machine.processes.alarms import Interrupted, alarms, call_with_alarm
 from tests.messages import says
 
@@ -120,7 +120,7 @@ def test_the_deadline_moves_by_the_time_that_the_machine_lost():
 
 SIGNAL_IN_OTHER_THREAD = """
 import signal, sys, threading
-from cutheal.harness.machine.processes.signal_wakeup import wait_for_signal
+from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
 
 def handler(number, frame):
     raise SystemExit(signal.Signals(number).name)

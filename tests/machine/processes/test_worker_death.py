@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.stall_canary import Canary
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.waits.waiting import wait_for
 
 GONE_WITHIN_REAL_S = 60.0
 TIMEOUT_REAL_S = 60.0

@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 from threading import Timer
 
 from cutheal.harness.machine.deterministic import kernel
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]

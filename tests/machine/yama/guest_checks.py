@@ -17,7 +17,7 @@ from cutheal.harness.cli.commands.doctor import tools
 from cutheal.harness.cli.commands.doctor.finding import FindingState
 from cutheal.harness.machine.clocks.dilation import dilation_problem
 from cutheal.harness.machine.deterministic.kernel import VARIABLE as KERNEL_VARIABLE
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.machine.yama import clock_node
 
 SCOPE_FILE = Path("/proc/sys/kernel/yama/ptrace_scope")

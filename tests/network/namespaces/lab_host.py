@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from cutheal.harness.machine.processes import namespaces
+from cutheal.harness.machine.kernel import namespaces
 from cutheal.harness.network.namespaces.tun_device import make_network
 from tests.doubles.forked import Forked, become_user
 

@@ -139,8 +139,10 @@ WITH_SYSTEMD_RESOLVED = """
 import shutil, sys
 from pathlib import Path
 from cutheal.harness.network.namespaces.hosts import Hosts
-from cutheal.harness.machine.processes import Launch, Launcher, namespaces
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.processes import Launch
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.kernel import namespaces
+from cutheal.harness.machine.sockets.ports import Reservations
 
 etc, run, work = (Path(sys.argv[1], name) for name in ("etc", "run", "work"))
 for directory in (etc, run, work):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.machine.processes import namespace_diagnosis
+from cutheal.harness.machine.kernel import namespace_diagnosis
 from tests.network.namespaces.lab import (
     NOBODY,
 )
@@ -63,7 +63,7 @@ import ctypes
 import os
 import socket
 from cutheal.harness.network.namespaces.server_scanner import MockServerScanner
-from cutheal.harness.machine.processes import namespaces
+from cutheal.harness.machine.kernel import namespaces
 if os.getuid() == 0:
     os.setresuid({NOBODY}, {NOBODY}, {NOBODY})
     ctypes.CDLL(None).prctl(4, 1)  # PR_SET_DUMPABLE, which changing the uid has cleared

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.machine.control_channel import RESPONSE_TIMEOUT_S
-from cutheal.harness.machine.processes import Launcher
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.network.proxies.advertised.address_proxy_process import AddressProxyProcess
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 

@@ -16,7 +16,7 @@ import pytest
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.control_channel import CommandClient
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from tests.doubles.bound import controlled
 from tests.doubles.echo_process import EchoProcess, echo_process

@@ -6,7 +6,7 @@ from cutheal.harness import Cut
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.toxic_mapping import parked_toxic_names
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied

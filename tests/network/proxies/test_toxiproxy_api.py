@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.http.wire import is_idle
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.network.proxies import toxiproxy_api as api_module
 from cutheal.harness.network.proxies.backends import find_server, server_argv, wait_ready
 from cutheal.harness.network.proxies.toxiproxy_api import (

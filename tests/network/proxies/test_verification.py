@@ -11,8 +11,8 @@ from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.effects import Effect, EffectKind, Stream
 from cutheal.harness.faults.node_links import Channel, Link, Target
 from cutheal.harness.faults.topology import groups, halves, one_way
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.verification.comparison import VerificationResult
 from cutheal.harness.network.proxies.verification.expectations import blocks_replies, expected_reading

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cutheal.harness.faults.node_links import socket_address
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from tests.network.proxies.contract.backend import Server
 
 ARRIVAL_TIMEOUT_S = 30.0

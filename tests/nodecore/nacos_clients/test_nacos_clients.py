@@ -18,7 +18,7 @@ import pytest
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.machine.processes import Mark
+from cutheal.harness.machine.logs.logs import Mark
 from tests.integration.registrations import lasting
 
 WITHIN_REAL_S = 60.0

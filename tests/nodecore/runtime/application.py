@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from wsgiref.util import setup_testing_defaults
 from wsgiref.validate import validator
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import Limits, NodeConfig
 from cutheal.nodecore.core.model.operations import ReadState
 from cutheal.nodecore.core.node import Node

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from tests.doubles.peer import peer, read_request
 from tests.nodecore.runtime.application import WsgiClient, wsgi_client
 from tests.nodecore.runtime.scripted import config

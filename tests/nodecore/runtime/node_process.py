@@ -12,8 +12,8 @@ from typing import Any
 
 import requests
 
-from cutheal.harness.machine.processes.log_tail import last_lines
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.logs.log_tail import last_lines
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.doubles.bound import bound
 from tests.doubles.forked import Forked
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 from cutheal.nodecore.raft import file_system
 
 

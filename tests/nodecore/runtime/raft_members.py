@@ -11,8 +11,8 @@ from typing import TypeVar
 
 from cryptography.fernet import Fernet
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import Limits, NodeConfig, Timings
 from cutheal.nodecore.consistency.protocol import ReadRequest, Response, WriteRequest
 from cutheal.nodecore.consistency.service import NamingGroup

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 from cutheal.harness.faults.node_links import socket_address
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.nodecore.config import Limits, NodeConfig
 from cutheal.nodecore.core.model.events import NodeEffect, NodeEvent
 from cutheal.nodecore.core.model.operations import ClientOperation

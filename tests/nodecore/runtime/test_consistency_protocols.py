@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import pytest
 from msgspec.structs import replace
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import NodeConfig
 from cutheal.nodecore.consistency.distro import GROUP, DistroProtocol
 from cutheal.nodecore.consistency.protocol import (

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.pages import page
 
 TIMEOUT_REAL_S = 60.0

@@ -12,8 +12,8 @@ import pytest
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.http.client import ApiError
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.nodecore_program.client import Instance, NodeApi
 from tests.nodecore.runtime.node_process import START_REAL_S, node_process
 

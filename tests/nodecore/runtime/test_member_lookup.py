@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import NodeConfig, Timings
 from cutheal.nodecore.core.model.events import MembersChanged
 from cutheal.nodecore.runtime.cluster_conf import LookupFailed, MemberList, parse_members

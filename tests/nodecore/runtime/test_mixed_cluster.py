@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.doubles.fake_nacos import FakeNacos
 from tests.doubles.nacos_formats import key_of, md5_of, name_of
 from tests.doubles.peer import serving

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.__main__ import EXIT_MISCONFIGURED, EXIT_PORT_TAKEN, main
 from cutheal.nodecore.core.model.events import ClientRequest
 from cutheal.nodecore.core.model.operations import ResetNode

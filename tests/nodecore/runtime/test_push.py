@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import NodeConfig, Timings
 from cutheal.nodecore.core.model.answers import Done, InstancesAnswer
 from cutheal.nodecore.core.model.events import ClientRequest, NodeEffect, NodeEvent, Push, PushAcked, Reply

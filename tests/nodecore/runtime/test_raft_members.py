@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.core.raft.status import RaftRole
 from cutheal.nodecore.errors import NoLeader
 from tests.nodecore.runtime.raft_members import TIMEOUT_S, Member, joining, leader_of, members, start

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.consistency.protocol import LEADER, MEMBERS, TERM, ReadRequest
 from cutheal.nodecore.errors import BadRequest, NodeError, NoLeader, OutcomeUnknown
 from tests.nodecore.runtime.raft_members import (

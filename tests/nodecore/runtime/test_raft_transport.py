@@ -11,8 +11,8 @@ import msgspec
 import pytest
 from cryptography.fernet import Fernet
 
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.core.raft.messages import StaleTerm
 from cutheal.nodecore.raft.connection import derive_key
 from cutheal.nodecore.raft.transport import MAX_UNIDENTIFIED_CONNECTIONS, NONCE_BYTES, raft_address

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import Limits
 from cutheal.nodecore.runtime.nonblocking import WouldBlock, this_thread
 from cutheal.nodecore.web.waitress_servers import skip_on_loop_thread

@@ -10,7 +10,7 @@ import pytest
 from waitress import wasyncore
 from waitress.trigger import trigger
 
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import Limits
 from cutheal.nodecore.core.model.answers import Done
 from cutheal.nodecore.core.model.events import ClientRequest, NodeEffect, NodeEvent, Reply, Tick

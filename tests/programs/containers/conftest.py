@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import NoContainers
-from cutheal.harness.machine.processes.engine import find_engine
+from cutheal.harness.machine.containers.engine import find_engine
 from cutheal.harness.programs.compose import find_tool
 from tests.programs.containers import images
 

@@ -17,7 +17,7 @@ from zlib import crc32
 
 import pytest
 
-from cutheal.harness.machine.processes.engine import Engine
+from cutheal.harness.machine.containers.engine import Engine
 
 REGISTRY = "shop.example"
 POSTGRESQL = max(Path("/usr/lib/postgresql").glob("*"), default=Path("/nowhere"))

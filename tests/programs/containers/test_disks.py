@@ -10,8 +10,8 @@ import pytest
 import redis
 
 from cutheal import Container, ExternalProgram, Unsupported
+from cutheal.harness.machine.containers.reaper import disk_mount_point
 from cutheal.harness.machine.disks.mount import can_attach_for
-from cutheal.harness.machine.processes.reaper import disk_mount_point
 from tests.pages import ROOT
 from tests.programs.containers.conftest import users_with_subordinate_ids
 

@@ -7,9 +7,9 @@ import psutil
 import pytest
 
 from cutheal.harness.cli.commands.doctor.tools import RUN_PREFIX
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.engine import HOLDER_IMAGE
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.containers.engine import HOLDER_IMAGE
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.waits.waiting import wait_for
 
 pytestmark = pytest.mark.takes_long  # they mostly wait for the engine
 

@@ -13,7 +13,7 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from cutheal import ExternalProgram, Wsgi
-from cutheal.harness.machine.processes.waiting import pause
+from cutheal.harness.machine.waits.waiting import pause
 
 HEARTBEAT_S = 0.1
 ELECTION_TIMEOUTS_S = (0.6, 1.2)

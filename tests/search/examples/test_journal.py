@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import ExternalProgram, Wsgi
-from cutheal.harness.machine.processes.waiting import pause
+from cutheal.harness.machine.waits.waiting import pause
 
 REWRITE_S = 0.5
 

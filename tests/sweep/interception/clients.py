@@ -7,7 +7,7 @@ from itertools import count
 from pathlib import Path
 
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.machine.processes.waiting import START_REAL_S
+from cutheal.harness.machine.waits.waiting import START_REAL_S
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import FaultChooser, Request

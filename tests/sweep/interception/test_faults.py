@@ -5,7 +5,7 @@ import ssl
 import pytest
 
 from cutheal.harness.faults.sweep_faults import SweepFault
-from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from cutheal.harness.sweep.interception.records import BlockedWait, ClientReaction
 from tests.sweep.interception.clients import Clients, finish, once

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from cutheal.harness.machine.processes import linux, seccomp
-from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.kernel import linux, seccomp
+from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from cutheal.harness.sweep.interception import caller_sockets, proxy, redirector
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 from tests.sweep.interception.clients import Clients, finish

@@ -7,7 +7,7 @@ import pytest
 
 from cutheal.harness.cli.commands.doctor.finding import FindingState
 from cutheal.harness.cli.commands.doctor.interception import check_sweeps
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 from cutheal.harness.sweep.interception import redirector, self_check
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
 

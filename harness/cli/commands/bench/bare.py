@@ -10,10 +10,11 @@ from typing import Any
 from waitress.server import create_server
 
 from cutheal.harness.faults.node_links import socket_address
-from cutheal.harness.machine.processes import Launch, Launcher
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.processes import Launch
 from cutheal.harness.machine.processes.process import stop_processes
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 
 BODY = b"ok"
 ANSWER_WITHIN_REAL_S = 10.0

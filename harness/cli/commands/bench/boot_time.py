@@ -8,8 +8,8 @@ from functools import partial
 from cutheal.harness.cli.commands.bench.bare import bare_servers
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal
 from cutheal.harness.cluster import spec
-from cutheal.harness.machine.processes import Launcher
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.harness.machine.launcher.launcher_client import Launcher
 
 BOOT_NODES = (1, 3, 5, 10, 20)
 BOOT_GOALS = {3: Goal.ratio_at_most(4), 10: Goal.ratio_at_most(5), 20: Goal.ratio_at_most(6)}

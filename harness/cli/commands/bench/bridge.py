@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cutheal.errors import CuthealError
-from cutheal.harness.machine.processes import namespaces
+from cutheal.harness.machine.kernel import namespaces
 
 ADDRESSES = "10.99.0.1", "10.99.0.2"
 ERROR_BYTES_MAX = 4096

@@ -14,7 +14,7 @@ from cutheal.harness.cli.commands.bench.registry_load import (
     send_all,
     service_name,
 )
-from cutheal.harness.machine.processes import Launcher
+from cutheal.harness.machine.launcher.launcher_client import Launcher
 
 CONNECTIONS = 4
 """This equals waitress's default thread count, so no request waits for a thread in either server."""

@@ -42,7 +42,7 @@ from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.load.conditions import ConditionsDiffer, require_same_conditions
 from cutheal.harness.load.figures import ChartsUnavailable, require_charts
-from cutheal.harness.machine.processes.stall_canary import Canary
+from cutheal.harness.machine.cpus.stall_canary import Canary
 
 PAIRS = 30
 ALL = "all"

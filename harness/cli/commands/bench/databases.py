@@ -17,8 +17,9 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal
 from cutheal.harness.http.client import HttpClient
-from cutheal.harness.machine.processes import linux, process_tree
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.processes import process_tree
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs import ExternalProgram, Wsgi
 from cutheal.harness.programs.plan import NodePlan
 

@@ -21,8 +21,8 @@ from cutheal.harness.cli.commands.bench.tcp_traffic import (
     transfer_mb_per_s,
 )
 from cutheal.harness.link.registry import ServerLinks
-from cutheal.harness.machine.processes import Launcher
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.network.proxies.advertised.address_proxies import AdvertisedAddress
 from cutheal.harness.network.proxies.advertised.address_proxy_process import AddressProxyProcess
 from cutheal.harness.network.proxies.backend_process import BackendProcess

@@ -17,8 +17,8 @@ from cutheal.harness.cli.commands.output import Progress
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.machine.processes.stall_canary import Canary
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.machine.waits.waiting import wait_for
 
 Medians = Mapping[str, Any]
 """The medians of a case: `measured`, `floor` and `ratio`."""

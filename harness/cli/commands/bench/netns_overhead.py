@@ -19,8 +19,8 @@ from cutheal.harness.cli.commands.bench.tcp_traffic import (
 )
 from cutheal.harness.cli.commands.output import print_diagnostic
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.machine.processes import Launcher
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.network.namespaces.hosts import Hosts
 from cutheal.harness.network.namespaces.rules import PacketRule
 

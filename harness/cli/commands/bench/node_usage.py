@@ -5,7 +5,7 @@ import time
 import psutil
 
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 
 
 def cpu_s(pid: int) -> float:

@@ -24,9 +24,9 @@ from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Go
 from cutheal.harness.cli.commands.bench.plugin_overhead import plain_environment, write_minimal_config
 from cutheal.harness.cli.commands.output import print_diagnostic
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import START_REAL_S, wait_for
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 
 APPLICATION_TESTS = (100, 1000)
 TESTS = 200

@@ -16,7 +16,7 @@ from cutheal.harness.cli.commands.bench.registry_fill import (
     instance_json_bytes,
 )
 from cutheal.harness.cluster import Cluster, spec
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 
 VERIFY_NODES = (3, 20)
 VERIFY_INSTANCES = (10, 1_000, 100_000)

@@ -13,8 +13,8 @@ from contextlib import contextmanager
 
 from cutheal.harness.machine.clocks import skew
 from cutheal.harness.machine.clocks.dilation import REAL_TIME, SPEED_MAX, ClusterTime, dilation_problem
-from cutheal.harness.machine.processes import linux, namespaces
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.kernel import linux, namespaces
+from cutheal.harness.machine.waits.waiting import wait_for
 
 TIMEOUT_S = 60.0
 ONE_DAY_AHEAD = skew.ClockShift(ahead_ns=86_400 * 10**9)
@@ -24,7 +24,7 @@ _READ_CLOCK = "import sys, time; print(flush=True); sys.stdin.read(); print(time
 
 _RUN_ENTRY = """
 import sys
-from cutheal.harness.machine.processes.child_setup import run_entry
+from cutheal.harness.machine.launcher.child_setup import run_entry
 try:
     run_entry("probe", sys.argv[1], sys.argv[2:])
 except Exception as error:

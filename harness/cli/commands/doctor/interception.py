@@ -1,7 +1,7 @@
 """Checks that `pytest --cutheal-sweep` can intercept connections."""
 
 from cutheal.harness.cli.commands.doctor.finding import MachineFinding, warning
-from cutheal.harness.machine.processes import linux
+from cutheal.harness.machine.kernel import linux
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
 from cutheal.harness.sweep.interception.self_check import check_interception
 

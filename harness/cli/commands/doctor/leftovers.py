@@ -10,7 +10,7 @@ import psutil
 from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
 from cutheal.harness.machine.processes import run_directories
 
-LAUNCHER = "cutheal.harness.machine.processes.launcher"
+LAUNCHER = "cutheal.harness.machine.launcher.launcher"
 
 
 def run_checks() -> list[MachineFinding]:

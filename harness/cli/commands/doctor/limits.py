@@ -18,10 +18,10 @@ from cutheal.harness.cli.commands.doctor.finding import (
     warning,
 )
 from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT, TIME_SCALE_MIN
-from cutheal.harness.machine.processes.cpu_quota import usable_cores
-from cutheal.harness.machine.processes.slots import capacity_for
-from cutheal.harness.machine.processes.stall_canary import NOISE_REAL_S, Canary
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.harness.machine.cpus.slots import capacity_for
+from cutheal.harness.machine.cpus.stall_canary import NOISE_REAL_S, Canary
+from cutheal.harness.machine.waits.waiting import wait_for
 
 MB = 1 << 20
 

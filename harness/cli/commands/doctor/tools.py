@@ -12,12 +12,12 @@ import psutil
 from cutheal.dependencies import OLDEST, find_problem
 from cutheal.harness.cli.commands.doctor import clock_probes
 from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding, warning
+from cutheal.harness.machine.containers.engine import ENGINE_VARIABLE, Engine, NoContainers, find_engine
 from cutheal.harness.machine.deterministic.boot_check import boot_problem
 from cutheal.harness.machine.deterministic.kernel import NoKernel, find_kernel
 from cutheal.harness.machine.disks.mount import diagnose_fuse
-from cutheal.harness.machine.processes import linux, namespaces
-from cutheal.harness.machine.processes.engine import ENGINE_VARIABLE, Engine, NoContainers, find_engine
-from cutheal.harness.machine.processes.namespace_diagnosis import Diagnosis, try_in_child
+from cutheal.harness.machine.kernel import linux, namespaces
+from cutheal.harness.machine.kernel.namespace_diagnosis import Diagnosis, try_in_child
 from cutheal.harness.network.namespaces.holder_launch import holder_problem
 from cutheal.harness.network.namespaces.tun_device import make_network
 from cutheal.harness.network.proxies import backends

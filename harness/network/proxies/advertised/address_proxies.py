@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.event_loop import EventLoop, Listener
-from cutheal.harness.machine.processes.sockets import SocketAddress
+from cutheal.harness.machine.sockets.sockets import SocketAddress
 from cutheal.harness.network.forwarding.message_log import MessageLog
 from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder
 from cutheal.harness.network.forwarding.udp_sockets import DATAGRAM_BYTES_MAX, NatTable, open_udp_socket

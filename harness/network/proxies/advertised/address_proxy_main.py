@@ -23,7 +23,7 @@ from msgspec import convert
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.control_channel import CommandServer
 from cutheal.harness.machine.event_loop import EventLoop
-from cutheal.harness.machine.processes.sockets import SocketTable
+from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.forwarding.message_log import MessageLog
 from cutheal.harness.network.proxies.advertised.address_proxies import (
     AdvertisedAddress,

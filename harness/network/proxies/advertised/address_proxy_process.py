@@ -14,9 +14,9 @@ from cutheal.harness.faults.ledger import Wanted
 from cutheal.harness.faults.node_links import Link
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.control_channel import CommandClient
-from cutheal.harness.machine.processes import Launcher
+from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes.process import wait_until_reachable
-from cutheal.harness.machine.processes.sockets import SocketTable
+from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.proxies.advertised.address_proxies import AdvertisedAddress
 from cutheal.harness.network.proxies.advertised.bypass_detector import Bypass

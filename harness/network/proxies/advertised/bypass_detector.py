@@ -8,8 +8,8 @@ polls is missed, so an empty result proves nothing.
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from cutheal.harness.machine.processes.linux import with_descendants
-from cutheal.harness.machine.processes.sockets import Socket, SocketTable, inodes_of
+from cutheal.harness.machine.kernel.linux import with_descendants
+from cutheal.harness.machine.sockets.sockets import Socket, SocketTable, inodes_of
 
 EndpointPair = frozenset[str]
 

@@ -13,8 +13,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from cutheal.harness.machine.processes import linux
-from cutheal.harness.machine.processes.sockets import SocketAddress, SocketTable
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.sockets.sockets import SocketAddress, SocketTable
 
 SEARCH_ATTEMPTS = 2
 """A socket may be passed from one process to another during a search, which then misses it."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from cutheal.harness.faults.cut import PORT_MAX
 from cutheal.harness.faults.node_links import address_text
-from cutheal.harness.machine.processes.ports import HOST
+from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.proxies.embedded import ApiRefused
 
 WILDCARD_HOSTS = ("", "0.0.0.0", "::")

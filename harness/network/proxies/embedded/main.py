@@ -13,8 +13,8 @@ import sys
 from collections.abc import Callable, Sequence
 
 from cutheal.harness.machine.event_loop import READ, EventLoop, Listener
-from cutheal.harness.machine.processes.linux import raise_open_file_limit
-from cutheal.harness.machine.processes.signal_wakeup import wake_on
+from cutheal.harness.machine.kernel.linux import raise_open_file_limit
+from cutheal.harness.machine.launcher.signal_wakeup import wake_on
 from cutheal.harness.network.proxies.embedded.addresses import BadAddress, NotLoopback, listen_address
 from cutheal.harness.network.proxies.embedded.api_connection import ApiConnection
 from cutheal.harness.network.proxies.embedded.proxy import listening_socket

@@ -15,7 +15,7 @@ from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.event_loop import EventLoop, Listener
-from cutheal.harness.machine.processes.ports import HOST
+from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder, ignore_data
 from cutheal.harness.network.proxies.verification.probe_protocols import RecordedProbe
 from cutheal.harness.network.proxies.verification.probe_rounds import PROBE_TIMEOUT_S, RECEIVE_BYTES

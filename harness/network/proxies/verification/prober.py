@@ -16,7 +16,7 @@ from cutheal.harness.faults.effects import Effects
 from cutheal.harness.faults.ledger import Wanted
 from cutheal.harness.faults.node_links import Link
 from cutheal.harness.http.wire import is_idle
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.verification.expectations import (
     OBSERVABLE_DELAY_MAX_MS,
     blocks_replies,

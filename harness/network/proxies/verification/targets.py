@@ -16,8 +16,8 @@ from msgspec import structs
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import Channel, Link, Target, socket_address
 from cutheal.harness.http.wire import http_request
-from cutheal.harness.machine.processes.ports import accepts
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.sockets.ports import accepts
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.verification.matrix import StepOutcome
 from cutheal.harness.network.proxies.verification.probe_protocols import (
     HttpProbe,

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from cutheal.clock import monotonic
 from cutheal.harness.faults.node_links import Link, socket_address
-from cutheal.harness.machine.processes.ports import HOST
+from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.forwarding.udp_sockets import DATAGRAM_BYTES_MAX
 from cutheal.harness.network.proxies.verification.matrix import DELIVERED, RoundTrip, StepOutcome
 from cutheal.harness.network.proxies.verification.probe_rounds import silence_window_s

@@ -13,8 +13,8 @@ from urllib.parse import quote
 
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.http.wire import http_request
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.toxiproxy_api import ToxiproxyApi, delete_proxy
 from tests.network.proxies.contract.peers import Listener, Peer, Timeouts, open_connection
 

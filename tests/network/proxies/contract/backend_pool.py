@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Self
 
-from cutheal.harness.machine.processes.ports import Reservations
+from cutheal.harness.machine.sockets.ports import Reservations
 from tests.doubles.world import DEAF, EMBEDDED, REAL, LinkServerProcess
 from tests.network.proxies.contract.backend import Server
 from tests.network.proxies.contract.peers import NO_OP_TIMEOUTS, Timeouts

@@ -13,9 +13,9 @@ import psutil
 import pytest
 
 from cutheal.harness.faults.node_links import socket_address
-from cutheal.harness.machine.processes.log_tail import lack_of_files
-from cutheal.harness.machine.processes.ports import Reservations
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.logs.log_tail import lack_of_files
+from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.embedded.main import main
 from cutheal.harness.network.proxies.toxiproxy_api import (
     ApiCall,

@@ -14,7 +14,7 @@ import pytest
 import requests
 
 from cutheal.harness import cli
-from cutheal.harness.machine.processes.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.backends import locate
 
 LIMIT_REAL_S = 60.0

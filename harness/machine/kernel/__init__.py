@@ -1,0 +1,1 @@
+"""Thin wrappers around the interfaces of Linux."""

@@ -1,0 +1,169 @@
+"""The supervisor of an external command: a subreaper that tracks, signals and kills all of its descendants.
+
+Start scripts, `npm start` and pre-forking servers have children, and daemons detach from their parents. With
+PR_SET_CHILD_SUBREAPER, the kernel reparents all such orphans to the supervisor, as it does for tini.
+
+The supervisor exits after the last descendant, with the command's own status, so its exit proves that nothing
+is left. If the launcher dies, the supervisor kills the tree. If the supervisor dies, the launcher does.
+"""
+
+import math
+import os
+import resource
+import select
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from typing import NoReturn
+
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.launcher.signal_wakeup import wake_on
+from cutheal.harness.machine.processes.process_tree import (
+    TERMINATE_PARENTS_FIRST,
+    TREE_SIGNALS,
+    descendants,
+    reap_children,
+    send,
+    signal_all,
+    topmost,
+    without_tracers,
+)
+from cutheal.harness.machine.processes.users import popen_arguments
+
+SHEBANG_BYTES_MAX = 40
+
+
+CANNOT_EXECUTE = 127
+"""The status that a shell returns for a command that it cannot run."""
+
+_KILL_RETRY_REAL_MS = 20
+"""How often survivors are killed again. An exit wakes the supervisor immediately."""
+
+_GIVE_UP_REAL_S = 10.0
+"""Once the launcher is gone, the supervisor waits only this long for processes that survive SIGKILL."""
+
+_commands: list["subprocess.Popen[bytes]"] = []
+"""Keeps the Popen objects alive. Otherwise `subprocess` would reap them and take their exit status."""
+
+
+class Supervisor:
+    """Starts a command, forwards signals to it, and waits until all of its descendants are gone.
+
+    Args:
+        start: Starts the command as a child of this process, and returns its pid.
+        signal_pipe_fd: Each byte from this pipe is a signal to forward. End of file means that the launcher
+            died.
+        may_leave_daemon: Whether a daemon that the command leaves behind takes over as the node.
+    """
+
+    def __init__(self, start: Callable[[], int], signal_pipe_fd: int, *, may_leave_daemon: bool) -> None:
+        self._signal_pipe_fd = signal_pipe_fd
+        self._wakeup_fd = wake_on(signal.SIGCHLD, signal.SIGCONT)
+        self._may_leave_daemon = may_leave_daemon
+        self._was_signaled = False
+        self._is_killing = False
+        self._is_paused = False
+        self._terminated: set[int] | None = None
+        """The processes that have got SIGTERM since `TERMINATE_PARENTS_FIRST`."""
+        self._gives_up_at = math.inf
+        self._command_status: int | None = None
+        self._last_status = 0
+        self.pid = start()
+
+    def run(self) -> int:
+        """Forward signals until no descendant is left, and return the wait status of the command."""
+        poll = select.poll()
+        poll.register(self._signal_pipe_fd, select.POLLIN)
+        poll.register(self._wakeup_fd, select.POLLIN)
+        while self._reap() and time.monotonic() < self._gives_up_at:
+            if self._is_killing:
+                signal_all(signal.SIGKILL, self._descendants)
+            elif self._terminated is not None:
+                due = set(topmost(without_tracers(self._descendants()))) - self._terminated
+                send(signal.SIGTERM, due)
+                self._terminated |= due
+            for descriptor, _ in poll.poll(_KILL_RETRY_REAL_MS if self._is_killing else None):
+                if descriptor == self._wakeup_fd:
+                    os.read(self._wakeup_fd, 4096)
+                elif signal_numbers := os.read(self._signal_pipe_fd, 4096):
+                    for number in signal_numbers:
+                        self._forward(number)
+                else:  # The launcher is gone.
+                    poll.unregister(self._signal_pipe_fd)
+                    self._is_killing = True
+                    self._gives_up_at = time.monotonic() + _GIVE_UP_REAL_S
+        return self._command_status or self._last_status
+
+    def _descendants(self) -> list[int]:
+        return descendants(os.getpid())
+
+    def _reap(self) -> bool:
+        """Reap the children that have exited, and return whether any child is left."""
+        try:
+            for pid, status in reap_children():
+                if self._may_leave_daemon or pid == self.pid:
+                    self._last_status = status
+                if pid == self.pid:
+                    self._command_status = status
+                    # A command that succeeds may have left a daemon. One that fails without a signal from us
+                    # has crashed, so whatever it left belongs to a dead node.
+                    if status != 0 and not self._was_signaled:
+                        self._is_killing = True
+        except ChildProcessError:
+            return False
+        return True
+
+    def _forward(self, number: int) -> None:
+        self._was_signaled = True
+        if number == signal.SIGKILL:
+            self._is_killing = True
+        elif number == TERMINATE_PARENTS_FIRST:
+            self._terminated = set()
+        elif number in TREE_SIGNALS:
+            signal_all(number, self._descendants, is_paused=self._is_paused)
+            if number != signal.SIGTERM:
+                self._is_paused = number == signal.SIGSTOP
+        elif self._command_status is None:
+            os.kill(self.pid, number)
+
+
+def execute(argv: tuple[str, ...], user: str | None = None) -> int:
+    """Start a command with this process's environment, working directory and streams, and return its pid.
+
+    The command gets its own process group, because many scripts end with `kill 0`. It also gets a
+    parent-death signal, because the supervisor and the launcher may be killed at the same instant.
+    """
+    credentials = popen_arguments(user) if user else {}
+    try:
+        command = subprocess.Popen(argv, process_group=0, preexec_fn=linux.arm_parent_death, **credentials)  # noqa: PLW1509 - single-threaded
+    except OSError as error:
+        is_closed = user and isinstance(error, PermissionError)
+        hint = f" for the user {user}" if is_closed else _shebang_hint(argv[0])
+        print(f"cannot execute {argv[0]}: {error.strerror}{hint}", file=sys.stderr)  # noqa: T201
+        sys.stderr.flush()
+        os._exit(CANNOT_EXECUTE)
+    _commands.append(command)  # The supervisor reaps it; this object is never polled.
+    return command.pid
+
+
+def _shebang_hint(path: str) -> str:
+    """Quote a script's first line. With CRLF line endings, the kernel only reports "No such file"."""
+    try:
+        with open(path, "rb") as script:  # noqa: PTH123 - pathlib is slow to import
+            first_line = script.readline(SHEBANG_BYTES_MAX).rstrip(b"\n")
+    except OSError:
+        return ""
+    return f"; its first line is {first_line!r}, expected one such as b'#!/bin/sh'"
+
+
+def exit_like(status: int) -> NoReturn:
+    """Exit with the status or signal in this wait status, but without dumping core."""
+    code = os.waitstatus_to_exitcode(status)
+    if code < 0:
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        if -code != signal.SIGKILL:
+            signal.signal(-code, signal.SIG_DFL)
+        os.kill(os.getpid(), -code)
+    os._exit(code if code >= 0 else 1)

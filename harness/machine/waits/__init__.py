@@ -1,0 +1,1 @@
+"""Waits for named conditions, and converts their deadlines to wall-clock time."""

@@ -1,0 +1,1 @@
+"""Tests of CPU slots, quotas and stalls."""

@@ -1,0 +1,34 @@
+"""`connected_to` finds the connections that this process has left open, and no others."""
+
+import socket
+
+from cutheal.harness.machine.sockets.open_connections import DESCRIPTORS, connected_to
+
+
+def test_open_and_half_closed_connections_are_found_by_their_peer() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        assert connected_to({address}) == []
+        with socket.create_connection(listener.getsockname()) as client, listener.accept()[0] as server:
+            own = f"127.0.0.1:{client.getsockname()[1]}"
+            assert connected_to({address, own}) == sorted([address, own])
+            server.close()
+            assert connected_to({address, own}) == [address]
+            before = len(list(DESCRIPTORS.iterdir()))
+            connected_to({address})
+            assert len(list(DESCRIPTORS.iterdir())) == before
+        assert connected_to({address}) == []
+
+
+def test_a_socket_that_awaits_garbage_collection_does_not_count() -> None:
+    """The half-read response of a killed node is such a socket, held in a cycle by a traceback."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        client = socket.create_connection(listener.getsockname())
+        cycle: list[object] = [client.makefile("rb")]
+        cycle.append(cycle)
+        with listener.accept()[0]:
+            client.close()
+            assert connected_to({address}) == [address], "its file is held"
+            del cycle
+            assert connected_to({address}) == []
