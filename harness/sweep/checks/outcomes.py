@@ -7,6 +7,9 @@ import re
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 from enum import Enum, auto
+from itertools import groupby
+
+from msgspec.structs import replace
 
 from cutheal.harness.sweep.checks.executions import Execution
 from cutheal.harness.sweep.workers.messages import Response
@@ -14,6 +17,7 @@ from cutheal.harness.sweep.workers.messages import Response
 SHOWN_WORDS_MAX = 8
 
 _WORD = re.compile(rb"""[^\s"'<>{}\[\](),;:&=]+""")
+_TAG = re.compile(rb"<[^<>]*>")
 _PLAIN_WORD = re.compile(r"([^\W\d_]{1,20}|\d{1,3})[.!?]?")
 _ABSENT = (b"null", b"None")
 """These stand where the controls have a value, such as the ID of a row, and say nothing themselves."""
@@ -48,9 +52,14 @@ def compare_responses(response: Response, usual: Sequence[Response]) -> Outcome:
 
 def describe_difference(response: Response, usual: Sequence[Response]) -> str:
     """Quote what is new in a response. Anything but plain words and small numbers may be a secret."""
-    words = [word.decode(errors="replace") for word in _new_words(response, usual)]
+    plain, *usual_plain = (replace(item, text=_TAG.sub(b" ", item.text)) for item in (response, *usual))
+    words = [
+        word.decode(errors="replace")
+        for word in _new_words(plain, usual_plain) or _new_words(response, usual)
+    ]
     shown = [word if _PLAIN_WORD.fullmatch(word) else "..." for word in words[:SHOWN_WORDS_MAX]]
-    return '"' + " ".join(shown + ["..."] * (len(words) > SHOWN_WORDS_MAX)) + '"'
+    shown += ["..."] * (len(words) > SHOWN_WORDS_MAX)
+    return '"' + " ".join(word for word, _ in groupby(shown)) + '"'
 
 
 def _new_words(response: Response, usual: Sequence[Response]) -> list[bytes]:

@@ -9,7 +9,7 @@ from typing import Self
 from cutheal.harness.network.protocols.commands import KEY_PROTOCOLS, WireProtocol
 from cutheal.harness.sweep.effects.changes import Change
 from cutheal.harness.sweep.effects.statements import Write
-from cutheal.harness.sweep.recording.call_sites import Owner
+from cutheal.harness.sweep.recording.call_sites import Owner, without_query_wrappers
 from cutheal.harness.sweep.recording.runs import SentRequest
 
 SETTING = "cutheal_sweep_exempt"
@@ -113,7 +113,8 @@ def _matches(patterns: Iterable[str], names: Iterable[str]) -> bool:
 
 def store_of(request: SentRequest) -> str | None:
     """Return the reason if a session store or a cache has sent a request, and not code that it calls."""
-    inner = takewhile(lambda location: location.owner not in (Owner.PROJECT, Owner.TESTS), request.stack)
+    stack = without_query_wrappers(request.stack)
+    inner = takewhile(lambda location: location.owner not in (Owner.PROJECT, Owner.TESTS), stack)
     paths = [location.frame.path for location in inner]
     return next(
         (reason for reason, prefixes in _STORES.items() if any(path.startswith(prefixes) for path in paths)),

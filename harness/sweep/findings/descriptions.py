@@ -17,6 +17,7 @@ from cutheal.harness.sweep.recording.call_sites import (
     fault_at,
     server_of,
     stable_key,
+    without_query_wrappers,
 )
 from cutheal.harness.sweep.recording.fault_selector import selector_for_mark
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
@@ -185,7 +186,12 @@ def describe_failure(run: Run, project: Project) -> str | None:
         return f"the test {run.outcome}"
     failure = run.failures[0]
     frames = [project.locate(path, line, "").frame for path, line in failure.traceback]
-    frame = next((frame for frame in frames if frame.in_project), next(iter(frames), None))
+    stack = run.faulted.stack if run.faulted else ()
+    wrappers = {
+        (item.frame.path, item.frame.line) for item in set(stack) - set(without_query_wrappers(stack))
+    }
+    own = (frame for frame in frames if frame.in_project and (frame.path, frame.line) not in wrappers)
+    frame = next(own, next(iter(frames), None))
     return f"{failure.exception} at {frame.path}:{frame.line}" if frame else failure.exception
 
 

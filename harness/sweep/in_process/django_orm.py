@@ -152,10 +152,8 @@ class DjangoHooks:
         async def query(sql: str) -> Sequence[Row]:
             return fetch_all(raw, sql)
 
-        address = f"{settings['HOST'] or 'localhost'}:{settings['PORT']}".rstrip(":")
-        if database.vendor == "sqlite":
-            address = database.alias
         driver = DRIVERS[_driver_name(database)]
+        address = driver.address(settings["HOST"], settings["PORT"], database.alias)
         return ConnectionSetup(
             self._reporter,
             self._databases,

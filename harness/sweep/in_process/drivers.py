@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from cutheal.harness.network.protocols.commands import WireProtocol
 
+_DEFAULT_PORTS = {WireProtocol.POSTGRESQL: 5432, WireProtocol.MYSQL: 3306}
 _POSTGRESQL_RESET = "server closed the connection unexpectedly"
 _MYSQL_RESET = (2013, "Lost connection to MySQL server during query")
 
@@ -35,6 +36,14 @@ class Driver(NamedTuple):
     protocol: WireProtocol
     reset_error: _Error
     closed_error: _Error
+
+    def address(self, host: str | None, port: object, alias: str) -> str:
+        """Return the server's address as the proxy would see it, or the alias of an SQLite database."""
+        if self.protocol is WireProtocol.SQLITE:
+            return alias
+        is_tcp = host and not host.startswith("/")
+        port = port or (_DEFAULT_PORTS[self.protocol] if is_tcp else "")
+        return f"{host or 'localhost'}:{port}".rstrip(":")
 
 
 def _mysql(module: str, closed: _Error | None = None) -> Driver:

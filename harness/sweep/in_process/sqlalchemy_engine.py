@@ -253,9 +253,7 @@ class SqlalchemyHooks:
     def _setup(self, connection: Any) -> ConnectionSetup:
         url, driver = connection.engine.url, _driver_of(connection)
         assert driver is not None
-        address = f"{url.host or 'localhost'}:{url.port or ''}".rstrip(":")
-        if driver.protocol is WireProtocol.SQLITE:
-            address = "default"
+        address = driver.address(url.host, url.port, "default")
         raw = connection.connection.dbapi_connection
         query = _query_function(raw, connection.dialect)
         return ConnectionSetup(

@@ -78,6 +78,8 @@ _LAYER_BOUNDARIES = (
     "ApplicationHooks._wrap_asgi.<locals>.application",
     "FrameworkHooks._run_view",
 )
+_QUERY_WRAPPERS = "CursorWrapper._execute_with_wrappers"
+"""Below this function of Django, the project's code is an `execute_wrapper`, which sees every query."""
 _DEFINITION = re.compile(r"\s*(async\s+)?def\s")
 
 
@@ -234,7 +236,15 @@ def project_callers(stack: Sequence[Location]) -> list[Location]:
 
 def own_layer(stack: Sequence[Location]) -> list[Location]:
     """Return the frames of the view or the middleware that has sent a request. Others only passed it on."""
-    return list(takewhile(lambda location: location.frame.function not in _LAYER_BOUNDARIES, stack))
+    frames = without_query_wrappers(stack)
+    return list(takewhile(lambda location: location.frame.function not in _LAYER_BOUNDARIES, frames))
+
+
+def without_query_wrappers(stack: Sequence[Location]) -> list[Location]:
+    """Leave out the project's functions that Django calls for each query, and that only pass it on."""
+    functions = [location.frame.function for location in stack]
+    wrapped = functions.index(_QUERY_WRAPPERS) if _QUERY_WRAPPERS in functions else 0
+    return [*(item for item in stack[:wrapped] if item.owner is not Owner.PROJECT), *stack[wrapped:]]
 
 
 def position_of_call(stack: Sequence[Location]) -> int | None:

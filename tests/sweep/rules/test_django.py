@@ -47,10 +47,12 @@ def test_the_writes_of_the_cache_and_the_session_store_are_exempt(run):
 
 def test_what_only_django_can_change_is_a_note_that_names_it(run):
     assert verdicts(run, "notes") == {("visit", "wrong_status")}
-    assert finding_of(run, "visit")["cause"]["path"] == "django/contrib/sessions/middleware.py"
+    assert [note["cause"]["path"] for note in run.report["notes"]] == [
+        "django/contrib/sessions/middleware.py"
+    ]
 
 
-def test_a_middleware_that_passes_a_request_on_is_never_named(run):
+def test_a_middleware_that_passes_a_request_or_a_query_on_is_never_named(run):
     assert "garden/middleware.py" not in run.output
 
 

@@ -2,6 +2,8 @@
 
 import pytest
 
+from cutheal.harness.sweep.checks.outcomes import describe_difference
+from cutheal.harness.sweep.workers.messages import Response
 from tests.sweep.rules.projects import accounts, finding_of, name_of, project_in, verdicts
 from tests.sweep.sample_project import PytestRun
 
@@ -144,3 +146,8 @@ def test_no_read_is_tried_while_a_write_is_not(tmp_path):
     project.write("own_checks.py", CALLS_EACH_FUNCTION)
     project.sweep("own_checks.py")
     assert (project.path / "faults").read_text().split() == ["INSERT"] * 4 + ["SELECT"] * 2
+
+
+def test_a_note_quotes_the_text_of_a_page_and_not_its_markup():
+    page = Response(200, None, b'<html lang="en"><h1>Try again</h1><p>id-4f2 a1b2</p></html>')
+    assert describe_difference(page, [Response(200, None, b"")]) == '"Try again ..."'

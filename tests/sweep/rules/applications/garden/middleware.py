@@ -1,5 +1,13 @@
+from django.db import connection
+
+
 def pass_on(get_response):
     def handle(request):
-        return get_response(request)
+        with connection.execute_wrapper(pass_query_on):
+            return get_response(request)
 
     return handle
+
+
+def pass_query_on(execute, *arguments):
+    return execute(*arguments)
