@@ -6,7 +6,7 @@ joins it gets a savepoint, whose release is the application's commit.
 
 import asyncio
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -54,13 +54,14 @@ class _TestTransaction:
     joined: WeakSet[Any] = field(default_factory=WeakSet)
 
 
-def roll_back_broken_sessions() -> None:
-    """Do what a caller does before it tries again. A session refuses all work after a failure until then."""
+def roll_back_broken_sessions(among: Collection[object] | None = None) -> None:
+    """Roll back all sessions, or these objects among them, that refuse work because of a failure."""
     module = sys.modules.get("sqlalchemy.orm.session")
     for session in list(module._sessions.values()) if module else ():
         connections = session._transaction._connections.values() if session._transaction else ()
-        if not session.is_active or any(entry[0].invalidated for entry in connections):
-            with suppress(Exception):  # The second attempt then fails, and is reported as not made.
+        is_broken = not session.is_active or any(entry[0].invalidated for entry in connections)
+        if is_broken and (among is None or any(session is item for item in among)):
+            with suppress(Exception):  # Its next use then fails, as it would have anyway.
                 session.rollback()
 
 

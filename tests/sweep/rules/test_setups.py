@@ -313,3 +313,38 @@ def test_a_worker_stays_one_if_a_plugin_replaces_its_process(tmp_path):
         """,
     )
     assert verdicts(project.sweep("lockers_checks.py::test_undone_later")) == {("undone_later", "lost_write")}
+
+
+def test_the_project_is_not_blamed_for_a_session_that_a_fixture_keeps(tmp_path, shop_postgresql_port):
+    project = project_in(tmp_path, postgresql_port=shop_postgresql_port)
+    project.write(
+        "desk.py",
+        """
+        from sqlalchemy import text
+
+        def open_ticket(session):
+            session.execute(text("INSERT INTO desk_tickets VALUES (1)"))
+            session.commit()
+        """,
+    )
+    project.write(
+        "desk_checks.py",
+        f"""
+        import desk, pytest
+        from sqlalchemy import create_engine, text
+        from sqlalchemy.orm import Session
+
+        @pytest.fixture(scope="session")
+        def session():
+            print("started", file=open("starts", "a"))
+            engine = create_engine("postgresql+psycopg2://postgres@127.0.0.1:{shop_postgresql_port}/postgres")
+            with engine.begin() as connection:
+                connection.execute(text("CREATE TABLE IF NOT EXISTS desk_tickets (id int)"))
+            return Session(engine)
+
+        def test_open(session): desk.open_ticket(session)
+        """,
+    )
+    run = project.sweep("desk_checks.py")
+    assert (run.findings, run.report["unconfirmed"], set(run.statuses)) == ([], [], {"tried"})
+    assert (project.path / "starts").read_text() == "started\n"
