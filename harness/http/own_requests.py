@@ -24,6 +24,7 @@ _OBSERVER_MODULES = (
     "cutheal.harness.programs.",
     "cutheal.harness.cluster.leaders.leader_finder",
     "cutheal.harness.cluster.snapshot",
+    "cutheal.harness.cluster.systems.",
 )
 """The modules from which cutheal itself queries nodes, often through functions of the user's program."""
 

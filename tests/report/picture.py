@@ -18,10 +18,9 @@ SIZE = {"width": 1280, "height": 800}
 
 def main() -> None:
     """Write the screenshot."""
-    cluster, _failover, _random_faults, minimized, _fixed = examples(DOCS / "tutorial.md", "py")
+    _failover, _random_faults, minimized, _fixed = examples(DOCS / "tutorial.md", "py")
     with tempfile.TemporaryDirectory() as name, chromium() as browser:
         directory = Path(name)
-        (directory / "sentinel_cluster.py").write_text(cluster)
         (directory / "test_writes.py").write_text(minimized)
         command = [sys.executable, "-m", "pytest", "-q", "--tb=line", "--cutheal-bundles=bundles"]
         if subprocess.run(command, cwd=directory, check=False).returncode != 1:

@@ -222,6 +222,13 @@ def test_an_invalid_cluster_gets_one_line(cluster_factory, keywords, error, name
     assert "\n" not in str(caught.value)
 
 
+def test_a_report_does_not_show_the_forming_of_a_system_as_requests_of_the_test(cluster_factory):
+    [node] = cluster_factory(program=require(Etcd(nodes=1))).nodes
+    assert node.state.client.own_requests.since(0) == []
+    node.api.read_key("color")
+    assert {request.file for request in node.state.client.own_requests.since(0)} == {__file__}
+
+
 def test_a_server_that_is_too_old_is_refused(tmp_path):
     (tmp_path / "etcd").write_text("#!/bin/sh\necho 'etcd Version: 3.2.26'\n")
     (tmp_path / "etcd").chmod(0o755)
