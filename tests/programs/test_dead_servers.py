@@ -90,6 +90,14 @@ def test_stopping_a_node_does_not_hide_its_dead_server(start, call):
         cluster.check_alive()
 
 
+def test_a_script_that_only_logs_the_exit_of_its_server_does_not_hide_it_from_a_kill(start):
+    cluster = start(f"{SERVER}; sleep {IDLE_REAL_S / 3}; echo it has exited; sleep 600")
+    end_server(cluster, "/exit")
+    cluster["s1"].kill()
+    with pytest.raises(NodeDied):
+        cluster.check_alive()
+
+
 def test_terminate_also_ends_a_helper_that_was_started_during_the_shutdown(start, monkeypatch):
     monkeypatch.setattr(lifecycle, "EXIT_REAL_S", 1)
     node = start(f"trap 'trap - TERM; sleep 600' TERM; {SERVER} & wait")["s1"]

@@ -8,11 +8,13 @@ import signal
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from operator import not_
 from threading import RLock
 
 from msgspec import structs
 
 from cutheal.harness.cluster.nodes.server_watch import (
+    ACTIVITIES_OF_AN_EXIT,
     IDLE_REAL_S,
     LOOK_EVERY_REAL_S,
     ServerState,
@@ -84,8 +86,9 @@ class NodeCrashes:
                 self._wait_while_doubtful()
             # A container's processes are unknown while it is being started or restarted.
             is_visible = self._is_unstopped() and not protocol.names_of_container(node.program)
-            if is_visible and node.process.is_alive and all(map(linux.is_ending, node.process.live_pids)):
-                node.process.wait(EXIT_REAL_S)
+            if is_visible:
+                # A scan can miss a daemon just as its parent exits, so the tree may turn out to live on.
+                wait_for(f"the exit status of {node.name}", self._is_ending, not_, EXIT_REAL_S)
             self._notice()
 
     def examine_stop(self, end: Exit, *, was_killed: bool) -> None:
@@ -173,6 +176,10 @@ class NodeCrashes:
         node = self._node
         return node.condition in UP and node.stopping is not node.process and not node.is_closed
 
+    def _is_ending(self) -> bool:
+        process = self._node.process
+        return process.is_alive and all(map(linux.is_ending, process.live_pids))
+
     def _server_state(self, *, is_urgent: bool = False) -> ServerState:
         node = self._node
         if self._watch is None or not self._is_unstopped() or not node.process.is_alive:
@@ -187,7 +194,7 @@ class NodeCrashes:
             f"a sign of life from the server of {self._node.name}",
             lambda: self._server_state(is_urgent=True),
             lambda state: state is not ServerState.DOUBTFUL,
-            IDLE_REAL_S + EXIT_REAL_S,
+            (ACTIVITIES_OF_AN_EXIT + 1) * IDLE_REAL_S + EXIT_REAL_S,
             LOOK_EVERY_REAL_S,
         )
 

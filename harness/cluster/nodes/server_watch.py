@@ -39,6 +39,9 @@ IDLE_CPU_S = 0.05
 HANDOVER_REAL_S = 1.0
 """How long the port may be closed if only processes that ran beside the server are left."""
 
+ACTIVITIES_OF_AN_EXIT = 2
+"""A shell seems active twice without doing anything: it reaps its server, and it logs the signal."""
+
 LOOK_EVERY_REAL_S = 0.1
 """Looking for the server takes a few milliseconds, and waits check the nodes far more often."""
 
@@ -51,7 +54,7 @@ class ServerState(Enum):
     FINE = auto()
     """It is alive, or the node may still be starting it."""
     DOUBTFUL = auto()
-    """It is not there, and the node is idle. This ends within `IDLE_REAL_S`."""
+    """It is not there, and the node is idle. This ends `IDLE_REAL_S` after its last activity."""
     ABSENT = auto()
     """It has exited, but what is left of the node may have intended that."""
     DEAD = auto()
@@ -84,6 +87,8 @@ class ServerWatch:
         self._ancestors: list[ProcessStatus] = []
         self._bystanders: list[ProcessStatus] = []
         self._idle_since: _Activity | None = None
+        self._activities = 0
+        """How often the node has been seen active since its server was last found."""
         self._limit_real_s = IDLE_REAL_S
         self._state = ServerState.FINE
         self._looked_at = 0.0
@@ -150,7 +155,7 @@ class ServerWatch:
                 self._ancestors.append(parent)
                 parent = by_pid.get(parent.parent)
         self._bystanders = [status for status in processes if status not in self._ancestors]
-        self._idle_since = None
+        self._idle_since, self._activities = None, 0
         return True
 
     def _after_exit(self, left: Sequence[ProcessStatus]) -> ServerState:
@@ -161,7 +166,10 @@ class ServerWatch:
             return ServerState.ABSENT
         if all(any(map(status.is_same_process, self._bystanders)) for status in left):
             return self._by_idle_time(left, HANDOVER_REAL_S, if_active=None)
-        return self._by_idle_time(left, IDLE_REAL_S, if_active=ServerState.ABSENT)
+        is_working = self._activities >= ACTIVITIES_OF_AN_EXIT
+        return self._by_idle_time(
+            left, IDLE_REAL_S, if_active=ServerState.ABSENT if is_working else ServerState.DOUBTFUL
+        )
 
     def _is_starting(self, left: Sequence[ProcessStatus]) -> bool:
         """Return whether the command, a fork of it or a script is running, or has not even complained."""
@@ -180,6 +188,7 @@ class ServerWatch:
             waits_for_disk = any(status.state == "D" for status in left)
             if waits_for_disk or now.cpu_s - since.cpu_s > IDLE_CPU_S or now.log_bytes != since.log_bytes:
                 self._idle_since = now
+                self._activities += 1
                 return if_active
         if now.at - since.at >= limit_real_s:
             return ServerState.DEAD
