@@ -8,6 +8,18 @@ from tests.sweep.sample_project import PytestRun
 pytest.importorskip("pytest_django")
 pytestmark = pytest.mark.takes_long
 
+PASSES_QUERIES_ON = """
+from django.db import connection
+
+def pass_on(get_response):
+    def handle(request):
+        with connection.execute_wrapper(lambda execute, *arguments: execute(*arguments)):
+            return get_response(request)
+
+    return handle
+"""
+"""The application's own middleware cannot change, because released fault IDs were recorded with it."""
+
 
 @pytest.fixture(scope="module", params=["sqlite", pytest.param("postgresql", marks=pytest.mark.slow)])
 def port(request) -> int:
@@ -16,9 +28,9 @@ def port(request) -> int:
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory, port) -> PytestRun:
-    return project_in(tmp_path_factory.mktemp("garden"), postgresql_port=port).sweep(
-        *WITH_DJANGO, "garden_checks.py", "-v"
-    )
+    project = project_in(tmp_path_factory.mktemp("garden"), postgresql_port=port)
+    project.write("garden/middleware.py", PASSES_QUERIES_ON)
+    return project.sweep(*WITH_DJANGO, "garden_checks.py", "-v")
 
 
 def test_exactly_the_buggy_views_have_findings_however_they_are_called(run, port):
