@@ -5,7 +5,7 @@ from tests.systems.contract import Contract
 
 class TestRabbitMQ(Contract):
     system = RabbitMQ()
-    speed = 1  # Its start computes for 10 s, and has timeouts of 5 s.
+    speed = 5  # At normal speed, version 3.10 can stay down after a partition; see the reference.
     application = applications.RabbitApplication
     setting = ("cluster_name", "shop")
     rejected = {"chanel_max": 100}
