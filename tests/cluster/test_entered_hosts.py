@@ -63,8 +63,9 @@ def test_a_connection_that_was_opened_inside_a_host_is_not_cut_later(cluster_fac
         node.api.trust_env = False
     with cluster.host("app").enter():
         assert node.api.get(url).ok
-        own = http.client.HTTPConnection(node.host, node.port, timeout=0.3)
+        own = http.client.HTTPConnection(node.host, node.port, timeout=60)
         own.connect()
+        own.sock.settimeout(0.3)
     with cluster.isolate(node):
         assert node.api.get(url).ok
         own.request("GET", "/")

@@ -23,6 +23,7 @@ from cutheal.harness.programs import (
     Wsgi,
 )
 from tests.programs import wrong
+from tests.programs.never_ready import match_timeout
 
 MUTE = ExternalProgram(
     Wsgi(wrong.makes_silence),
@@ -31,17 +32,11 @@ MUTE = ExternalProgram(
 )
 
 
-def match_startup_timeout(cluster_factory, look, **description):
-    """Return what `look` finds in the timeout error of a program that never becomes ready.
+def match_startup_timeout(cluster_factory, look, nodes=1, **description):
+    def start(boot_real_s):
+        cluster_factory(program=ExternalProgram(**description, boot_real_s=boot_real_s), nodes=nodes)
 
-    On a busy machine, the program may not have got far enough yet, so the timeout is raised step by step.
-    """
-    for boot_real_s in (0.5, 5, 50):
-        with pytest.raises(ConditionNotMet) as late:
-            cluster_factory(program=ExternalProgram(**description, boot_real_s=boot_real_s), nodes=1)
-        if found := look(str(late.value)):
-            return found
-    raise late.value
+    return match_timeout(start, look)
 
 
 @pytest.fixture
@@ -216,9 +211,8 @@ def test_a_timeout_in_scaled_seconds_is_explained(mute):
 
 
 def test_nodes_that_never_converge_are_reported_by_digest(cluster_factory):
-    program = ExternalProgram(Wsgi(wrong.makes_silence), digest=wrong.clock, boot_real_s=0.5)
-    with pytest.raises(ConditionNotMet, match="digest"):
-        cluster_factory(program=program, nodes=2)
+    program = {"runs": Wsgi(wrong.makes_silence), "digest": wrong.clock}
+    assert match_startup_timeout(cluster_factory, re.compile("digest").search, nodes=2, **program)
 
 
 @pytest.mark.parametrize(

@@ -1,15 +1,17 @@
 """Nodes that start after others, steps that form a cluster, and nodes that are added later."""
 
+import re
 import sys
 from dataclasses import replace
 
 import pytest
 
-from cutheal import Command, ConditionNotMet, ExternalProgram, LogLine, NodeDied, ProgramError, Unsupported
+from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProgramError, Unsupported
 from cutheal.harness.cluster.reuse import search_reuse
 from cutheal.harness.cluster.reuse.search_reuse import ReuseMode
 from cutheal.harness.cluster.spec import spec_of_system
 from tests.cluster.conftest import session
+from tests.programs.never_ready import match_timeout
 
 __all__ = ["session"]
 
@@ -58,9 +60,11 @@ def test_one_node_of_a_program_can_start_before_the_others(cluster_factory, netn
 
 
 def test_a_dependency_that_never_gets_ready_is_named_with_its_log(cluster_factory):
-    stuck = server("echo replaying the log; exec sleep 600", boot_real_s=2)
-    with pytest.raises(ConditionNotMet, match=r"(?s)db.*app.*replaying the log"):
-        cluster_factory(nodes={"db": stuck, "app": server(after=["db"], boot_real_s=2)})
+    def start(boot_real_s):
+        stuck = server("echo replaying the log; exec sleep 600", boot_real_s=boot_real_s)
+        cluster_factory(nodes={"db": stuck, "app": server(after=["db"], boot_real_s=boot_real_s)})
+
+    assert match_timeout(start, re.compile(r"(?s)db.*app.*replaying the log").search)
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from freezegun import freeze_time
 
 from cutheal import Cluster, ConditionNotMet, ForeignProgram, NodePlan, Wsgi
 from tests.messages import says
+from tests.programs.never_ready import match_timeout
 
 
 def test_wait_converged_reports_which_nodes_it_queried(cluster: Cluster) -> None:
@@ -42,13 +43,17 @@ def make_shop(node: NodePlan) -> Callable[..., list[bytes]]:
 def test_a_node_that_is_never_ready_is_reported_with_its_check_and_log(
     cluster_factory: Callable[..., Cluster],
 ) -> None:
-    shop = ForeignProgram(
-        Wsgi(make_shop), ready=lambda api: int(api.get("/").text.split()[0]), boot_real_s=0.5
-    )
-    with pytest.raises(ConditionNotMet) as failure:
+    def start(boot_real_s: float) -> None:
+        shop = ForeignProgram(
+            Wsgi(make_shop), ready=lambda api: int(api.get("/").text.split()[0]), boot_real_s=boot_real_s
+        )
         cluster_factory(program=shop, nodes=1)
-    assert any(says(line, "test_cluster_waits.py", "returned", "0") for line in lines(failure))
-    assert any(says(line, "price list", "s1") for line in lines(failure))
+
+    def has_check_and_log(error: str) -> bool:
+        expected = [("test_cluster_waits.py", "returned", "0"), ("price list", "s1")]
+        return all(any(says(line, *words) for line in error.splitlines()) for words in expected)
+
+    assert match_timeout(start, has_check_and_log)
 
 
 def lines(failure: pytest.ExceptionInfo[ConditionNotMet]) -> list[str]:

@@ -147,7 +147,7 @@ def test_subscriber_sees_additions_and_deletions_by_polling(cluster: Cluster, cl
 
 def test_client_fails_over_from_a_partitioned_server(cluster: Cluster, agent: Agent, client: Any) -> None:
     s1, s2 = cluster.nodes
-    client.set_options(default_timeout=0.3)
+    client.set_options(default_timeout=2)  # The server that is not cut off has to respond in this time.
     for cut in ("blackhole", "refuse"):
         for node in (s1, s2):
             with cluster.partition([node], [agent], cut=cut):
