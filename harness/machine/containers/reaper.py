@@ -21,6 +21,7 @@ from pathlib import Path
 import msgspec
 
 from cutheal.harness.machine.containers.engine import HOLDER_IMAGE, Engine, EngineRefused
+from cutheal.harness.machine.kernel.seccomp import syscall
 from cutheal.harness.machine.waits.waiting import pause
 
 ATTEMPTS = 5
@@ -37,7 +38,8 @@ def main(argv: Sequence[str]) -> int:
     for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(signal_number, signal.SIG_IGN)
     with suppress(ProcessLookupError):  # it has exited already
-        select.select([os.pidfd_open(int(launcher_pid))], [], [])
+        # The Python builds of conda-forge lack `os.pidfd_open`.
+        select.select([syscall("pidfd_open", int(launcher_pid), 0)], [], [])
 
     _unmount_disks(run)
     prefix = f"{run}-"

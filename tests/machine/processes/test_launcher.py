@@ -231,7 +231,7 @@ def test_ctrl_c_during_a_request_propagates_unchanged():
                 call_with_alarm(0.00005 + number * 1e-7, partial(pending.wait, within_real_s=5))
 
 
-WITHOUT_PIDFD = "import os; del os.pidfd_open"
+WITHOUT_PIDFD = "import os; vars(os).pop('pidfd_open', None)"
 """Imitates the Python builds of `uv` before 2026, and kernels before 5.3."""
 
 DEBUGGED = "import threading; threading.Thread(target=threading.Event().wait, daemon=True).start()"
