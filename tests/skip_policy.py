@@ -18,6 +18,7 @@ EXPECTED_SKIPS = (
     r"tests/programs/containers/.*podman",  # Rootless Podman needs a user account, and CI creates none.
     r"::1 is",  # IPv6 is optional.
     r"tests/machine/clocks/.*(newer kernel|address space layout)",  # CI does not choose its kernel.
+    r"sys.monitoring needs",  # Some jobs use Python 3.11 on purpose.
     r"git fetch --unshallow",  # A shallow clone lacks the last release.
 )
 """Regular expressions that are searched in `NODE_ID: REASON`."""

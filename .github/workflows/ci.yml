@@ -75,7 +75,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [test, namespaces, servers, containers, sweeps, slow, systems]
+        suite: [test, core, namespaces, servers, containers, sweeps, slow, systems]
         python: ["3.11", "3.12", "3.13", "3.14"]
     container:
       image: python:${{ matrix.python }}-bookworm
@@ -92,3 +92,21 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: bash .ci/run packages install compose downloads kernel
       - run: bash .ci/run ${{ matrix.suite }}
+      - if: matrix.python == '3.13' && matrix.suite != 'test'
+        uses: actions/upload-artifact@v4
+        with:
+          name: lines-${{ matrix.suite }}
+          path: .tox/line-records
+          include-hidden-files: true
+
+  coverage:
+    needs: tests
+    runs-on: ubuntu-latest
+    container: python:3.13-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: lines-*
+          path: .tox/line-records # each suite gets a subdirectory
+      - run: bash .ci/run install coverage
