@@ -34,7 +34,6 @@ from .harness.checkers.history.reader import read_history as read_history
 from .harness.cluster.cluster import Cluster as Cluster
 from .harness.cluster.nodes.host import Host as Host
 from .harness.cluster.nodes.node import Node as Node
-from .harness.cluster.spec import BadSpec as BadSpec
 from .harness.cluster.systems.running_system import RunningSystem as RunningSystem
 from .harness.cluster.waiting.waits import ConditionNotMet as ConditionNotMet
 from .harness.cluster.waiting.waits import NodeDied as NodeDied
@@ -92,6 +91,7 @@ from .harness.programs.distributed import Clients as Clients
 from .harness.programs.distributed import DistributedSystem as DistributedSystem
 from .harness.programs.distributed import HostPort as HostPort
 from .harness.programs.distributed import NotInstalled as NotInstalled
+from .harness.programs.protocol import BadSpec as BadSpec
 from .harness.search.hypothesis_strategy import schedules as schedules
 from .harness.workload.clients.http_store import http_route as http_route
 from .harness.workload.clients.redis_store import REDIS as REDIS

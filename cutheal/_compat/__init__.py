@@ -6,6 +6,7 @@ projects that treat warnings as errors.
 - `moved` has the tables of old import paths and names.
 - `imports` and `fallback` are the import hooks that apply those tables.
 - `cluster` and `node` have the old members of `Cluster` and `Node`.
+- `plan` and `spec` have the fields that `NodePlan` and `ClusterSpec` had for nodecore.
 - `signatures` reads the old names in bundles.
 - `members` has the old names of renamed attributes and methods, such as those of active faults.
 - `prose` recovers structured facts from the descriptions in old histories and bundles.

@@ -21,6 +21,11 @@ RENAMED_MEMBERS = {
     "Cluster": {"doubt": "stall_warning"},
     "ClusterReport": {"parties": "endpoints"},
     "Host": {"take": "_move_socket"},
+    "LinkNetwork": {
+        "forward_pushes": "forward_datagrams",
+        "link_agent": "link_client",
+        "open_pushes": "open_datagram_links",
+    },
     "Reading": {"judge": "evidence"},
     "Schedule": {"drawn": "generate"},
     "SchedulePlan": {"drawn": "generate"},

@@ -792,6 +792,11 @@ MOVED_SINCE_0_8 = {
 }
 
 MOVED_SINCE_0_9 = {
+    "harness.cluster.leaders.leader.RaftView": "harness.nodecore_program.raft.RaftView",
+    "harness.cluster.leaders.leader.agreed_leader": "harness.nodecore_program.raft.agreed_leader",
+    "harness.cluster.leaders.leader.cluster_secret": "harness.cluster.secret.cluster_secret",
+    "harness.cluster.leaders.leader.raft_view": "harness.nodecore_program.raft.raft_view",
+    "harness.network.proxies.verification.probe_protocols.RaftHandshakeProbe": "harness.nodecore_program.raft_probe.RaftHandshakeProbe",
     "harness.machine.processes.Launcher": "harness.machine.launcher.launcher_client.Launcher",
     "harness.machine.processes.Log": "harness.machine.logs.logs.Log",
     "harness.machine.processes.Mark": "harness.machine.logs.logs.Mark",

@@ -1,14 +1,16 @@
 """The members that `Node` had in releases up to 0.7, although only cutheal itself had a use for them."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from cutheal.harness.cluster.nodes import addresses
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.nodes.faults import NodeFaults
     from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
+    from cutheal.harness.cluster.nodes.node import Node
     from cutheal.harness.cluster.nodes.state import NodeState
     from cutheal.harness.machine.logs.logs import Mark
     from cutheal.harness.machine.processes import Exit, Launch, Process
@@ -53,7 +55,9 @@ class NodeAliases:
         return self.lifecycle.crashes.take()
 
     def dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
-        self.lifecycle.dial_instances(links)
+        self.state.plan = replace(self.state.plan, server_dial=links)
+        if self.state.is_running:
+            cast("Node", self).api.dial_instances(dict(links), self.state.plan.identity)
 
     def dump_stacks(self) -> None:
         self.lifecycle.dump_stacks()

@@ -18,6 +18,7 @@ from cutheal.systems.galera import Galera
 from cutheal.systems.kafka import Kafka
 from cutheal.systems.mongodb import MongoReplicaSet
 from cutheal.systems.nats import Nats
+from cutheal.systems.nodecore import Nodecore
 from cutheal.systems.patroni import Patroni
 from cutheal.systems.postgres import Postgres
 from cutheal.systems.rabbitmq import RabbitMQ
@@ -38,6 +39,7 @@ BY_NAME: Mapping[str, type[ReadyMade]] = {
     "nats": Nats,
     "rabbitmq": RabbitMQ,
     "kafka": Kafka,
+    "nodecore": Nodecore,
 }
 """The systems, by the names that `cutheal up` takes."""
 
@@ -48,6 +50,7 @@ __all__ = [
     "Kafka",
     "MongoReplicaSet",
     "Nats",
+    "Nodecore",
     "Patroni",
     "Postgres",
     "RabbitMQ",

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from cutheal._compat.cluster import ClusterAliases
 from cutheal._compat.members import with_released_members
@@ -37,13 +37,10 @@ from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.processes import Exit
 from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S
-from cutheal.harness.nodecore_program.agent import Agent, start_agent
-from cutheal.harness.nodecore_program.checked_instance import CheckedInstance
-from cutheal.harness.nodecore_program.client import grouped_names
-from cutheal.harness.nodecore_program.ownership import name_owned_by
+from cutheal.harness.nodecore_program.cluster_members import NodecoreClusterMembers
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Capability, Unsupported, View, shortest_timeout_s
+from cutheal.harness.programs.protocol import Unsupported, View, shortest_timeout_s
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
@@ -59,7 +56,7 @@ T = TypeVar("T")
 
 
 @with_released_members
-class Cluster(ClusterAliases):
+class Cluster(NodecoreClusterMembers, ClusterAliases):
     """A running cluster, with a link that you can cut between every two nodes.
 
     The `cluster` and `cluster_factory` fixtures provide it. Durations whose names end in `_s` are in scaled
@@ -99,10 +96,10 @@ class Cluster(ClusterAliases):
         """The CLOCK_MONOTONIC time at which it became ready. Before that, nodes may wait for each other."""
 
     def __repr__(self) -> str:
-        return f"<cluster {self.nodes} {self.agents}>"
+        return f"<cluster {self.nodes} {self._deployment.clients}>"
 
     def __getitem__(self, name: str) -> Any:
-        """Return the `Node`, `Agent` or `RunningSystem` of this name, as in `cluster["s1"]`."""
+        """Return the node, the client or the `RunningSystem` of this name, as in `cluster["s1"]`."""
         if part := self._deployment.parts.get(name):
             return RunningSystem(self.parts, part, self.check)
         return self._deployment[name]
@@ -134,7 +131,7 @@ class Cluster(ClusterAliases):
         return self._only_system("addresses").addresses
 
     def _only_system(self, member: str) -> RunningSystem:
-        parts = self._deployment.parts
+        parts = self._deployment.parts or self._deployment.parts_of_one_program()
         if len(parts) > 1:
             raise several_systems(list(parts), member)
         if not parts:
@@ -150,15 +147,6 @@ class Cluster(ClusterAliases):
             s1, s2, s3 = cluster.nodes
         """
         return list(self._deployment.nodes)
-
-    @property
-    def agents(self) -> list[Agent]:
-        """The agents, in the order in which they were started.
-
-        Example:
-            assert all(agent.is_running for agent in cluster.agents)
-        """
-        return cast("list[Agent]", list(self._deployment.agents))
 
     @property
     def names(self) -> list[str]:
@@ -219,7 +207,7 @@ class Cluster(ClusterAliases):
                 cluster.run_for(30)
 
         Args:
-            sides: Two or more lists of nodes, agents, hosts, or their names.
+            sides: Two or more lists of nodes, clients, hosts, or their names.
             cut: What happens to the traffic between the sides.
             port: Cut only connections to this port, and datagrams from or to it. This needs namespace mode.
             matching: Fault only requests that contain this string, these bytes or this compiled pattern. Like
@@ -536,7 +524,6 @@ class Cluster(ClusterAliases):
 
         cutheal calls the program's `leader=` on each running node, or else reads the nodes' logs. If several
         nodes claim to lead, the one with the highest term wins, and then the one that can reach a majority.
-        With `cp=True`, a majority must follow the leader.
 
         Example:
             assert cluster.leader() is not s1
@@ -548,7 +535,7 @@ class Cluster(ClusterAliases):
 
         Raises:
             Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
-                has logged a role so far. For nodecore, the cluster was not created with `cp=True`.
+                has logged a role so far. Or the program certainly has no leader.
         """
         return self._waits.leader(among=among, key=key)
 
@@ -569,7 +556,7 @@ class Cluster(ClusterAliases):
 
         Raises:
             Unsupported: The nodes are in several such groups. Or the program has no `leader=`, and no node
-                has logged a role by the deadline. For nodecore, the cluster was not created with `cp=True`.
+                has logged a role by the deadline. Or the program certainly has no leader.
             ConditionNotMet: The deadline passed. The message has what each node last reported.
             NodeDied: A node exited unexpectedly.
         """
@@ -664,8 +651,8 @@ class Cluster(ClusterAliases):
         """Add a node to the running cluster. Return it when it responds and its links are verified.
 
         The node is named with the next unused number, and every running node knows it before it starts.
-        Active cuts stay as they are, and do not apply to it. Agents that are already running do not learn of
-        it, because a client's list of servers is fixed. With `cp=True`, it votes once the leader adds it.
+        Active cuts stay as they are, and do not apply to it. Clients that are already running do not learn of
+        it, because their lists of servers are fixed.
 
         For your own program, create the cluster with `grow_to=`. The call then returns when the node is
         ready. It has to join the others by itself, or the test has to tell them about it.
@@ -814,7 +801,7 @@ class Cluster(ClusterAliases):
         return self.links.capture(Path(path))
 
     def messages(self, since_ns: int = 0) -> tuple["CapturedMessage", ...]:
-        """Return the most recent messages that were captured between nodes. nodecore's are not captured.
+        """Return the most recent messages that were captured between nodes.
 
         Example:
             start_ns = time.monotonic_ns()
@@ -870,70 +857,3 @@ class Cluster(ClusterAliases):
             self.triggers.end_all(requires_events=False)
         finally:
             self._release()
-
-    # ---- service registries, such as nodecore ----
-
-    def agent(
-        self, name: str, services: Sequence[str] = (), subscribes: Sequence[str] = (), instances: int = 1
-    ) -> Agent:
-        """Start a nodecore client, which registers an instance in each service and sends heartbeats for it.
-
-        Example:
-            agent = cluster.agent("C1", services=["payments"])
-            cluster.wait_until(lambda: s1.api.instances("payments"), [agent.instance], within_s=60)
-
-        Args:
-            name: A name that is unique in the cluster.
-            services: The services to register in, as plain or grouped names.
-            subscribes: The services to poll and receive pushes for. `Agent.sees` returns the results.
-            instances: The number of clients that share the agent's process. Faults hit all of them together.
-        """
-        self._deployment.require(f"cluster.agent({name!r})", Capability.SERVICES)
-        registered = grouped_names("services", services)
-        subscribed = grouped_names("subscribes", subscribes)
-        return start_agent(self._deployment, name, registered, subscribed, instances)
-
-    def service_owned_by(
-        self, node: Node | str, alive: Collection[Node | str] | None = None, prefix: str = "Service"
-    ) -> str:
-        """Return the name of a service for which a nodecore node is responsible.
-
-        cutheal computes this itself, so the result is independent of the nodes' own hashing (R9).
-
-        Example:
-            service = cluster.service_owned_by(s3)
-            with cluster.isolate(s3):
-                s3.api.register(service, Instance("10.0.0.1", 80))
-
-        Args:
-            node: The owner.
-            alive: The nodes that are considered healthy. The default is all of them.
-            prefix: The start of the name, which is followed by a number.
-        """
-        self._deployment.require("cluster.service_owned_by", Capability.SERVICES)
-        ring = [self._deployment.node(member).address for member in (self.nodes if alive is None else alive)]
-        return name_owned_by(self._deployment.node(node).address, ring, prefix)
-
-    def probe_links(self, address: str, name: str = "") -> CheckedInstance:
-        """Route each nodecore node's health checks of a persistent instance through a link (R19).
-
-        The result is an endpoint that you can cut off. A blackhole or hold on these links refuses
-        connections, because connecting to a proxy would succeed whatever is behind it.
-
-        Example:
-            database = cluster.probe_links("127.0.0.1:5432")
-            with cluster.cut(s1, database):
-                cluster.run_for(30)
-
-        Args:
-            address: The address under which the instance is, or will be, registered.
-            name: The endpoint's name. The default is i1, i2, and so on.
-
-        Raises:
-            Unsupported: The cluster was not created with `cp=True`, so it has no persistent instances.
-            ValueError: The address is invalid or already linked, the name is taken, or a node is paused.
-        """
-        self._deployment.require_raft("cluster.probe_links()")
-        instance = CheckedInstance(name=name or f"i{len(self._deployment.instances) + 1}", address=address)
-        self._deployment.link_checked_server(instance)
-        return instance

@@ -1,4 +1,4 @@
-"""Starts and stops the nodes and agents of one cluster, and gives them their addresses and links.
+"""Starts and stops the nodes and clients of one cluster, and gives them their addresses and links.
 
 A deployment can outlive a test. When it is reused, the next test gets a new `Cluster` object around it.
 """
@@ -8,13 +8,13 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from cutheal.harness.cluster.leaders.leader import cluster_secret
 from cutheal.harness.cluster.nodes.addresses import check_cut
 from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
+from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
 from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
 from cutheal.harness.cluster.systems.membership import SystemMembership
@@ -65,7 +65,7 @@ class Deployment(Roster):
     ) -> None:
         super().__init__(spec, timeouts, links)
         self.seed = seed
-        """The seed for agents and random partitions. It changes when another test reuses the deployment."""
+        """The seed for clients and random partitions. It changes when another test reuses the deployment."""
         self.directory = directory
         self.on_fault: FaultCallback = lambda _: None
         """Records a clock or disk fault. The current `Cluster` sets it."""
@@ -87,7 +87,7 @@ class Deployment(Roster):
     @property
     def pids(self) -> list[int]:
         """The IDs of all processes of this cluster."""
-        endpoint_pids = [endpoint.pid for endpoint in self.nodes_and_agents]
+        endpoint_pids = [endpoint.pid for endpoint in self.nodes_and_clients]
         disk_pids = [disk.process.pid for disk in self._disks]
         return endpoint_pids + disk_pids + self.links.pids
 
@@ -123,7 +123,7 @@ class Deployment(Roster):
         check_fits(count, self.timeouts.time_scale, usable_cores(), self.spec.program.calls_per_pair_s)
         self._slots.fit(count)
         (node,) = self._create_nodes([f"s{self._nodes_created + 1}"])
-        node.plan = replace(node.plan, raft_join=self.spec.cp)
+        node.plan = replace(node.plan, is_added=True)
         try:
             self._write_members_files([*existing, node])
             self._wait_members_read(existing, node, is_member=True)
@@ -169,7 +169,7 @@ class Deployment(Roster):
 
     def add_client(self, client: ClientProcess) -> None:
         """Make a client an endpoint, which is stopped along with the cluster."""
-        self.agents.append(client)
+        self.clients.append(client)
 
     def host(self, name: str) -> Host:
         """Return the network namespace of this name, and create it if there is none."""
@@ -184,15 +184,15 @@ class Deployment(Roster):
         return Host(name, hosts, self._launcher, self.directory, node)
 
     def link_checked_server(self, server: CheckedServer) -> None:
-        """Link every node to a server, and route the node's health checks through that link."""
+        """Link every node to a server, and add that link to the node's plan."""
         self.check_name_is_free(server.name)
         paused = [node.name for node in self.nodes if node.condition is ProcessState.PAUSED]
         if paused:
             raise ValueError(f"{', '.join(paused)} cannot be reconfigured while paused; resume it first")
         self.links.check(server.address, server.name)
-        self.instances.append(server)
+        self.servers.append(server)
         for node in self.nodes:
-            node.lifecycle.dial_instances(self.links.plan_with(node.plan, self.node_addresses).probe_dial)
+            node.plan = self.links.plan_with(node.plan, self.node_addresses)
 
     def mark_unreusable(self, reason: str) -> None:
         """Record something that a reset cannot undo, so that no other test gets this cluster."""
@@ -210,19 +210,19 @@ class Deployment(Roster):
             obstacles[self._unreusable_because] = True
         return [reason for reason, applies in obstacles.items() if applies]
 
-    def kill_agents(self) -> None:
-        """Kill every agent and remove its links."""
-        for agent in self.agents:
-            agent.process.kill()
-        for agent in self.agents:
-            agent.process.wait(KILL_TIMEOUT_REAL_S)
-            self.links.remove(agent.name)
+    def kill_clients(self) -> None:
+        """Kill every client and remove its links."""
+        for client in self.clients:
+            client.process.kill()
+        for client in self.clients:
+            client.process.wait(KILL_TIMEOUT_REAL_S)
+            self.links.remove(client.name)
 
     def reset_for_reuse(self, log_marks: Mapping[str, Mark]) -> None:
-        """Discard the agents that were killed, and truncate each node's log to its mark."""
-        for agent in self.agents:
-            agent.log.path.unlink(missing_ok=True)
-        self.agents.clear()
+        """Discard the clients that were killed, and truncate each node's log to its mark."""
+        for client in self.clients:
+            client.log.path.unlink(missing_ok=True)
+        self.clients.clear()
         for node in self.nodes:
             node.lifecycle.reset_for_reuse(log_marks[node.name])
 
@@ -258,7 +258,7 @@ class Deployment(Roster):
         with ExitStack() as disk_overrides:  # A process cannot exit while it waits for a slow disk.
             for disk in self._disks:
                 disk_overrides.enter_context(disk.delays_suspended())
-            stop_processes([endpoint.process for endpoint in self.nodes_and_agents], KILL_TIMEOUT_REAL_S)
+            stop_processes([endpoint.process for endpoint in self.nodes_and_clients], KILL_TIMEOUT_REAL_S)
         stop_processes([disk.process for disk in self._disks], KILL_TIMEOUT_REAL_S)
         for node in running:  # The test's last request may have crashed it just now.
             node.lifecycle.crashes.examine_stop(node.process.wait(KILL_TIMEOUT_REAL_S), was_killed=False)
@@ -288,9 +288,8 @@ class Deployment(Roster):
             members=(ports.client,),
             dial=(),
             time_scale=self.timeouts.time_scale if self.speed == 1 else 1.0,
-            profile=self.spec.profile,
+            options=self.spec.variant_of(name).options,
             identity=self._secret,
-            raft_address=ports.raft,
             config=self.spec.config,
             log_level=self._log_level,
             data_dir=str(self.directory / name),
@@ -357,8 +356,8 @@ class Deployment(Roster):
             check_cut(node.state, cut, concerns=node.name in affected)
 
     def _root_pids(self) -> dict[str, list[int]]:
-        """Return the root of the process tree of each live node and agent."""
-        alive = [endpoint for endpoint in self.nodes_and_agents if endpoint.process.is_alive]
+        """Return the root of the process tree of each live node and client."""
+        alive = [endpoint for endpoint in self.nodes_and_clients if endpoint.process.is_alive]
         return {endpoint.name: [endpoint.process.root_pid] for endpoint in alive}
 
     def _log(self, name: str) -> NodeLog:

@@ -26,7 +26,7 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 T = TypeVar("T")
 
 Endpoint = EndpointOrName
-"""Anything that a cut can target: a node, an agent, a health-checked server, a host, or its name."""
+"""Anything that a cut can target: a node, a client, a health-checked server, a host, or its name."""
 
 
 class CheckedServer(Protocol):
@@ -59,7 +59,7 @@ class ClientProcess(Protocol):
 
 
 class Roster:
-    """The nodes, agents, client hosts and health-checked instances of one cluster."""
+    """The nodes, client processes, client hosts and health-checked servers of one cluster."""
 
     def __init__(self, spec: ClusterSpec, timeouts: TimeoutPolicy, links: Network) -> None:
         self.spec = spec
@@ -70,10 +70,10 @@ class Roster:
         self.is_closed = False
         self.nodes: list[Node] = []
         self.removed: list[Node] = []
-        self.agents: list[ClientProcess] = []
+        self.clients: list[ClientProcess] = []
         self.hosts: list[Host] = []
         """The namespaces of clients. Those of nodes are not listed."""
-        self.instances: list[CheckedServer] = []
+        self.servers: list[CheckedServer] = []
         self.role_logs = RoleLogs()
 
     @property
@@ -92,21 +92,21 @@ class Roster:
         return {node.name: node.address for node in self.nodes}
 
     @property
-    def nodes_and_agents(self) -> list[Node | ClientProcess]:
+    def nodes_and_clients(self) -> list[Node | ClientProcess]:
         """The endpoints that have a process."""
-        return [*self.nodes, *self.agents]
+        return [*self.nodes, *self.clients]
 
     @property
     def endpoints(self) -> list[HasName]:
         """Everything that a cut can target."""
-        return [*self.nodes, *self.agents, *self.instances, *self.hosts]
+        return [*self.nodes, *self.clients, *self.servers, *self.hosts]
 
     def __getitem__(self, name: str) -> Node | ClientProcess:
-        for endpoint in self.nodes_and_agents:
+        for endpoint in self.nodes_and_clients:
             if endpoint.name == name:
                 return endpoint
-        known = ", ".join(endpoint.name for endpoint in self.nodes_and_agents)
-        raise KeyError(f"no node or agent {name!r} in this cluster; there are {known}")
+        known = ", ".join(endpoint.name for endpoint in self.nodes_and_clients)
+        raise KeyError(f"no node or client {name!r} in this cluster; there are {known}")
 
     def name_of(self, endpoint: Endpoint) -> str:
         """Return an endpoint's name. An object from another cluster is rejected, even if its name matches."""
@@ -124,6 +124,11 @@ class Roster:
             part = self.parts.get(endpoint) if isinstance(endpoint, str) and endpoint else None
             expanded += part.programs if part else [endpoint]
         return expanded
+
+    def parts_of_one_program(self) -> dict[str, Part]:
+        """Return the system that the nodes form, if they run one program that names it, as `parts` would."""
+        system = self.spec.variant.system
+        return {"": Part("", system(), {node.name: node.program for node in self.nodes})} if system else {}
 
     def nodes_of(self, part: Part) -> list[Node]:
         """Return the nodes of a whole system that have been started."""
@@ -144,9 +149,3 @@ class Roster:
             raise Unsupported(f"{call}: the cluster is closed")
         if capability:
             require(self.spec.program, capability, call)
-
-    def require_raft(self, call: str) -> None:
-        """Raise Unsupported unless the nodes run Raft."""
-        require(self.spec.program, Capability.CP, call)
-        if not self.spec.cp:
-            raise Unsupported(f"{call}: this cluster does not run the CP protocol; create it with cp=True")

@@ -31,11 +31,11 @@ from cutheal.harness.cluster import spec as specs
 from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.failed_services import raise_if_services_failed
-from cutheal.harness.cluster.leaders.leader import cluster_secret
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
 from cutheal.harness.cluster.reuse.reset import self_verified_links
 from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice
+from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.start_order import order_hint
 from cutheal.harness.cluster.systems.formation import finish_forming, raise_if_rejected
@@ -362,7 +362,9 @@ class Session:
         __tracebackhide__ = True
         name = f"k{next(self._cluster_numbers)}"
         directory = self.options.directory / name
-        slots = ExtraSlots(self._slots, nodes=spec.nodes_max, per_node=spec.slots_per_node, owner=owner)
+        slots = ExtraSlots(
+            self._slots, nodes=spec.nodes_max, per_node=spec.variant.slots_per_node, owner=owner
+        )
         undo.callback(slots.close)
         seed = self._next_seed(owner)
         deployment = Deployment(
@@ -392,15 +394,14 @@ class Session:
         if uses_netns(spec.program):
             time = ClusterTime.start(speed, has_power_cuts=spec.disk)
             names = host_names(spec.program, spec.names)
-            return NamespaceNetwork(
-                Hosts(self._launcher, self._ports, directory, seed, time, names), spec.program
-            )
+            hosts = Hosts(self._launcher, self._ports, directory, seed, time, names)
+            return NamespaceNetwork(hosts, spec.program, lambda node: spec.variant_of(node).channels)
+        secret = cluster_secret(seed)
         return LinkNetwork(
             self._proxy_backend,
             spec.program,
             directory=directory,
-            secret=cluster_secret(seed),
-            cp=spec.cp,
+            channels={channel: probe(secret) for channel, probe in spec.variant.channels.items()},
             records_messages=self.options.node_log_level == "debug",
         )
 
@@ -438,7 +439,7 @@ class Session:
 
     def _slots_for(self, spec: ClusterSpec, time_scale: float) -> int:
         """Return the slots that a cluster takes. With a larger time scale it idles more, and takes fewer."""
-        slots = spec.slots_per_node * spec.nodes_max
+        slots = spec.variant.slots_per_node * spec.nodes_max
         capacity_at_its_scale = capacity_for(usable_cores(), time_scale)
         return ceil(slots * min(1.0, self.slots_capacity / capacity_at_its_scale))
 

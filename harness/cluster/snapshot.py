@@ -25,7 +25,7 @@ GONE = "gone"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EndpointReport:
-    """The state of one node or agent. `view` summarizes its data, or says why that is unavailable.
+    """The state of one node or client. `view` summarizes its data, or says why that is unavailable.
 
     Example:
         crashed = [node.name for node in cluster.describe().nodes if node.ended_by_itself]
@@ -66,7 +66,7 @@ class ClusterReport:
 
     Args:
         nodes: The current nodes.
-        agents: The client agents.
+        agents: The clients that run in processes of their own.
         cuts: One line for each link that a fault affects.
         removed: The nodes that have been removed.
         differences: One line for everything that keeps the nodes from having converged.
@@ -84,7 +84,7 @@ class ClusterReport:
 
     @property
     def endpoints(self) -> tuple[EndpointReport, ...]:
-        """All nodes, including removed ones, and all agents."""
+        """All nodes, including removed ones, and all clients."""
         return (*self.nodes, *self.removed, *self.agents)
 
     def text(self) -> str:
@@ -121,7 +121,7 @@ def take_snapshot(roster: Roster, *, in_full: bool = False) -> ClusterReport:
     differences = disagreements(views, {node.name: node.address for node in running}) if converges else []
     return ClusterReport(
         nodes=tuple(_node_report(node, views, roster, with_metrics=in_full) for node in roster.nodes),
-        agents=tuple(_endpoint_report(agent, agent.instance, ()) for agent in roster.agents),
+        agents=tuple(_endpoint_report(client, client.instance, ()) for client in roster.clients),
         cuts=tuple(roster.links.describe_cut_links()),
         removed=tuple(_endpoint_report(node, node.address, ()) for node in roster.removed),
         differences=tuple(_with_node_names(line, roster) for line in differences),
@@ -135,8 +135,8 @@ def _node_report(node: Node, views: NodeViews, roster: Roster, *, with_metrics: 
     if view is None:
         return _endpoint_report(node, node.address, ("not running",))
     lines = view.lines if isinstance(view, View) else (view,)
-    if roster.spec.cp and isinstance(view, View):
-        lines = (str(node.raft_or_reason()), *lines)
+    if (election := roster.spec.variant_of(node.name).election) and isinstance(view, View):
+        lines = (str(election.read_role(node)), *lines)
     shown = tuple(_with_node_names(line, roster) for line in excerpt_of_lines(lines))
     report = _endpoint_report(node, node.address, shown)
     has_metrics = with_metrics and isinstance(view, View)

@@ -6,11 +6,12 @@ from math import ceil
 from numbers import Integral, Real
 from typing import Any
 
-from cutheal.errors import CuthealError
+from cutheal._compat.spec import accepts_profile_and_cp
 from cutheal.harness.machine.clocks.dilation import SPEED_MAX
 from cutheal.harness.nodecore_program.program import CALLS_PER_PAIR_S, Nodecore
 from cutheal.harness.programs.distributed import DistributedSystem
 from cutheal.harness.programs.protocol import (
+    BadSpec,
     Capability,
     Program,
     Unsupported,
@@ -20,7 +21,8 @@ from cutheal.harness.programs.protocol import (
     require,
     uses_netns,
 )
-from cutheal.harness.programs.system import System, parts_of
+from cutheal.harness.programs.system import System, parts_of, program_of
+from cutheal.harness.programs.variant import PLAIN, Variant, variant_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -36,22 +38,8 @@ TIME_SCALE_DEFAULT = 0.05
 CALLS_PER_CORE_AND_SECOND = 350
 """A call costs about 1.5 ms of CPU time on both ends together. This leaves half of each CPU free."""
 
-SLOTS_PER_NODE = 2
-"""A slot stands for one process. The second one is reserved for the agents that a test starts later."""
 
-SLOTS_PER_NODE_WITH_CP = 3
-"""Raft costs an idle node 30% more CPU (0.036 instead of 0.028 at scale 0.05), and load upsets elections."""
-
-
-class BadSpec(CuthealError, ValueError):
-    """The arguments of a cluster are invalid. The message names the argument and the values that it accepts.
-
-    Example:
-        with pytest.raises(BadSpec):
-            cluster_factory(nodes=0)
-    """
-
-
+@accepts_profile_and_cp
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSpec:
     """The cluster that a test requests.
@@ -60,33 +48,31 @@ class ClusterSpec:
         nodes: The number of nodes: up to 20, or up to 50 in network namespaces or containers.
         grow_to: The number of nodes that `add_node` may grow it to. Their slots are reserved from the start.
             A user's program can grow only with this.
-        profile: nodecore's profile, `documented` or `corrected`.
         time_scale: Wall-clock seconds per scaled second. None means the program's `default_time_scale`, or
             the session's if the program has none.
-        cp: Whether the nodes also run the CP protocol. This adds a Raft port per node and a link per pair,
-            and the cluster is ready only when it has a leader.
-        config: Further settings of the program. For nodecore, these are its timings (in scaled seconds) and
-            limits, such as `{"timings.verify_s": 10}`.
+        config: Further settings of the program, which its nodes get as `NodePlan.config`.
         program: The system under test.
+        variant: How the nodes run the program. The default is the program's own.
         disk: Whether each node's data is on a simulated disk, which can lose power.
         speed: The factor by which the nodes' time is accelerated, from 1 to 20. None means the session's.
     """
 
     nodes: int = 3
     grow_to: int | None = None
-    profile: str = "documented"
     time_scale: float | None = None
-    cp: bool = False
     config: Mapping[str, object] = field(default_factory=dict)
     program: Program = field(default_factory=Nodecore)
+    variant: Variant = PLAIN
     disk: bool = False
     speed: float | None = None
 
     def __post_init__(self) -> None:
-        for name in ("nodes", "grow_to", "time_scale", "cp", "speed"):
+        for name in ("nodes", "grow_to", "time_scale", "speed"):
             object.__setattr__(self, name, _builtin_number(getattr(self, name)))
         if not is_program(self.program):
             raise BadSpec(f"program: {describe_non_program(self.program)}")
+        if self.variant is PLAIN:
+            object.__setattr__(self, "variant", variant_of(self.program))
         if self.time_scale is None and self.speed is None:
             object.__setattr__(self, "time_scale", default_time_scale(self.program))
         self._check_count("nodes", self.nodes, minimum=1)
@@ -94,7 +80,8 @@ class ClusterSpec:
             self._check_count("grow_to", self.grow_to, minimum=self.nodes)
         self._check_config(self.config)
         self._check_time()
-        self._check_features()
+        if self.disk not in (True, False):
+            raise BadSpec(f"disk: expected True or False, got {self.disk!r}")
 
     def _check_count(self, argument: str, count: object, *, minimum: int) -> None:
         maximum = NETNS_NODES_MAX if uses_netns(self.program) else NODES_MAX
@@ -129,7 +116,7 @@ class ClusterSpec:
         if not uses_netns(self.program):
             raise BadSpec(
                 f"speed={self.speed:g}: expected a program with netns=True, got {self.program.name}; "
-                "for nodecore, use time_scale"
+                "without namespaces, use time_scale"
             )
         for system in (part.system for part in parts_of(self.program).values()):
             if self.speed > system.max_speed:
@@ -137,18 +124,6 @@ class ClusterSpec:
                     f"speed={self.speed:g}: expected at most {system.max_speed:g} for {system.name}, "
                     f"because {system.why_no_faster}"
                 )
-
-    def _check_features(self) -> None:
-        if self.profile not in ("documented", "corrected"):
-            raise BadSpec(f"profile: expected 'documented' or 'corrected', got {self.profile!r}")
-        if self.profile != "documented" and Capability.PROFILES not in self.program.capabilities:
-            raise BadSpec(f"profile={self.profile!r}: {self.program.name} has no profiles")
-        if self.disk not in (True, False):
-            raise BadSpec(f"disk: expected True or False, got {self.disk!r}")
-        if self.cp not in (True, False):  # this accepts 1 and 0 too
-            raise BadSpec(f"cp: expected True or False, got {self.cp!r}")
-        if self.cp and Capability.CP not in self.program.capabilities:
-            raise BadSpec(f"cp=True: {self.program.name} has no CP protocol")
 
     def require_growth(self, call: str) -> None:
         """Raise Unsupported unless nodes may join and leave. With `grow_to`, a test vouches for that."""
@@ -182,10 +157,11 @@ class ClusterSpec:
         """The number of nodes for which slots are reserved at the start."""
         return self.nodes if self.grow_to is None else self.grow_to
 
-    @property
-    def slots_per_node(self) -> int:
-        """The number of slots that each node takes, including those for its agents."""
-        return SLOTS_PER_NODE_WITH_CP if self.cp else SLOTS_PER_NODE
+    def variant_of(self, node: str) -> Variant:
+        """Return how one node runs its program."""
+        if isinstance(self.program, System):
+            return variant_of(program_of(self.program, node))
+        return self.variant
 
 
 def spec_of_system(nodes: Mapping[str, Program | DistributedSystem], **keywords: Any) -> ClusterSpec:
@@ -223,8 +199,8 @@ def check_speed(speed: float) -> None:
 def min_time_scale(nodes: int, cores: int, calls_per_pair_s: float = CALLS_PER_PAIR_S) -> float:
     """Return the smallest time scale at which the CPUs can carry the background traffic between the nodes.
 
-    The traffic grows with the square of the nodes. At scale 0.05, 20 nodecore nodes make 3,040 calls per
-    second, and do not even boot on 2 CPUs.
+    The traffic grows with the square of the nodes. At scale 0.05, 20 nodes of the default program make
+    3,040 calls per second, and do not even boot on 2 CPUs.
     """
     calls_per_scaled_second = calls_per_pair_s * nodes * (nodes - 1)
     return max(TIME_SCALE_MIN, calls_per_scaled_second / (CALLS_PER_CORE_AND_SECOND * cores))

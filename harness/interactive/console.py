@@ -21,7 +21,6 @@ from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import RoleNotResolved
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.spec import BadSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.commands import FailOver, Heal
@@ -36,7 +35,7 @@ from cutheal.harness.interactive.queries import ShowLeader, ShowLogs, describe_l
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
 from cutheal.harness.interactive.saving import Save, SaveResult, save_as_test
 from cutheal.harness.machine.disks.disk_control import LostPower, describe_loss
-from cutheal.harness.programs.protocol import Unsupported
+from cutheal.harness.programs.protocol import BadSpec, Unsupported
 
 USER_ERRORS = (ValueError, KeyError, Unsupported, BadSpec, RoleNotResolved)
 """Exceptions that reject a command before it changes anything, such as for an unknown node."""

@@ -183,8 +183,8 @@ class Load:
         return speed | {
             "program": cluster.program.name,
             "nodes": len(cluster.nodes),
-            "cp": bool(first_node.raft_address),
-            "profile": first_node.profile,
+            "cp": first_node.options.get("cp", False),
+            "profile": first_node.options.get("profile", "documented"),
             "config": str(dict(first_node.config)),
             "time scale": cluster.time_scale,
             "links": cluster.links.title,

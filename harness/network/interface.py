@@ -126,16 +126,16 @@ class Network(Protocol):
     def remove(self, endpoint: str) -> None:
         """Remove an endpoint and all of its links."""
 
-    def link_agent(self, name: str, nodes: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
-        """Connect an agent to the nodes (name to address), and return the address that it uses for each."""
+    def link_client(self, name: str, nodes: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+        """Connect a client to the nodes (name to address), and return the address that it uses for each."""
 
-    def open_pushes(self, agent: str, nodes: Sequence[str]) -> dict[str, str]:
-        """Return the address to which each node must send its datagrams for an agent."""
+    def open_datagram_links(self, client: str, nodes: Sequence[str]) -> dict[str, str]:
+        """Return the address to which each node must send its datagrams for a client."""
 
-    def forward_pushes(
-        self, agent: str, listening: Mapping[str, str], can_answer: Callable[[], bool]
+    def forward_datagrams(
+        self, client: str, listening: Mapping[str, str], can_answer: Callable[[], bool]
     ) -> None:
-        """Forward each node's datagrams to the address on which the agent listens for that node."""
+        """Forward each node's datagrams to the address on which the client listens for that node."""
 
     def check(self, address: str, name: str) -> None:
         """Connect every node to the service instance at this address, for health checks."""

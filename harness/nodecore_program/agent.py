@@ -4,16 +4,17 @@ import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
-from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
-from cutheal.harness.network.interface import Network
 from cutheal.harness.nodecore_program.agent_plan import AgentPlan
 from cutheal.harness.nodecore_program.client import Instance, grouped_name, instance_from_json
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.deployment import Deployment
 
 AGENT_PORT = 8080
 AGENT_ENTRY = "cutheal.harness.nodecore_program.agent_process:main"
@@ -173,49 +174,21 @@ class Agent:
         )
 
 
-class AgentCluster(Protocol):
-    """What an agent needs of the cluster that it joins."""
-
-    seed: int
-    links: Network
-    timeouts: TimeoutPolicy
-
-    @property
-    def agents(self) -> Sequence[object]:
-        """The agents that have been started."""
-
-    @property
-    def node_addresses(self) -> dict[str, str]:
-        """The address of each node, by its name."""
-
-    def check_name_is_free(self, name: str) -> None:
-        """Raise ValueError if an endpoint has this name."""
-
-    def mark_unreusable(self, reason: str) -> None:
-        """Keep other tests from getting this cluster."""
-
-    def fork_client(self, name: str, entry: str, argument: str) -> tuple[Process, NodeLog]:
-        """Start the process of a client."""
-
-    def add_client(self, client: Agent) -> None:
-        """Make a client an endpoint."""
-
-
 def start_agent(
-    cluster: AgentCluster, name: str, services: tuple[str, ...], subscribes: tuple[str, ...], instances: int
+    cluster: "Deployment", name: str, services: tuple[str, ...], subscribes: tuple[str, ...], instances: int
 ) -> Agent:
     """Link a new agent to every node and start it. A subscriber also gets links for the nodes' pushes."""
     cluster.check_name_is_free(name)
     _check_agent(name, (*services, *subscribes), instances)
     node_addresses = cluster.node_addresses
-    servers = cluster.links.link_agent(name, node_addresses)
+    servers = cluster.links.link_client(name, node_addresses)
     push_addresses: dict[str, str] = {}
     if subscribes:
         cluster.mark_unreusable("an agent subscribed to pushes")
-        push_addresses = cluster.links.open_pushes(name, list(node_addresses))
+        push_addresses = cluster.links.open_datagram_links(name, list(node_addresses))
     plan = AgentPlan(
         name=name,
-        ip=f"10.0.0.{len(cluster.agents) + 1}",
+        ip=f"10.0.0.{len(cluster.clients) + 1}",
         port=AGENT_PORT,
         services=services,
         servers=servers,
@@ -231,7 +204,7 @@ def start_agent(
     cluster.add_client(agent)
     if subscribes:
         listening = agent.wait_listening(within_s=LISTEN_WITHIN_S)
-        cluster.links.forward_pushes(name, listening, lambda: agent.is_running)
+        cluster.links.forward_datagrams(name, listening, lambda: agent.is_running)
     return agent
 
 

@@ -6,13 +6,27 @@ from http import HTTPStatus
 from typing import Any, ClassVar
 
 from cutheal.dependencies import require
+from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.nodecore_program.client import IDENTITY_HEADER, NodeApi
+from cutheal.harness.nodecore_program.variants import DEFAULT_PROFILE, PROFILES, nodecore_variant
 from cutheal.harness.programs.plan import Address, NodePlan
-from cutheal.harness.programs.protocol import ALL_CAPABILITIES, PROBE_PATH, Capability, Observed, Start, View
+from cutheal.harness.programs.protocol import (
+    ALL_CAPABILITIES,
+    PROBE_PATH,
+    Capability,
+    Observed,
+    ProgramError,
+    Start,
+    View,
+)
+from cutheal.harness.programs.variant import Variant
 
 CALLS_PER_PAIR_S = 2 / 5
 """A node sends each other node a member report and a checksum verification every 5 scaled seconds."""
+
+NAMESPACE_BOOT_REAL_S = 120.0
+"""In a namespace, time can be accelerated, which does not make a node's start any quicker."""
 
 RAFT_MODULES = ("cutheal.nodecore.raft.protocol",)
 """These are imported before the fork, because they take 0.1 s with `cryptography`."""
@@ -20,7 +34,9 @@ RAFT_MODULES = ("cutheal.nodecore.raft.protocol",)
 
 @dataclass(frozen=True, slots=True)
 class Nodecore:
-    """The built-in service registry, which a cluster runs if it names no other program.
+    """One node of the built-in service registry, which a cluster runs if it names no other program.
+
+    These nodes are connected by proxies. `cutheal.systems.Nodecore` runs them in network namespaces.
 
     Example:
         cluster = cluster_factory(program=Nodecore(), nodes=5)
@@ -41,9 +57,36 @@ class Nodecore:
     follows_time_scale: ClassVar[bool] = True
     resets_quickly: ClassVar[bool] = True
 
+    @property
+    def variant(self) -> Variant:
+        """How its nodes run unless their cluster has `profile=` or `cp=`."""
+        return nodecore_variant(DEFAULT_PROFILE, cp=False)
+
+    @staticmethod
+    def in_namespace(
+        *, port: int, profile: str, settings: Mapping[str, Any], python: str | None = None
+    ) -> "Nodecore":
+        """Return the program of a node that runs Raft, and has its own network namespace.
+
+        Example:
+            member = Nodecore.in_namespace(port=8848, profile="corrected", settings={"timings.verify_s": 10})
+
+        Args:
+            port: The port for clients.
+            profile: `documented` or `corrected`.
+            settings: Its timings and limits.
+            python: The interpreter whose nodecore it runs. The default is this one's.
+
+        Raises:
+            ProgramError: There is no such profile.
+        """
+        if profile not in PROFILES:
+            raise ProgramError(f"Nodecore: profile: expected 'documented' or 'corrected', got {profile!r}")
+        return _NamespaceNodecore(ports={"": port}, profile=profile, settings=settings, python=python)
+
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
-        require("waitress", "prometheus-client", *(["cryptography"] if plan.raft_address else []))
+        require("waitress", "prometheus-client", *(["cryptography"] if raft_address(plan) else []))
         client_address = Address(plan.client_address)
         options = {
             "--name": plan.name,
@@ -53,24 +96,24 @@ class Nodecore:
             "--address": plan.client_address,
             "--members-file": plan.members_file,
             "--time-scale": plan.time_scale,
-            "--profile": plan.profile,
+            "--profile": plan.options.get("profile", DEFAULT_PROFILE),
             "--log-level": plan.log_level,
         }
         if plan.identity:
             options |= {"--identity-header": IDENTITY_HEADER, "--identity-value": plan.identity}
         argv = [f"{option}={value}" for option, value in options.items()]  # a value may begin with a dash
-        if plan.raft_address:
+        if raft_address(plan):
             argv += _raft_arguments(plan)
         for name, value in plan.config.items():
             argv += ["--set", f"{name}={value}"]
-        for instance, link in plan.probe_dial:
+        for instance, link in plan.server_dial:
             argv += ["--probe-dial", f"{instance}={link}"]
-        preload = RAFT_MODULES if plan.raft_address else ()
+        preload = RAFT_MODULES if raft_address(plan) else ()
         return Start(entry="cutheal.nodecore.__main__:main", argv=tuple(argv), preload=preload)
 
     def connect(self, plan: NodePlan) -> NodeApi:
         """Return a client for the registry API of a node."""
-        return NodeApi(f"http://{plan.client_address}", time_scale=plan.time_scale)
+        return NodeApi(f"http://{plan.address}", time_scale=plan.time_scale)
 
     def view(self, node: Observed) -> View:
         """Read a node's state from `GET /cutheal/state`."""
@@ -114,11 +157,37 @@ class DefectiveNodecore(Nodecore):
         return replace(start, entry="cutheal.nodecore.defects:main", argv=(self.defect, *start.argv))
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _NamespaceNodecore(Nodecore):
+    """A node of the ready-made system. It has its own settings, so that an upgrade can change them."""
+
+    ports: Mapping[str, int]
+    profile: str
+    settings: Mapping[str, Any]
+    python: str | None
+    boot_real_s: float | None = NAMESPACE_BOOT_REAL_S
+    capabilities: frozenset[Capability] = ALL_CAPABILITIES - {Capability.RESET}
+    netns: ClassVar[bool] = True
+
+    @property
+    def variant(self) -> Variant:
+        return nodecore_variant(self.profile, cp=True)
+
+    def start(self, plan: NodePlan) -> Start:
+        start = Nodecore.start(self, replace(plan, config=self.settings, options=self.variant.options))
+        return Start(argv=(self.python, "-m", "cutheal.nodecore", *start.argv)) if self.python else start
+
+
+def raft_address(plan: NodePlan) -> str:
+    """Return the address of a node's Raft port, or "" if it is not a nodecore node that runs Raft."""
+    return plan.ports[Channel.RAFT] if plan.options.get("cp") else ""
+
+
 def _raft_arguments(plan: NodePlan) -> list[str]:
-    arguments = ["--raft-port", str(Address(plan.raft_address).port), "--data-dir", plan.data_dir]
-    for member, link in plan.raft_dial:
+    arguments = ["--raft-port", str(Address(raft_address(plan)).port), "--data-dir", plan.data_dir]
+    for member, link in plan.port_dial.get(Channel.RAFT, ()):
         arguments += ["--raft-dial", f"{member}={link}"]
-    if plan.raft_join:
+    if plan.is_added:
         arguments.append("--raft-join")
     if not plan.disk:
         arguments.append("--no-raft-sync")  # only a simulated disk can lose unsynced writes in a test

@@ -7,6 +7,7 @@ from cutheal.harness.programs.distributed import DistributedSystem, HostPort
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.plan import Address
 from cutheal.harness.programs.protocol import Program, ProgramError
+from cutheal.harness.programs.variant import variant_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -14,25 +15,21 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 class Part:
     """A system under its key in `nodes={...}`, or under "" if it is the cluster's `program=`.
 
+    With `programs`, it stands for nodes that already exist, which the system has not described itself.
+
     Raises:
         ProgramError: The description is invalid, or its server is not installed.
     """
 
-    def __init__(self, key: str, system: DistributedSystem) -> None:
+    def __init__(
+        self, key: str, system: DistributedSystem, programs: Mapping[str, Program] | None = None
+    ) -> None:
         self.key = key
         self.system = system
         self._prefix = f"{key}-" if key else ""
-        self.programs = system.programs(self._prefix)
+        self.programs = programs or _checked_programs(system, self._prefix)
         self._versions = [(system, self.programs)]
         """Programs are compared by identity, so each version of the system is expanded only once."""
-        for name, program in self.programs.items():
-            if not name.startswith(self._prefix) or not protocol.uses_netns(program):
-                raise ProgramError(
-                    f"{system.name}: programs() has to return programs with netns=True, under names that "
-                    f"begin with its argument, but {name!r} is not such a node"
-                )
-        if not any(map(system.serves_clients, self.programs)):
-            raise ProgramError(f"{system.name}: expected at least one node that serves clients, got none")
 
     def __str__(self) -> str:
         return f"{self.key} ({self.system.name})" if self.key else self.system.name
@@ -40,8 +37,7 @@ class Part:
     @property
     def voters(self) -> list[str]:
         """The nodes that can lead it."""
-        programs = self.programs.items()
-        return [name for name, program in programs if isinstance(program, ExternalProgram) and program.leader]
+        return [name for name, program in self.programs.items() if _can_lead(program)]
 
     def client_addresses(self, addresses: Mapping[str, str]) -> list[HostPort]:
         """Return those of some nodes' addresses that its clients use, in the same order."""
@@ -63,3 +59,20 @@ class Part:
             raise ProgramError(f"cannot upgrade {self}: {problem}")
         self._versions.append((new, programs))
         return programs
+
+
+def _can_lead(program: Program) -> bool:
+    return bool(variant_of(program).election or (isinstance(program, ExternalProgram) and program.leader))
+
+
+def _checked_programs(system: DistributedSystem, prefix: str) -> Mapping[str, Program]:
+    programs = system.programs(prefix)
+    for name, program in programs.items():
+        if not name.startswith(prefix) or not protocol.uses_netns(program):
+            raise ProgramError(
+                f"{system.name}: programs() has to return programs with netns=True, under names that "
+                f"begin with its argument, but {name!r} is not such a node"
+            )
+    if not any(map(system.serves_clients, programs)):
+        raise ProgramError(f"{system.name}: expected at least one node that serves clients, got none")
+    return programs

@@ -8,6 +8,8 @@ from typing import Any
 
 import msgspec
 
+from cutheal._compat.plan import PlanAliases, accepts_released_fields
+
 
 class Address(str):
     """A string of the form `ip:port`, with attributes for both parts."""
@@ -31,20 +33,19 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     Args:
         client: The address for clients.
         peer: The address for other nodes.
-        raft: The address for Raft; "" in a cluster without CP.
         named: The addresses of its named ports.
         doors: Its advertised addresses by port name. The client port has the name "".
     """
 
     client: str
     peer: str
-    raft: str = ""
     named: Mapping[str, str] = msgspec.field(default_factory=dict)
     doors: Mapping[str, Address] = msgspec.field(default_factory=dict)
 
 
+@accepts_released_fields
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NodePlan:
+class NodePlan(PlanAliases):
     """The settings that a node is started with. All addresses have the form `ip:port`.
 
     Example:
@@ -56,7 +57,7 @@ class NodePlan:
 
     name: str
     client_address: str
-    """Its advertised address for clients. nodecore orders its ring by these."""
+    """Its advertised address for clients."""
     listen_address: str = ""
     """The address on which it listens if `client_address` is that of a proxy; otherwise ""."""
     ports: Mapping[str, str] = field(default_factory=dict)
@@ -78,17 +79,16 @@ class NodePlan:
     """The URL of each whole system in the cluster, by its key in `nodes={...}`."""
     addresses: Mapping[str, tuple[Address, ...]] = field(default_factory=dict)
     """The addresses for the clients of each whole system, by its key."""
-    profile: str = "documented"
+    options: Mapping[str, Any] = field(default_factory=dict)
+    """The options of a program that can run in several ways."""
     identity: str = ""
     """The cluster's shared secret for calls between nodes."""
-    raft_address: str = ""
-    """The address of its Raft port; "" in a cluster without CP."""
-    raft_dial: tuple[tuple[str, str], ...] = ()
-    """Pairs of another member's advertised address and the link that leads to its Raft port."""
-    raft_join: bool = False
-    """Whether it joins an existing Raft group, which elects its leader without it until it has been added."""
-    probe_dial: tuple[tuple[str, str], ...] = ()
-    """Pairs of an instance's address and the link through which the node checks its health."""
+    port_dial: Mapping[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
+    """The same as `dial` for each named port that has links of its own, by port name."""
+    server_dial: tuple[tuple[str, str], ...] = ()
+    """Pairs of the address of a server outside the cluster and the link that leads to it."""
+    is_added: bool = False
+    """Whether it was added to a cluster that was already running."""
     config: Mapping[str, Any] = field(default_factory=dict)
     """The cluster's `config=`."""
     log_level: str = "info"
@@ -104,8 +104,8 @@ class NodePlan:
     """The path and the settings of the shim that controls its container's clock; empty if there is none."""
     members_file: str = ""
     """For a program whose members can change, a file that is rewritten before a member joins and after one
-    has left. It has the node's own `ip:port`, and a line `ip:port=link` (with CP, `ip:port=link=raft link`)
-    for each other member."""
+    has left. It has the node's own `ip:port`, and a line `ip:port=link` for each other member, with a further
+    `=link` for each port in `port_dial`."""
 
     @property
     def address(self) -> Address:
@@ -153,7 +153,7 @@ class NodePlan:
     @property
     def members_text(self) -> str:
         """The contents of `members_file`."""
-        link_tables = (dict(self.dial), dict(self.raft_dial))
+        link_tables = [dict(pairs) for pairs in (self.dial, *self.port_dial.values())]
         lines = []
         for member in self.members:
             links = [table[member] for table in link_tables if member in table]

@@ -1,7 +1,7 @@
 """The interface between cutheal and a system under test.
 
 A program declares what it can do as a set of `Capability` values. cutheal never guesses: a call that needs a
-missing capability raises `Unsupported`. nodecore implements the same interface as any other program.
+missing capability raises `Unsupported`.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -38,6 +38,15 @@ class ProgramError(CuthealError):
     """
 
 
+class BadSpec(CuthealError, ValueError):
+    """The arguments of a cluster are invalid. The message names the argument and the values that it accepts.
+
+    Example:
+        with pytest.raises(BadSpec):
+            cluster_factory(nodes=0)
+    """
+
+
 class Capability(StrEnum):
     """Something that a program can do, or that can be done to it.
 
@@ -61,14 +70,13 @@ class Capability(StrEnum):
     GROWTH = "growth"
     """Members can join and leave while the cluster runs."""
     SERVICES = "services"
-    """It is a service registry: agents register in it, and cutheal can compute the owner of each service."""
+    """It is a service registry, which `cluster.agent()` and `cluster.service_owned_by()` need."""
     RESET = "reset"
     """Its nodes can be returned to their initial state without a restart."""
     CP = "cp"
-    """Its nodes replicate a Raft log over a separate port, and report on it through `node.api.raft()`. They
-    check the health of persistent instances, through links after a call of `node.api.dial_instances()`."""
+    """Its clusters accept `cp=True`."""
     PROFILES = "profiles"
-    """It has the profiles `documented` and `corrected`."""
+    """Its clusters accept `profile=`."""
 
 
 class Unsupported(CuthealError):
@@ -135,7 +143,7 @@ class View:
     """A snapshot of the state that one node reports."""
 
     ready: bool
-    """Whether it can serve requests. A nodecore node can once it has loaded its data."""
+    """Whether it can serve requests."""
     sees: tuple[str, ...] | None = None
     """The sorted addresses of the members that it considers healthy, including its own; None if unknown."""
     knows: tuple[str, ...] | None = None

@@ -88,8 +88,9 @@ class System:
             capabilities |= _PROCESS_FAULTS.intersection(*(program.capabilities for program in programs))
         if any(Capability.DIAL_MAP in program.capabilities for program in programs):
             capabilities.add(Capability.DIAL_MAP)
-        if all(Capability.RESET in program.capabilities for program in programs):
-            capabilities.add(Capability.RESET)
+        for capability in (Capability.RESET, Capability.SERVICES):
+            if all(capability in program.capabilities for program in programs):
+                capabilities.add(capability)
         for program in programs:
             if programs.count(program) > 1:  # a single node has nothing to be compared with
                 capabilities |= program.capabilities & {Capability.CONVERGENCE, Capability.MEMBERS}

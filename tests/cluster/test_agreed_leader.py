@@ -4,14 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from cutheal.harness.cluster.leaders.leader import (
-    Claim,
-    RaftView,
-    agreed_leader,
-    claimed_leader,
-    describe_views,
-    raft_view,
-)
+from cutheal.harness.cluster.leaders.leader import Claim, claimed_leader, describe_views
+from cutheal.harness.nodecore_program.raft import RaftView, agreed_leader, raft_view
 
 FOLLOWER = RaftView(
     state="follower", leader="s1", term=3, members=("s1", "s2", "s3"), commit_index=7, applied_index=7

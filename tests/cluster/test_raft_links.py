@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cutheal.harness.cluster.leaders.leader import cluster_secret
+from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.faults.topology import groups

@@ -18,6 +18,7 @@ from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.proxies import Proxies
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.network.proxies.verification.targets import Targets
+from cutheal.harness.nodecore_program.raft_probe import RaftHandshakeProbe
 from cutheal.harness.programs.protocol import PROBE_PATH, Probing
 from tests.doubles.bound import bound
 from tests.doubles.forked import Forked
@@ -150,7 +151,8 @@ class LinkWorld:
 
     def _linked(self) -> Links:
         proxies = Proxies(self.server.api, "w1", self._revive)
-        links = Links(proxies, Targets(lambda _: self._probing, self._secret))
+        formats = {Channel.RAFT: RaftHandshakeProbe(self._secret)} if self._secret else {}
+        links = Links(proxies, Targets(lambda _: self._probing, formats))
         links.add(self._all_links)
         return links
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.cluster.spec import BadSpec, ClusterSpec
+from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs import (
     Capability,
@@ -22,6 +22,7 @@ from cutheal.harness.programs import (
 )
 from cutheal.harness.programs.code import CodeNotFound, code_of, load, load_function
 from cutheal.harness.programs.plan import Address, NodePlan
+from cutheal.harness.programs.protocol import BadSpec
 from cutheal.harness.programs.system import System
 from cutheal.nodecore.settings import parse
 from tests.programs import wrong

@@ -1,5 +1,9 @@
 """Attributes and methods that have been renamed still work under their released names."""
 
+from dataclasses import replace
+
+import pytest
+
 from cutheal import Cluster, Node, Schedule
 from cutheal.harness.faults.active import ActiveFault, ClockFault
 from cutheal.harness.network.proxies.verification.matrix import Evidence, Reading
@@ -36,3 +40,16 @@ def test_old_members_of_a_node_act_on_it(cluster: Cluster) -> None:
 
 def test_reading_of_a_link_keeps_the_old_name_of_its_evidence() -> None:
     assert Reading(evidence=Evidence.CONNECT).judge is Evidence.CONNECT
+
+
+@pytest.mark.cluster(cp=True, profile="corrected", nodes=2)
+def test_a_plan_has_the_fields_that_it_had_for_nodecore(cluster):
+    s1, s2 = cluster.nodes
+    (raft_link,) = (link for link in cluster.links.links if link.name == "raft-s1-s2")
+    assert (s1.plan.profile, s1.plan.raft_join, s1.plan.probe_dial) == ("corrected", False, ())
+    assert s1.plan.raft_dial == ((s2.address, raft_link.listen),)
+    assert s2.plan.raft_address == raft_link.upstream
+    changes = {"profile": "documented", "raft_address": "", "raft_dial": (), "probe_dial": (("a:1", "b:2"),)}
+    changed = replace(s1.plan, **changes)
+    assert {name: getattr(changed, name) for name in changes} == changes
+    assert replace(s1.plan, raft_join=True).raft_join

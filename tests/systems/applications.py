@@ -127,6 +127,31 @@ class EtcdApplication(Application):
         return set(map(int, self.run("get", "numbers/", "--prefix", "--print-value-only").split()))
 
 
+class NodecoreApplication(Application):
+    """Like the clients of Nacos, it tries one server after another."""
+
+    module = "requests"
+
+    def send(self, method, path, **parameters):
+        for server in self.url.split(","):
+            with self.library.Session() as session, suppress(self.library.RequestException):
+                session.trust_env = False
+                url = f"http://{server}/nacos/v1/ns/{path}"
+                response = session.request(method, url, params=parameters, timeout=self.timeout_s)
+                if response.ok:
+                    return response
+        raise ConnectionError(f"no server has accepted {method} {path}")
+
+    def add(self, number):
+        self.send(
+            "POST", "instance", serviceName="numbers", ip="127.0.0.1", port=number + 1, ephemeral="false"
+        )
+
+    def numbers(self):
+        hosts = self.send("GET", "instance/list", serviceName="numbers").json()["hosts"]
+        return {host["port"] - 1 for host in hosts}
+
+
 class ZooKeeperApplication(Application):
     module = "kazoo.client"
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from cutheal.harness.cli.commands.output import ExitCode, add_json
 from cutheal.harness.cli.loopback import exempt_loopback_from_proxy
 from cutheal.harness.cluster.session import Session, SessionOptions
-from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT, BadSpec
+from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.machine.containers.engine import NoContainers
@@ -25,7 +25,7 @@ from cutheal.harness.network.proxies.backends import AUTO, CHOICES, NoLinkServer
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
-from cutheal.harness.programs.protocol import ProgramError, Unsupported
+from cutheal.harness.programs.protocol import BadSpec, ProgramError, Unsupported
 
 RUNTIME_FAILURES = (
     ApiError,

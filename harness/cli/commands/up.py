@@ -22,16 +22,16 @@ from cutheal.harness.cluster.spec import (
     NETNS_NODES_MAX,
     NODES_MAX,
     TIME_SCALE_DEFAULT,
-    BadSpec,
     ClusterSpec,
     spec_of_system,
 )
 from cutheal.harness.interactive.control_api import serve_control_api
 from cutheal.harness.interactive.recorded_session import ClusterSetup
 from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
-from cutheal.harness.nodecore_program.program import Nodecore
+from cutheal.harness.nodecore_program.keywords import with_variant
+from cutheal.harness.nodecore_program.program import Nodecore, raft_address
 from cutheal.harness.programs import Compose, program_named
-from cutheal.harness.programs.protocol import Capability, Program, ProgramError, require, uses_netns
+from cutheal.harness.programs.protocol import BadSpec, Capability, Program, ProgramError, require, uses_netns
 from cutheal.harness.programs.system import System, parts_of
 
 if TYPE_CHECKING:
@@ -161,17 +161,11 @@ def _compose_spec(arguments: argparse.Namespace) -> ClusterSpec:
 def _program_spec(arguments: argparse.Namespace) -> ClusterSpec:
     program = _load_program(arguments)
     try:
+        keywords = {"cp": arguments.cp, "speed": arguments.speed, "disk": arguments.disk}
         if isinstance(program, System):
-            return spec_of_system(
-                program.described, cp=arguments.cp, speed=arguments.speed, disk=arguments.disk
-            )
-        return ClusterSpec(
-            nodes=NODES_DEFAULT if arguments.nodes is None else arguments.nodes,
-            program=program,
-            cp=arguments.cp,
-            speed=arguments.speed,
-            disk=arguments.disk,
-        )
+            return spec_of_system(**with_variant({"nodes": program.described, **keywords}))
+        nodes = NODES_DEFAULT if arguments.nodes is None else arguments.nodes
+        return ClusterSpec(**with_variant({"nodes": nodes, "program": program, **keywords}))
     except BadSpec as error:
         # The message names the Python argument, but the user typed the option.
         message = str(error).replace("cp=True", "--cp").replace("disk=True", "--disk")
@@ -251,8 +245,8 @@ def _json_summary(session: Session, cluster: Cluster, control_url: str) -> dict[
             "peer_url": f"http://{node.plan.peer_address}",
             "pid": node.pid,
         }
-        if node.plan.raft_address:
-            entry["raft"] = node.plan.raft_address
+        if raft_address(node.plan):
+            entry["raft"] = raft_address(node.plan)
         nodes.append(entry)
     agents = [
         {"name": agent.name, "instance": str(agent.instance), "pid": agent.pid} for agent in cluster.agents
@@ -273,7 +267,7 @@ def _address_lines(session: Session, cluster: Cluster) -> list[str]:
     scheme = "http://" if uses_proxy else ""  # A program in a namespace may speak any protocol.
     lines = []
     for node in cluster.nodes:
-        raft = f"  raft {node.plan.raft_address}" if node.plan.raft_address else ""
+        raft = f"  raft {raft_address(node.plan)}" if raft_address(node.plan) else ""
         lines.append(f"{node.name}  {scheme}{node.address}{raft}  pid {node.pid}  log {node.log.path}")
     lines += [f"{agent.name}  {agent.instance}  pid {agent.pid}" for agent in cluster.agents]
     lines += [f"url{key and f' of {key}'}  {cluster[key].url}" for key in parts_of(cluster.program)]
@@ -286,7 +280,7 @@ def _usage_lines(spec: ClusterSpec, cluster: Cluster, control_url: str, *, has_p
     """Return the lines that tell the user what to do next."""
     node_url = f"http://{cluster.nodes[0].address}"
     lines = []
-    if spec.cp:
+    if raft_address(cluster.nodes[0].plan):
         register_url = f"{node_url}/nacos/v1/ns/instance?serviceName=orders&ip=127.0.0.1&port=8080"
         lines.append(f"try: curl -X POST '{register_url}&ephemeral=false'; curl '{node_url}/cutheal/raft'")
     elif Capability.SERVICES in spec.program.capabilities:

@@ -37,7 +37,9 @@ def choose_clients(
     targets = _targets(roster, nodes)
     given = {**((store.get(model) if store else None) or {}), **functions}
     part = targets[0].state.part
-    if part is None or any(node.state.part is not part for node in targets) or (connect and given):
+    if part is None and not given and roster.spec.variant.election:  # Other nodes promise no consistency.
+        part = roster.parts_of_one_program().get("")
+    if part is None or any(node.name not in part.programs for node in targets) or (connect and given):
         # A system's functions fit only the connections of its own library, which the test may not have.
         clients = None
     else:

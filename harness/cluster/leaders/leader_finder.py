@@ -1,4 +1,4 @@
-"""Finds the leaders of a running cluster: from the nodes' Raft state, a program's `leader=`, or the logs.
+"""Finds the leaders of a running cluster: from a program's `Election`, its `leader=`, or the logs.
 
 Each group of nodes that holds an election has its own leader. A call that asks for *the* leader means the
 only group among its nodes, and raises if there are several.
@@ -21,14 +21,15 @@ from cutheal.harness.cluster.leaders.election_groups import (
     group_label,
     is_alone,
 )
-from cutheal.harness.cluster.leaders.leader import Claim, agreed_leader, claimed_leader, describe_views
+from cutheal.harness.cluster.leaders.leader import Claim, claimed_leader, describe_views
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.faults.active import ActiveCut, ActiveFault
 from cutheal.harness.programs.external import ExternalProgram
-from cutheal.harness.programs.protocol import Capability, ProgramError, Unsupported, close_api, is_refusal
+from cutheal.harness.programs.protocol import ProgramError, Unsupported, close_api, is_refusal
 from cutheal.harness.programs.system import System, program_of
+from cutheal.harness.programs.variant import Election
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -78,7 +79,7 @@ class LeaderFinder:
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
         self._program = roster.spec.program
-        self._reports_raft = Capability.CP in self._program.capabilities
+        self._why_no_leader = roster.spec.variant.why_no_leader
         self.faults: Sequence[ActiveFault] = ()
         """The cluster's faults, which show whether a node that claims to lead is cut off."""
         self.sightings: list[Sighting] = []
@@ -92,17 +93,17 @@ class LeaderFinder:
     @property
     def is_supported(self) -> bool:
         """Whether the cluster may have a leader that cutheal can find."""
-        return self._roster.spec.cp or not self._reports_raft
+        return not self._why_no_leader
 
     @property
     def is_reported(self) -> bool:
         """Whether the nodes respond to a query for their role, so that their logs are not needed."""
-        return self._roster.spec.cp or self.is_declared
+        return any(map(self._election_of, self._roster.nodes)) or self.is_declared
 
     def require(self, call: str, among: Collection[str] | None = None) -> None:
         """Raise Unsupported if the cluster, or these nodes of it, certainly have no leader."""
-        if self._reports_raft:
-            self._roster.require_raft(call)
+        if self._why_no_leader:
+            raise Unsupported(self._why_no_leader, call=call)
         parts = [node.state.part for node in self._roster.nodes if among is None or node.name in among]
         if parts and all(part and not part.voters for part in parts):
             reason = f"{parts[0]} has no leader, because all of its nodes accept writes; name a node instead"
@@ -180,9 +181,12 @@ class LeaderFinder:
         if key is NO_KNOWN_KEY:
             return LeaderSurvey(details="\n  no node has said which keys there are")
         nodes = [node for node in self._roster.nodes if node.name in group]
-        if self._reports_raft:
-            views = {node.name: node.raft_or_reason() for node in nodes if node.is_running}
-            return _survey(agreed_leader(views), nodes, describe_views(views))
+        is_whole_cluster = len(nodes) == len(self._roster.nodes)
+        if nodes and (election := self._election_of(nodes[0])):
+            with outside_hosts():
+                roles = {node.name: election.read_role(node) for node in nodes if node.is_running}
+            survey = _survey(election.decide(roles), nodes, describe_views(roles))
+            return survey if is_whole_cluster else replace(survey, group=group)
         is_declared = any(map(self._declaring_program, nodes))
         claim_of = partial(self._claim_or_reason, from_test_thread=from_test_thread, key=key)
         if is_declared and not from_test_thread:
@@ -197,7 +201,7 @@ class LeaderFinder:
         survey = _survey(claimed_leader(claims, self._cut_off(self._whole(group))), nodes, details)
         if is_declared and survey.leader is not None:
             self._record(Sighting(monotonic(), survey.leader, self._whole(group)))
-        return survey if len(nodes) == len(self._roster.nodes) else replace(survey, group=group)
+        return survey if is_whole_cluster else replace(survey, group=group)
 
     def look_again(self) -> list[Exception]:
         """Record who leads each group now. Return the errors of `leader=` instead of raising them."""
@@ -224,6 +228,9 @@ class LeaderFinder:
     def _whole(self, part: Group) -> Group:
         return tuple(name for group in self.groups() if set(group) & set(part) for name in group)
 
+    def _election_of(self, node: Node) -> Election | None:
+        return self._roster.spec.variant_of(node.name).election
+
     def _declaring_program(self, node: Node) -> ExternalProgram | None:
         program = node.program
         return program if isinstance(program, ExternalProgram) and program.leader is not None else None
@@ -239,7 +246,7 @@ class LeaderFinder:
             # A node that has not logged a role yet will do so like the others that run its program.
             systems = [logged[name] for name in logged if program_of(self._program, name) == program]
             part = node.state.part
-            if self._declaring_program(node):
+            if self._declaring_program(node) or self._election_of(node):
                 system = f"part {part.key}" if part else None
                 voters.append(Voter(name=node.name, program=program, is_declared=True, system=system))
             elif systems and not part:  # A whole system's other nodes, such as Patroni's etcd, only help.

@@ -359,7 +359,7 @@ class Nemesis(ThreadedAsyncContext):
             self._node(name).restart()
 
     def _node(self, name: str) -> "Node":
-        """Return a node, or an agent, which can be killed and paused as well."""
+        """Return a node, or a client, which can be killed and paused as well."""
         return cast("Node", self._cluster.deployment[name])
 
     def _sleep_until(self, at_s: float) -> bool:

@@ -61,7 +61,7 @@ def check_ports_closed(node: NodeState) -> None:
     # In a namespace, all processes end with the first. This call updates the forwarded ports to match.
     node.links.listening(node.name)
     plan = node.plan
-    addresses = {plan.address, plan.peer_address, plan.raft_address, *plan.ports.values()}
+    addresses = {plan.address, plan.peer_address, *plan.ports.values()}
     with outside_hosts():
         check_refused(sorted(addresses - {""}))
 

@@ -243,13 +243,6 @@ class NodeLifecycle:
         with outside_hosts():
             return protocol.view_or_reason(self._node.program, self._observed, with_data=False)
 
-    def dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
-        """Route health checks through (instance address, link address) pairs."""
-        node = self._node
-        node.plan = replace(node.plan, probe_dial=links)
-        if node.is_running:
-            self._observed.api.dial_instances(dict(links), node.plan.identity)
-
     def _launch_plan(self) -> NodePlan:
         """Return the node's current configuration, with the addresses that its own process uses."""
         local = self._node.local_plan

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 from cutheal._compat.node import NodeAliases
 from cutheal.clock import monotonic_ns
-from cutheal.harness.cluster.leaders.leader import RaftView, raft_view
 from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.faults import NodeFaults
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
@@ -18,9 +17,10 @@ from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.nodecore_program.node_members import NodecoreNodeMembers
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Capability, Program, Unsupported, View
+from cutheal.harness.programs.protocol import Program, View
 from cutheal.harness.programs.upgrade import NewProgram
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
-class Node(NodeAliases):
+class Node(NodecoreNodeMembers, NodeAliases):
     """One node of a cluster. It keeps its name, ports and links across any number of restarts.
 
     Example:
@@ -212,35 +212,6 @@ class Node(NodeAliases):
             view = protocol.view_or_reason(self.state.program, self)
         return self._in_group(view) if isinstance(view, View) else view
 
-    @property
-    def raft(self) -> RaftView:
-        """The node's current Raft state. The query bypasses all cuts.
-
-        Example:
-            cluster.wait_until(lambda: s1.raft.leader, "s2", within_s=60)
-
-        Raises:
-            Unsupported: The cluster was not created with `cp=True`.
-            ApiError: The node responded with an error.
-            Unreachable: The node did not respond.
-        """
-        call = f"{self.name}.raft"
-        protocol.require(self.state.program, Capability.CP, call)
-        if not self.plan.raft_address:
-            raise Unsupported(f"{call}: this cluster does not run the CP protocol; create it with cp=True")
-        return raft_view(self.api.raft(), self._names_by_address())
-
-    def raft_or_reason(self) -> RaftView | str:
-        """Like `raft`, but return the reason as a string if the node does not respond.
-
-        Example:
-            print(s1.raft_or_reason())
-        """
-        try:
-            return self.raft
-        except self.state.program.no_answer as error:
-            return str(error) or type(error).__name__
-
     def has_logged(self, pattern: str) -> bool:
         """Return whether the current process has logged a line that matches a regular expression.
 
@@ -310,9 +281,8 @@ class Node(NodeAliases):
             s2.restart(program=NEW_VERSION)
 
         Args:
-            wipe: Whether to empty the data directory first. A Raft member then forgets its vote and the
-                entries that it acknowledged, which Raft does not allow for. nodecore keeps its AP data only
-                in memory, and loses it either way.
+            wipe: Whether to empty the data directory first. A node that votes then forgets its vote and the
+                writes that it acknowledged, which consensus protocols do not allow for.
             program: Another version to run from now on, with the same data directory and addresses. A
                 container is replaced, and keeps only its volumes. From a mapping, such as `Compose(...)`, the
                 node takes the program with its own name, and likewise from a ready-made system.
@@ -394,11 +364,6 @@ class Node(NodeAliases):
 
     def _in_group(self, view: View) -> View:
         return replace(view, cluster=self.state.group) if self.state.group else view
-
-    def _names_by_address(self) -> dict[str, str]:
-        """Map the advertised address of each node, including this one, to its name."""
-        names_by_link = {str(link): name for name, link in self.plan.links.items()}
-        return {self.address: self.name} | {address: names_by_link[link] for address, link in self.plan.dial}
 
     def _notify_watchers(self) -> None:
         for watcher in self.watchers:

@@ -11,7 +11,7 @@ from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.programs.protocol import Program, View
 
 READY_WITHIN_S = 200.0
-"""The scaled seconds that a node has to start, unless its program sets a limit. nodecore takes about 2."""
+"""The scaled seconds that a node has to start, unless its program sets a limit."""
 
 FIRST_PROGRESS_REAL_S = 10.0
 """A slow start reports what it is waiting for after this time, and again whenever the time has doubled."""

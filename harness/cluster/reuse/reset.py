@@ -45,11 +45,11 @@ class ClusterReset:
         if obstacles := self._obstacles():
             return obstacles
         try:
-            self._deployment.kill_agents()
+            self._deployment.kill_clients()
             self._wait_until_none("all nodes to be empty", self._try_reset)
         except self._errors as error:
             return str(error) or type(error).__name__
-        if Capability.CP not in self._program.capabilities:  # Its leader is read from the logs.
+        if not self._deployment.spec.variant.why_no_leader:  # Its leader is read from the logs.
             nodes = self._deployment.nodes
             for node in nodes:
                 self._deployment.role_logs.prepare_truncation(node, nodes, self._log_marks[node.name])
@@ -60,7 +60,7 @@ class ClusterReset:
     def health_problem(self) -> str | None:
         """Check the cluster again before the next test gets it. Return what has changed, or None.
 
-        A killed agent's last request may still have been unread during the reset. A server reads its
+        A killed client's last request may still have been unread during the reset. A server reads its
         connections in turn, so by this second check it has read that request, and reports any work on it.
         """
         if obstacles := self._obstacles():
@@ -76,13 +76,13 @@ class ClusterReset:
         """Return the reasons against reuse that are known without querying the nodes, or None."""
         if self._deployment.is_closed:  # Its directory is gone.
             return "it is closed"
-        nodes, is_cp = self._deployment.nodes, self._deployment.spec.cp
+        nodes, why_no_reset = self._deployment.nodes, self._deployment.spec.variant.why_no_reset
         checks = {
             f"{self._program.name} cannot be reset": Capability.RESET not in self._program.capabilities,
-            "its Raft log cannot be reset": is_cp,
+            why_no_reset: bool(why_no_reset),
             "a node was killed, paused or restarted, or exited": any(map(_is_disturbed, nodes)),
             "what a cut delayed may still arrive": self._deployment.links.may_still_arrive,
-            "a test wrote into a node's files": not is_cp and any(map(_has_changed_files, nodes)),
+            "a test wrote into a node's files": not why_no_reset and any(map(_has_changed_files, nodes)),
         }
         reasons = self._deployment.reuse_obstacles()
         reasons += [reason for reason, applies in checks.items() if applies]

@@ -55,7 +55,7 @@ SHORT_WAIT_REAL_S = 5.0
 """A wait up to this long may be too short for a program's timers, so its error mentions the time scale."""
 
 _STOP_SIGNALS = (signal.SIGKILL, signal.SIGTERM)
-"""Unless it has a bug, an agent ends only by one of these, or with status 0 after SIGTERM."""
+"""Unless it has a bug, a client ends only by one of these, or with status 0 after SIGTERM."""
 
 _MISSING_FILE = re.compile(
     r"^(?!cannot execute).*(no such file or directory|ENOENT|cannot find (module|the file)"
@@ -166,7 +166,7 @@ class Waits:
             and disagreements(views, members)
         ):
             self.wait_converged(within_s=within_s)
-        if self._roster.spec.cp:
+        if self._roster.spec.variant.election:
             self.wait_leader(within_s=within_s)
         for part in self._roster.parts.values() if converged else ():
             self.wait_formed(part, within_s)
@@ -236,11 +236,11 @@ class Waits:
                 node.lifecycle.check_disk()
             if (end := node.lifecycle.crashes.take()) is not None:
                 raise self._error_for_exit(end, node.state.working_directory)
-        for agent in roster.agents:
-            end = agent.process.exit
+        for client in roster.clients:
+            end = client.process.exit
             is_stopped = end is None or end.signal in _STOP_SIGNALS or end.status == 0
-            if end and not is_stopped and agent.condition is not ProcessState.CRASHED:
-                agent.condition = ProcessState.CRASHED
+            if end and not is_stopped and client.condition is not ProcessState.CRASHED:
+                client.condition = ProcessState.CRASHED
                 raise self._error_for_exit(end, None)
 
     def check_alive_now(self) -> None:

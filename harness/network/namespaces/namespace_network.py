@@ -42,12 +42,14 @@ class NamespaceNetwork(SwitchFaults):
     uses_namespaces = True
     links: tuple[Link, ...] = ()
 
-    def __init__(self, hosts: Hosts, program: Program) -> None:
+    def __init__(self, hosts: Hosts, program: Program, channels_of: Callable[[str], Iterable[str]]) -> None:
         super().__init__(hosts)
         self.time = hosts.time
         self.on_restored: Callable[[], object] = lambda: None
         """This is never called, because the switch is never replaced."""
         self._program = program
+        self._channels_of = channels_of
+        """Returns the names of the further ports on which a node serves the others."""
         self._ports: dict[str, Ports] = {}
         self._outside_addresses: set[str] = set()
         self._not_running: set[str] = set()
@@ -95,11 +97,16 @@ class NamespaceNetwork(SwitchFaults):
         replicas = [name for name in members if program_of(self._program, name) == program]
         addresses = {name: self._ports[name].client for name in replicas}
         links = {name: Address(self._ports[name].peer) for name in members if name != plan.name}
+        others = [name for name in replicas if name != plan.name]
         _, dilation_prefix = self.time.wrap(None, ())
         return replace(
             plan,
             members=tuple(addresses.values()),
-            dial=tuple((addresses[name], str(links[name])) for name in replicas if name != plan.name),
+            dial=tuple((addresses[name], str(links[name])) for name in others),
+            port_dial={
+                port: tuple((addresses[name], str(self._ports[name].named[port])) for name in others)
+                for port in map(str, self._channels_of(plan.name))
+            },
             links=links,
             doors={name: self._ports[name].doors for name in members},
             container=self.hosts.container(plan.name),
@@ -207,7 +214,8 @@ class NamespaceNetwork(SwitchFaults):
 
     def _assign_ports(self, node: str) -> Ports:
         program = program_of(self._program, node)
-        numbers = _port_numbers(protocol.ports_of(program), has_peer_port=program.has_peer_port)
+        declared = {**protocol.ports_of(program), **dict.fromkeys(map(str, self._channels_of(node)), 0)}
+        numbers = _port_numbers(declared, has_peer_port=program.has_peer_port)
         ip = self.hosts.address(node)
         addresses = {name: Address(f"{ip}:{number}") for name, number in numbers.items()}
         client = addresses[_CLIENT_PORT]
@@ -234,19 +242,19 @@ class NamespaceNetwork(SwitchFaults):
         """Raise Unsupported. An instance that nodes health-check runs on a host instead."""
         raise _needs_proxies(f"cluster.probe_links({address!r})")
 
-    def link_agent(self, name: str, nodes: object) -> NoReturn:  # noqa: ARG002 - required by the protocol
+    def link_client(self, name: str, nodes: object) -> NoReturn:  # noqa: ARG002 - required by the protocol
         """Raise Unsupported. A client runs on a host instead."""
         raise Unsupported(
-            f"cluster.agent({name!r}) is not available with netns=True; use cluster.host({name!r}), "
+            f"the client {name} cannot have proxied links with netns=True; use cluster.host({name!r}), "
             "which gives a client its own network namespace"
         )
 
-    def open_pushes(self, agent: str, nodes: object) -> NoReturn:
-        """Raise Unsupported, as `link_agent` does."""
-        self.link_agent(agent, nodes)
+    def open_datagram_links(self, client: str, nodes: object) -> NoReturn:
+        """Raise Unsupported, as `link_client` does."""
+        self.link_client(client, nodes)
 
-    def forward_pushes(self, agent: str, listening: object, can_answer: object) -> None:
-        """Do nothing, because there are no agents."""
+    def forward_datagrams(self, client: str, listening: object, can_answer: object) -> None:
+        """Do nothing, because there are no clients."""
 
     def follow(self, roots: object, check_cut: object) -> None:
         """Do nothing. Processes need no watching, because no packet can get around the switch."""

@@ -1,7 +1,7 @@
 """The network for nodes that share this machine's loopback interface: their ports and the links between them.
 
 Each ordered pair of nodes has a link on every channel that the nodes use, so that a cut leaves no path open.
-Every node, including one that is added later, has a link to each health-checked instance.
+Every node, including one that is added later, has a link to each health-checked server.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -10,6 +10,7 @@ from itertools import permutations, product
 from pathlib import Path
 from typing import NoReturn
 
+from cutheal._compat.members import with_released_members
 from cutheal.harness.faults.node_links import Channel, Link, socket_address
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.processes import Launch, Process
@@ -25,6 +26,7 @@ from cutheal.harness.network.proxies.backend_process import BackendProcess
 from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.proxies import Proxies
 from cutheal.harness.network.proxies.udp_links import ManagedUdpLinks
+from cutheal.harness.network.proxies.verification.probe_protocols import ProbeProtocol
 from cutheal.harness.network.proxies.verification.targets import Targets
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.plan import Address, NodePlan, Ports
@@ -32,6 +34,7 @@ from cutheal.harness.programs.protocol import Program, Unsupported
 from cutheal.harness.programs.system import program_of
 
 
+@with_released_members
 class LinkNetwork(Links):
     """The implementation of the `Network` protocol that connects endpoints through proxies."""
 
@@ -39,7 +42,7 @@ class LinkNetwork(Links):
     uses_namespaces = False
     bypass_monitor: AddressProxyProcess | None
     datagrams: ManagedUdpLinks | None
-    """The links for pushes to agents. They are created when the first agent subscribes."""
+    """The UDP links from nodes to clients. They are created when the first client needs them."""
 
     def __init__(
         self,
@@ -47,12 +50,11 @@ class LinkNetwork(Links):
         program: Program,
         *,
         directory: Path,
-        secret: str,
-        cp: bool,
+        channels: Mapping[Channel, ProbeProtocol],
         records_messages: bool,
     ) -> None:
         targets = Targets(
-            lambda name: protocol.probing_of(program_of(program, name)), secret, program.boot_real_s or 0.0
+            lambda name: protocol.probing_of(program_of(program, name)), channels, program.boot_real_s or 0.0
         )
         super().__init__(Proxies(server.api, directory.name, server.replace_if_hung), targets)
         self._program = program
@@ -60,22 +62,23 @@ class LinkNetwork(Links):
         self._launcher = server.launcher
         self._reservations = server.ports
         self._reserved_addresses: list[str] = []
-        self._uses_raft = cp
+        self._channels = list(channels)
+        """The channels between the nodes besides `PEER`. Each leads to the named port of its name."""
         self._monitors_bypasses = not protocol.uses_only_links(program) and can_identify_clients()
         self._has_advertised_addresses = self._monitors_bypasses and protocol.advertises_proxy(program)
         self._records_messages = self._monitors_bypasses and records_messages
         self._ports: dict[str, Ports] = {}
         self._recording_addresses: dict[Edge, str] = {}
         """If messages are recorded, the address of the recording proxy in front of each peer link."""
-        self._agents: dict[str, list[str]] = {}
-        """The listen addresses of each agent's links."""
+        self._clients: dict[str, list[str]] = {}
+        """The listen addresses of each client's links."""
         self._checked: dict[str, str] = {}
-        """The address of each health-checked instance, by its name."""
+        """The address of each health-checked server, by its name."""
 
     @property
     def names(self) -> list[str]:
         """The names of all endpoints that a fault can target."""
-        return [*self._ports, *self._agents, *self._checked]
+        return [*self._ports, *self._clients, *self._checked]
 
     @property
     def pids(self) -> list[int]:
@@ -121,24 +124,20 @@ class LinkNetwork(Links):
             name: address for name, address in members.items() if program_of(self._program, name) == program
         }
         links = {name: self._peer_address(plan.name, name) for name in members if name != plan.name}
-        dial, raft_dial = [], []
-        for name, address in peers.items():
-            if name == plan.name:
-                continue
-            dial.append((address, str(links[name])))
-            if self._uses_raft:
-                raft_dial.append((address, self._link_address(Channel.RAFT, plan.name, name)))
-        probe_dial = [
-            (address, self._link_address(Channel.PROBE, plan.name, name))
-            for name, address in self._checked.items()
-        ]
+        others = {name: address for name, address in peers.items() if name != plan.name}
+
+        def dial(channel: Channel, targets: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+            return tuple(
+                (address, self._link_address(channel, plan.name, name)) for name, address in targets.items()
+            )
+
         return replace(
             plan,
             members=tuple(peers.values()),
             links=links,
-            dial=tuple(dial),
-            raft_dial=tuple(raft_dial),
-            probe_dial=tuple(probe_dial),
+            dial=tuple((address, str(links[name])) for name, address in others.items()),
+            port_dial={str(channel): dial(channel, others) for channel in self._channels},
+            server_dial=dial(Channel.PROBE, self._checked),
             doors={name: self._ports[name].doors for name in members if self._has_advertised_addresses},
         )
 
@@ -165,32 +164,32 @@ class LinkNetwork(Links):
         """Remove every link from or to an endpoint. A node's ports stay reserved."""
         super().remove(endpoint)
         self._ports.pop(endpoint, None)
-        self._release(self._agents.pop(endpoint, []))
+        self._release(self._clients.pop(endpoint, []))
 
-    def link_agent(self, name: str, nodes: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
-        """Link an agent to these nodes, and return each node's name with the address of its link."""
+    def link_client(self, name: str, nodes: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+        """Link a client to these nodes, and return each node's name with the address of its link."""
         links = [self._new_link(Channel.CLIENT, name, node, address) for node, address in nodes.items()]
-        self._agents[name] = [link.listen for link in links]
+        self._clients[name] = [link.listen for link in links]
         self.add(links)
         return tuple((link.target, link.listen) for link in links)
 
-    def open_pushes(self, agent: str, nodes: Iterable[str]) -> dict[str, str]:
-        """Create a UDP link from each node to an agent, and return the address that each must send to."""
+    def open_datagram_links(self, client: str, nodes: Iterable[str]) -> dict[str, str]:
+        """Create a UDP link from each node to a client, and return the address that each must send to."""
         if self.datagrams is None:
             self.datagrams = ManagedUdpLinks(self._launcher, self._reserve_one(), self._directory)
             self.observe_loss(self.datagrams)
-        return {node: self.datagrams.open(node, agent) for node in nodes}
+        return {node: self.datagrams.open(node, client) for node in nodes}
 
-    def forward_pushes(
-        self, agent: str, listening: Mapping[str, str], can_answer: Callable[[], bool]
+    def forward_datagrams(
+        self, client: str, listening: Mapping[str, str], can_answer: Callable[[], bool]
     ) -> None:
-        """Forward an agent's UDP links to the addresses on which it listens for each node."""
+        """Forward a client's UDP links to the addresses on which it listens for each node."""
         assert self.datagrams, "opened before"
         for node, address in listening.items():
-            self.datagrams.set_upstream(node, agent, address, can_answer)
+            self.datagrams.set_upstream(node, client, address, can_answer)
 
     def check(self, address: str, name: str) -> None:
-        """Link every node to a health-checked instance at this address."""
+        """Link every node to a health-checked server at this address."""
         socket_address(address)  # validates the format
         if address in self._checked.values():
             raise ValueError(f"{address} already has links for health checks")
@@ -254,9 +253,8 @@ class LinkNetwork(Links):
 
     def _node_links(self, pairs: Sequence[Edge], new_ports: Iterable[Ports]) -> list[Link]:
         """Return a link for each pair on each channel, including one for each named port."""
-        links = [self._node_link(Channel.PEER, "", source, target) for source, target in pairs]
-        if self._uses_raft:
-            links += [self._node_link(Channel.RAFT, "", source, target) for source, target in pairs]
+        channels = [Channel.PEER, *self._channels]
+        links = [self._node_link(channel, "", *pair) for channel, pair in product(channels, pairs)]
         port_names = dict.fromkeys(port for ports in new_ports for port in ports.doors if port)
         for port, (source, target) in product(port_names, pairs):
             if port in self._ports[target].named:
@@ -278,14 +276,12 @@ class LinkNetwork(Links):
         clients = listening.pop("")
         with_peer_port = [name for name in names if program_of(self._program, name).has_peer_port]
         peers = clients | self._reserve_for_nodes(dict.fromkeys(with_peer_port, 0))
-        rafts = (
-            self._reserve_for_nodes(dict.fromkeys(names, 0)) if self._uses_raft else dict.fromkeys(names, "")
-        )
+        for channel in self._channels:
+            listening[str(channel)] = self._reserve_for_nodes(dict.fromkeys(names, 0))
         return {
             name: Ports(
                 client=clients[name],
                 peer=peers[name],
-                raft=rafts[name],
                 named={port: by_node[name] for port, by_node in listening.items() if name in by_node},
                 doors={
                     port: Address(by_node[name]) for port, by_node in advertised.items() if name in by_node
@@ -307,7 +303,7 @@ class LinkNetwork(Links):
 
     def _node_link(self, channel: Channel, port: str, source: str, target: str) -> Link:
         ports = self._ports[target]
-        upstream = ports.raft if channel is Channel.RAFT else ports.named.get(port, ports.peer)
+        upstream = ports.named[channel] if channel in self._channels else ports.named.get(port, ports.peer)
         may_close = port in protocol.sometimes_closed(program_of(self._program, target))
         link = self._new_link(channel, source, target, upstream)
         return replace(link, probe_report_address=ports.peer, port=port, sometimes_closed=may_close)

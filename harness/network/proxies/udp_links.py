@@ -1,7 +1,7 @@
-"""The UDP links over which nodes push updates to agents (channel `push`), and their verification.
+"""The UDP links over which nodes push updates to clients (channel `push`), and their verification.
 
 The relay's drop rules follow the same ledger as the TCP links. Every cut and heal probes each UDP link. If an
-agent cannot respond, its links are checked against the relay's configuration only, and the matrix shows that.
+client cannot respond, its links are checked against the relay's configuration only, as the matrix shows.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -99,7 +99,7 @@ class UdpLinks:
         """Probe every link, and compare the results with the active cuts.
 
         Raises:
-            TargetNotAnswering: a running agent does not respond to a probe that bypasses the relay.
+            TargetNotAnswering: a running client does not respond to a probe that bypasses the relay.
         """
         with self._lock:
             expected = {

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from cutheal.harness import Cut
-from cutheal.harness.cluster.leaders.leader import cluster_secret
+from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.network.proxies.links import Links

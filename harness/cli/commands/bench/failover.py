@@ -16,7 +16,7 @@ SPEED = 5
 GOALS_S = {
     **dict.fromkeys(["redis-sentinel", "etcd", "nats"], 3),
     **dict.fromkeys(["redis-cluster", "postgres", "patroni", "galera", "mongo-replica-set"], 30),
-    **dict.fromkeys(["zookeeper", "rabbitmq", "kafka"], 30),
+    **dict.fromkeys(["zookeeper", "rabbitmq", "kafka", "nodecore"], 30),
 }
 
 
@@ -60,5 +60,5 @@ def form_and_fail_over(run: BenchRun, system: DistributedSystem, speed: float) -
     cluster = run.session.cluster(spec, owner=f"cutheal bench {run.bench}", on_progress=print_diagnostic)
     with closing(cluster):
         formed_at = time.monotonic()
-        cluster.fail_over(None if cluster.parts.leaders.is_declared else cluster.nodes[0])
+        cluster.fail_over(None if cluster.parts.leaders.is_reported else cluster.nodes[0])
         return Timing(formed_at - started_at, time.monotonic() - formed_at)

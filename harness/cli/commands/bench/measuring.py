@@ -19,6 +19,7 @@ from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.machine.cpus.stall_canary import Canary
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.nodecore_program.keywords import with_variant
 
 Medians = Mapping[str, Any]
 """The medians of a case: `measured`, `floor` and `ratio`."""
@@ -123,7 +124,9 @@ class BenchRun:
 
     def cluster(self, **shape: Any) -> AbstractContextManager[Cluster]:
         """Return a context manager for a new cluster. The keywords are those of `ClusterSpec`."""
-        return closing(self.session.cluster(ClusterSpec(**shape), owner=f"cutheal bench {self.bench}"))
+        return closing(
+            self.session.cluster(ClusterSpec(**with_variant(shape)), owner=f"cutheal bench {self.bench}")
+        )
 
     def compare(self, case: BenchCase, measured: Callable[[], float], baseline: Callable[[], float]) -> None:
         """Measure a subject and its baseline with two different functions."""

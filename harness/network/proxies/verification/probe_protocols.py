@@ -1,23 +1,17 @@
 """The formats of probes: what is sent to each kind of port, and what counts as a reply.
 
-A probe changes nothing at its target, except that a nodecore node records the probe's ID.
+A probe changes nothing at its target, except that the target may record the probe's ID.
 """
 
 import re
-import struct
-from functools import cached_property
-from hashlib import sha256
-from typing import TYPE_CHECKING, ClassVar
+from collections.abc import Mapping
+from typing import ClassVar
 
 from msgspec import Struct
 
-from cutheal.clock import monotonic
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.http.wire import http_request
 from cutheal.harness.network.proxies.verification.matrix import Evidence
-
-if TYPE_CHECKING:
-    from cryptography.fernet import Fernet
 
 CONTENT_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*(\d+)", re.IGNORECASE)
 
@@ -95,33 +89,6 @@ class HttpProbe(ProbeProtocol):
         return probe_id.encode() in body
 
 
-class RaftHandshakeProbe(ProbeProtocol):
-    """The first message on a Raft connection, with the probe's ID in place of the random session key.
-
-    The target replies with its own key only if it could decrypt the message. A connection has one handshake.
-    """
-
-    reports_arrivals = True
-
-    def __init__(self, secret: str) -> None:
-        self._secret = secret
-
-    def make_id(self, name: str) -> str:
-        """Derive a 32-byte key from the name, in hexadecimal."""
-        return sha256(name.encode()).hexdigest()
-
-    def request(self, probe_id: str) -> bytes:
-        """Return the encrypted key, prefixed with its length."""
-        encrypted = self._fernet.encrypt_at_time(bytes.fromhex(probe_id), int(monotonic()))
-        return struct.pack("<I", len(encrypted)) + encrypted
-
-    @cached_property
-    def _fernet(self) -> "Fernet":
-        from cryptography.fernet import Fernet  # noqa: PLC0415 - takes 65 ms, and only Raft needs it
-
-        return Fernet(self._secret)
-
-
 class ConnectOnlyProbe(ProbeProtocol):
     """Opens a connection, watches it briefly, and sends nothing. This is for unknown protocols.
 
@@ -155,11 +122,12 @@ class RecordedProbe(ProbeProtocol, Struct, frozen=True):
         return len(received) > self.greeting_bytes
 
 
-def protocols_by_channel(probe_path: str | None, secret: str) -> dict[Channel, ProbeProtocol]:
-    """Return the probe format for each channel of one target."""
+def protocols_by_channel(
+    probe_path: str | None, own_formats: Mapping[Channel, ProbeProtocol]
+) -> dict[Channel, ProbeProtocol]:
+    """Return the probe format for each channel of one target, whose program may bring some of its own."""
     protocols: dict[Channel, ProbeProtocol] = dict.fromkeys(Channel, ConnectOnlyProbe())
-    if probe_path:
+    if probe_path:  # The arrivals of all probes are read there.
         protocols[Channel.PEER] = protocols[Channel.CLIENT] = HttpProbe(probe_path)
-        if secret:
-            protocols[Channel.RAFT] = RaftHandshakeProbe(secret)
+        protocols |= own_formats
     return protocols

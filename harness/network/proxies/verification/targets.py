@@ -55,14 +55,14 @@ class Targets:
 
     Args:
         probing: returns an endpoint's probe path or `probe=` function, or None if it has neither.
-        secret: the Fernet key of the Raft cluster, which is needed to probe Raft ports.
+        own_formats: the probes for channels that have a protocol of their own.
         start_real_s: the wall-clock time that a target may take to start, if that exceeds the default.
     """
 
     def __init__(
         self,
         probing: Callable[[str], Probing] = lambda _endpoint: PROBE_PATH,
-        secret: str = "",
+        own_formats: Mapping[Channel, ProbeProtocol] | None = None,
         start_real_s: float = 0.0,
     ) -> None:
         self.starting: set[str] = set()
@@ -71,7 +71,7 @@ class Targets:
         """The endpoints that are dead or paused, and therefore are not probed."""
         self._start_timeout_s = max(start_real_s, START_TIMEOUT_S)
         self._probing = cache(probing)
-        self._secret = secret
+        self._own_formats = own_formats or {}
         self._protocols: dict[str, dict[Channel, ProbeProtocol]] = {}
         self._targets: dict[str, Target] = {}
         self._greeting_bytes: dict[int, int] = {}
@@ -182,7 +182,7 @@ class Targets:
 
     def _protocol(self, endpoint: str, channel: Channel) -> ProbeProtocol:
         if endpoint not in self._protocols:
-            self._protocols[endpoint] = protocols_by_channel(self._probe_path(endpoint), self._secret)
+            self._protocols[endpoint] = protocols_by_channel(self._probe_path(endpoint), self._own_formats)
         return self._protocols[endpoint][channel]
 
     def _probe_path(self, endpoint: str) -> str | None:

@@ -1,6 +1,6 @@
 """Probes UDP links.
 
-An agent echoes a probe back through the relay. It also sends a receipt directly to the prober, which
+A client echoes a probe back through the relay. It also sends a receipt directly to the prober, which
 distinguishes a lost request from a lost reply.
 """
 
@@ -51,12 +51,12 @@ class UdpProber:
         """Probe these links concurrently, and return the trip that was observed on each.
 
         Raises:
-            TargetNotAnswering: an agent does not echo the control probe that is sent to it directly.
+            TargetNotAnswering: a client does not echo the control probe that is sent to it directly.
         """
         if not expected:
             return {}
-        agents = {link.upstream: link.target for link in expected}
-        control_probes = {self._send(address): agent for address, agent in agents.items()}
+        clients = {link.upstream: link.target for link in expected}
+        control_probes = {self._send(address): client for address, client in clients.items()}
         link_probes = {self._send(link.listen): link for link in expected}
 
         awaited = {_Reply(PROBE, probe_id) for probe_id in control_probes}

@@ -1,0 +1,39 @@
+"""The ways in which nodecore runs: with either profile, and with or without Raft."""
+
+from dataclasses import replace
+from functools import cache
+
+from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.nodecore_program.raft import agreed_leader, raft_or_reason
+from cutheal.harness.nodecore_program.raft_probe import RaftHandshakeProbe
+from cutheal.harness.programs.distributed import DistributedSystem
+from cutheal.harness.programs.variant import Election, Variant
+
+PROFILES = ("documented", "corrected")
+DEFAULT_PROFILE = PROFILES[0]
+
+WITHOUT_CP = "this cluster does not run the CP protocol; create it with cp=True"
+
+SLOTS_PER_NODE_WITH_CP = 3
+"""Raft costs an idle node 30% more CPU (0.036 instead of 0.028 at scale 0.05), and load upsets elections."""
+
+
+@cache
+def nodecore_variant(profile: str, *, cp: bool) -> Variant:
+    """Return the variant for the keywords `profile` and `cp` of a cluster."""
+    variant = Variant(options={"cp": cp, "profile": profile}, system=_whole_system)
+    if not cp:
+        return replace(variant, why_no_leader=WITHOUT_CP)
+    return replace(
+        variant,
+        channels={Channel.RAFT: RaftHandshakeProbe},
+        election=Election(raft_or_reason, agreed_leader),
+        why_no_reset="its Raft log cannot be reset",
+        slots_per_node=SLOTS_PER_NODE_WITH_CP,
+    )
+
+
+def _whole_system() -> DistributedSystem:
+    from cutheal.systems import Nodecore  # noqa: PLC0415 - it is built on this package
+
+    return Nodecore()

@@ -1,0 +1,60 @@
+"""`Variant`: what follows from the options of a program that can run in several ways."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from cutheal.harness.faults.node_links import Channel
+
+if TYPE_CHECKING:
+    from cutheal.harness.programs.distributed import DistributedSystem
+    from cutheal.harness.programs.protocol import Observed
+
+SLOTS_PER_NODE = 2
+"""A slot stands for one process. The second one is reserved for the clients that a test starts later."""
+
+
+class Election(NamedTuple):
+    """Finds the leader of nodes that report more than a claim, such as their terms and votes.
+
+    Args:
+        read_role: Returns a node's role, whose `str` describes it, or the reason why it has reported none.
+        decide: Returns the leader's name, or None, given the result of `read_role` for each running node.
+    """
+
+    read_role: Callable[["Observed"], Any]
+    decide: Callable[[Mapping[str, Any]], str | None]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Variant:
+    """How some nodes run their program. It is fixed when they are created, and outlasts an upgrade.
+
+    Args:
+        options: What the nodes get as `NodePlan.options`.
+        channels: Further kinds of traffic between the nodes. Each has a named port of its name, and its own
+            links. The value makes the format of their probes from the cluster's secret.
+        election: How the leader is found. The cluster is then ready only when it has one.
+        why_no_leader: The reason why there is certainly no leader, or "" if there may be one.
+        why_no_reset: The reason why a reset would not restore the initial state, or "" if it would.
+        slots_per_node: The share of the machine that each node takes.
+        system: Returns the description of the whole system that the nodes form, for its URL and clients.
+    """
+
+    options: Mapping[str, Any] = field(default_factory=dict)
+    channels: Mapping[Channel, Callable[[str], Any]] = field(default_factory=dict)
+    election: Election | None = None
+    why_no_leader: str = ""
+    why_no_reset: str = ""
+    slots_per_node: int = SLOTS_PER_NODE
+    system: Callable[[], "DistributedSystem"] | None = None
+
+
+PLAIN = Variant()
+"""The variant of a program that runs in only one way."""
+
+
+def variant_of(program: object) -> Variant:
+    """Return the variant that a program has unless its cluster chooses another."""
+    variant: Variant = getattr(program, "variant", PLAIN)
+    return variant
