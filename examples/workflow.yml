@@ -3,7 +3,7 @@ name: network
 on: [push, pull_request]
 
 env:
-  # Where cutheal comes from: its repository, at a commit that you have tried. A wheel will do too: ./cutheal-0.9.0-py3-none-any.whl
+  # Where cutheal comes from: its repository, at a commit that you have tried. A wheel will do too: ./cutheal-0.10.0-py3-none-any.whl
   CUTHEAL: git+https://github.com/OWNER/cutheal@COMMIT
 
 jobs:

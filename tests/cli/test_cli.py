@@ -12,13 +12,13 @@ import pytest
 from cutheal.harness import cli
 from cutheal.harness.cli.commands import demo
 from cutheal.harness.cli.commands.output import EXIT_CODE_MEANINGS, ExitCode, exit_code_table
-from cutheal.harness.cluster.spec import BadSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.machine.processes import LauncherDied, LaunchRefused
 from cutheal.harness.machine.waits.waiting import WaitTimeout
 from cutheal.harness.network.proxies.backends import NoLinkServer
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied, Matrix
+from cutheal.harness.programs.protocol import BadSpec
 from tests.pages import page
 
 
