@@ -72,8 +72,9 @@ def start_reaper(engine: Engine, launcher_pid: int) -> str:
     run = f"cutheal-{launcher_pid}-{os.urandom(4).hex()}"
     engine_json = msgspec.json.encode(engine).decode()
     argv = [sys.executable, "-P", "-m", __name__, engine_json, run, str(launcher_pid)]
-    detach_stdio = [(os.POSIX_SPAWN_OPEN, descriptor, os.devnull, os.O_RDWR, 0) for descriptor in range(3)]
-    os.posix_spawn(sys.executable, argv, os.environ, file_actions=detach_stdio, setsid=True)
+    # The shell returns at once, so that no `Popen` is left. conda-forge's `posix_spawn` lacks `setsid`.
+    detached = ["/bin/sh", "-c", '"$@" </dev/null >/dev/null 2>&1 &', "sh", *argv]
+    subprocess.run(detached, start_new_session=True, check=True)
     return run
 
 
