@@ -6,7 +6,7 @@ import os
 import resource
 import sys
 from array import array
-from asyncio import _get_running_loop, current_task
+from asyncio import _get_running_loop, all_tasks, current_task
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import count
@@ -163,6 +163,10 @@ class JournalWriter:
         """Return the stack that continues this one, and the `id` of the last frame before it."""
         loop = _get_running_loop()
         task = current_task(loop) if loop is not None else None
+        if task is not None and task not in self.task_origins:
+            # An eager task, such as aiohttp's for a body, takes its first step on the stack of its creator.
+            running = (other for other in all_tasks(loop) if getattr(other.get_coro(), "cr_running", False))
+            task = next((other for other in running if other in self.task_origins), None)
         if task is not None and (origin := self.task_origins.get(task)) is not None:
             return origin, id(getattr(task.get_coro(), "cr_frame", None))
         return getattr(self.thread_origin, "job", None) or (_EMPTY_STACK, 0)
