@@ -5,6 +5,8 @@ from typing import Any, TypeVar
 
 from cutheal.harness.nodecore_program.keywords import with_variant
 
+__tracebackhide__ = True
+
 T = TypeVar("T")
 
 

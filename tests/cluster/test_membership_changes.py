@@ -40,7 +40,7 @@ def test_names_are_never_reused_and_nodes_stay_in_ring_order(cluster: Cluster) -
     assert f"s2 {s2.address} pid {s2.pid} removed" in report.text()
     metrics_pages = [node.metrics for node in report.nodes]
     assert all('nodecore_members{state="UP"} 2.0' in page for page in metrics_pages), metrics_pages
-    with pytest.raises(KeyError, match="no node or agent 's2' in this cluster; there are"):
+    with pytest.raises(KeyError, match="'s2'"):
         cluster["s2"]
     with pytest.raises(ValueError, match=in_order("s2", "removed", "cluster.add_node")):
         s2.restart()

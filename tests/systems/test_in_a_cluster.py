@@ -23,6 +23,7 @@ from cutheal import (
 from cutheal.harness import cli
 from cutheal.systems import BY_NAME, Etcd, Nats, RedisCluster, RedisSentinel, ready_made
 from tests.pages import page
+from tests.search.examples.elected import REPORTS_ITS_ROLE
 from tests.systems.contract import require
 
 ECHO = "import signal, sys; print('got', *sys.argv[1:], open('file').read()); signal.pause()"
@@ -178,7 +179,7 @@ def test_a_users_own_system_is_formed_and_fails_over(cluster):
     assert cluster.url == f"http://{cluster['b'].address}/"
 
 
-@pytest.mark.cluster(cp=True)
+@pytest.mark.cluster(program=REPORTS_ITS_ROLE)
 def test_a_plain_program_with_a_leader_can_fail_over_but_has_no_url(cluster):
     old = cluster.wait_leader(within_s=120)
     assert cluster.fail_over(within_s=300) is not old

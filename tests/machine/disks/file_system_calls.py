@@ -146,7 +146,8 @@ def directory_entries() -> list[object]:
 def copy_range() -> str:
     source = create("source")
     os.write(source, b"abc")
-    os.copy_file_range(source, create("copy"), 3, 0)
+    # Some builds of Python lack `os.copy_file_range`.
+    LIBC.copy_file_range(source, ctypes.byref(ctypes.c_int64(0)), create("copy"), None, ctypes.c_size_t(3), 0)
     return Path("copy").read_text()
 
 
