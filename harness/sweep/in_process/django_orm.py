@@ -186,11 +186,14 @@ class DjangoHooks:
         """Make this thread's connections look as if no transaction were open."""
         command = self._reporter.command
         with ExitStack() as stack:
-            if self._reporter.is_in_request or not command.defers_commit_hooks:
-                for database in _open_databases():
-                    is_ours = database.vendor == "sqlite" or not command.uses_sockets
-                    if database.in_atomic_block and is_ours and _driver_name(database) in DRIVERS:
-                        stack.enter_context(self._hiding(database))
+            for database in _open_databases():
+                is_ours = database.vendor == "sqlite" or not command.uses_sockets
+                if not (database.in_atomic_block and is_ours and _driver_name(database) in DRIVERS):
+                    continue
+                if self._reporter.is_in_request or not command.defers_commit_hooks:
+                    stack.enter_context(self._hiding(database))
+                else:
+                    self._reporter.note(messages.TransactionVisible())
             yield
 
     @contextmanager

@@ -26,6 +26,7 @@ EXCLUSION_REASONS = {
     "not collected": "has a different ID in each process",
     "uses cutheal": "uses cutheal's own fixtures",
     "no body": "is run by a class in which cutheal cannot tell the test from its setup",
+    "keeps its transaction": "gets no SQL faults, because its on_commit hooks must not run",
 }
 
 
@@ -101,8 +102,7 @@ class Plan:
         self.tests += 1
         self.requests_outside_body += run.requests_outside_body
         self.missing_hooks.update(run.missing_hooks)
-        is_unseen = run.has_passed and not run.has_body and run.requests_outside_body
-        if reason := EXCLUSION_REASONS.get("no body" if is_unseen else run.outcome):
+        if reason := EXCLUSION_REASONS.get(_outcome_for_sweeping(run)):
             failure = describe_failure(run, self._project) if run.failures else None
             message = run.failures[0].message if run.failures else ""
             self.excluded.append(
@@ -228,3 +228,12 @@ def _has_view_transaction(execution: Execution) -> bool:
 
 def _leaves_transaction_open(request: SentRequest) -> bool:
     return request.record.reply is not None and request.record.reply.is_in_transaction
+
+
+def _outcome_for_sweeping(run: Run) -> str:
+    """Return a run's outcome, or what keeps faults from a test that has passed."""
+    if run.has_passed and not run.has_body and run.requests_outside_body:
+        return "no body"
+    if run.has_passed and run.has_visible_transaction and not run.has_hidden_transaction:
+        return "keeps its transaction"  # Only a web request would have hidden it.
+    return run.outcome

@@ -86,6 +86,8 @@ def explain_no_sites(plan: Plan, servers: Sequence[ServerRecord]) -> str:
         reasons.append("all tests were skipped")
     elif plan.requests_of_unusable_tests:
         reasons.append("the tests that send requests are skipped, or fail without a fault")
+    elif blind := [test for test in plan.excluded if test.test in plan.timings]:
+        reasons.append(f"{blind[0].test} {blind[0].reason}")
     reasons += [
         *(f"cutheal cannot hook a library: {hook}" for hook in sorted(plan.missing_hooks)),
         *describe_bypassed(servers),

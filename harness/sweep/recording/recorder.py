@@ -139,6 +139,8 @@ class Recorder:
             case messages.TransactionHidden():
                 run.has_hidden_transaction = True
                 run.has_deferred_hook |= event.has_deferred_hook
+            case messages.TransactionVisible():
+                run.has_visible_transaction = True
             case messages.CallResult():
                 run.call_results[event.call_id] = event
             case messages.Background():

@@ -1,7 +1,6 @@
 """What one run of one test did: its operations, their requests, and its outcome."""
 
 import re
-from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cached_property
@@ -81,10 +80,6 @@ class Operation:
     def has_safe_method(self) -> bool:
         """Whether it is a web request that is not meant to change anything."""
         return self.endpoint is not None and self.endpoint.startswith(SAFE_METHODS)
-
-    def writes(self, phases: Collection[Phase] = tuple(Phase)) -> list["SentRequest"]:
-        """Return the requests that may have changed data."""
-        return [request for request in self.requests if request.may_change_data and request.phase in phases]
 
 
 class KeyState(Enum):
@@ -213,6 +208,7 @@ class Run:
         has_hidden_transaction: Whether the test's transaction was hidden from Django.
         defers_commit_hooks: As in `RunTest`.
         has_deferred_hook: Whether an `on_commit` hook did not run because of that.
+        has_visible_transaction: Whether the body saw that transaction, and so could get no SQL faults.
         has_second_attempt: Whether `RunTest.repeat` could be carried out.
         missing_hooks: As in `RunFinished`.
 
@@ -238,6 +234,7 @@ class Run:
     has_hidden_transaction: bool = False
     defers_commit_hooks: bool = False
     has_deferred_hook: bool = False
+    has_visible_transaction: bool = False
     has_second_attempt: bool = False
     missing_hooks: tuple[str, ...] = ()
     body_real_s: float = 0.0

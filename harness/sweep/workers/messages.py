@@ -200,6 +200,10 @@ class TransactionHidden(msgspec.Struct, frozen=True, tag=True):
     has_deferred_hook: bool = False
 
 
+class TransactionVisible(msgspec.Struct, frozen=True, tag=True):
+    """The body keeps the test's transaction in view, for the sake of its hooks, and so gets no SQL faults."""
+
+
 class CallResult(msgspec.Struct, frozen=True, tag=True):
     """A call from the body of a test into the project has ended.
 
@@ -257,6 +261,7 @@ Event = (
     | CallEnded
     | RolledBack
     | TransactionHidden
+    | TransactionVisible
     | CallResult
     | SleepMocked
     | Background

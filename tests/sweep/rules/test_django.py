@@ -85,3 +85,56 @@ def test_a_view_that_production_runs_in_a_transaction_has_no_partial_write_when_
     project.edit("garden/settings.py", '":memory:"', '":memory:", "ATOMIC_REQUESTS": True')
     run = project.sweep(*WITH_DJANGO, "garden_checks.py", "-k", "plant")
     assert (run.exit_code, run.report["notes"]) == (0, [])
+
+
+def test_what_cannot_be_checked_because_commit_hooks_must_not_run_is_reported(tmp_path):
+    project = project_in(tmp_path)
+    project.write(
+        "mailer.py",
+        """
+        from django.db import connection, transaction
+        from django.http import HttpResponse
+        from django.urls import path
+
+        def send_mail():
+            raise RuntimeError("there is no mail server")
+
+        def sign_up():
+            with transaction.atomic(), connection.cursor() as cursor:
+                cursor.execute("INSERT INTO members VALUES ('Ann')")
+                transaction.on_commit(send_mail)
+
+        def view(request):
+            sign_up()
+            return HttpResponse(status=201)
+
+        urlpatterns = [path("members", view)]
+        """,
+    )
+    project.write(
+        "mailer_checks.py",
+        """
+        import mailer, pytest
+        from django.db import connection
+
+        @pytest.fixture(autouse=True)
+        def members(db, settings):
+            settings.ROOT_URLCONF = "mailer"
+            connection.cursor().execute("CREATE TABLE members (name TEXT)")
+
+        def test_request(client, django_capture_on_commit_callbacks):
+            with django_capture_on_commit_callbacks() as hooks:
+                assert client.post("/members").status_code == 201
+            assert hooks == [mailer.send_mail]
+
+        def test_call():
+            mailer.sign_up()
+        """,
+    )
+    run = project.sweep(*WITH_DJANGO, "mailer_checks.py")
+    assert verdicts(run) == set()
+    assert [test["test"] for test in run.report["excluded_tests"]] == ["mailer_checks.py::test_call"]
+    (operation,) = run.report["operations"]
+    assert operation["name"] == "POST /members"
+    assert any("lost_write" in spot["checks"] for spot in operation["blind_spots"])
+    assert "on_commit" in project.sweep(*WITH_DJANGO, "mailer_checks.py::test_call").output
