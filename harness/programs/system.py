@@ -148,11 +148,6 @@ class System:
         name = node.plan.name
         return replace(self.programs[name].view(node), cluster=group_of(self, name))
 
-    def outline(self, node: Observed) -> View:
-        """Read the state of a node without its data, if its program supports that."""
-        __tracebackhide__ = True
-        return protocol.outline_of(self.programs[node.plan.name], node)
-
     def begin_again(self, node: Observed) -> str:
         """Reset a node."""
         __tracebackhide__ = True

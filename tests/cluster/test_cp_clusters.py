@@ -110,3 +110,18 @@ def test_raft_calls_without_cp_are_rejected_with_advice(cluster: Cluster) -> Non
         with pytest.raises(Unsupported, match=in_order(call, "cp=True")):
             attempt()
     assert s1.plan.raft_address == ""
+
+
+@pytest.mark.cluster(cp=True, nodes=1)
+def test_a_dead_node_gives_a_reason_in_place_of_its_raft_state(cluster: Cluster) -> None:
+    (node,) = cluster.nodes
+    assert node.raft_or_reason().members == ("s1",)
+    node.kill()
+    assert node.address in node.raft_or_reason()
+
+
+def test_a_random_majority_is_cut_off_from_the_other_node(cluster: Cluster) -> None:
+    names = {node.name for node in cluster.nodes}
+    alone = [{(name, other) for other in names - {name}} for name in names]
+    both_ways = [edges | {(target, source) for source, target in edges} for edges in alone]
+    assert set(cluster.topology.majority().edges) in both_ways

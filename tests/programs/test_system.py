@@ -1,7 +1,9 @@
 """A cluster of different programs: two instances of an application, and their Redis."""
 
+import json
 import os
 import shutil
+from dataclasses import replace
 
 import pytest
 import redis
@@ -59,3 +61,27 @@ def test_one_instance_can_be_cut_off_from_the_database(cluster):
             app1.api.post("/")
     cluster.wait_until(lambda: app1.api.post("/").text, "2", within_s=WITHIN_S)
     assert database.api.get("orders") == "2"
+
+
+def make_notebook(_node):
+    notes = []
+
+    def app(environ, start_response):
+        if environ["PATH_INFO"] == "/forget":
+            notes.clear()
+        elif environ["REQUEST_METHOD"] == "POST":
+            notes.append("tea")
+        start_response("200 OK", [])
+        return [json.dumps({"notes": notes} if notes else {}).encode()]
+
+    return app
+
+
+def test_a_reset_reaches_the_program_of_each_node(cluster_factory):
+    notebook = ExternalProgram(Wsgi(make_notebook), data="/", reset="/forget", boot_real_s=60)
+    cluster = cluster_factory(nodes={"left": notebook, "right": replace(notebook, name="another")})
+    for node in cluster.nodes:
+        node.api.post("/")
+        assert cluster.program.view(node).data
+        assert cluster.program.begin_again(node) == ""
+        assert not cluster.program.view(node).data

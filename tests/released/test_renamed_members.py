@@ -53,3 +53,15 @@ def test_a_plan_has_the_fields_that_it_had_for_nodecore(cluster):
     changed = replace(s1.plan, **changes)
     assert {name: getattr(changed, name) for name in changes} == changes
     assert replace(s1.plan, raft_join=True).raft_join
+
+
+def test_the_former_internals_of_a_node_still_work(cluster):
+    node = cluster["s1"]
+    assert node.launch().name == "s1"
+    assert (node.misplaced(), node.crashed(), node.power_seeds) == ("", None, [])
+    node.tell = print
+    assert node.tell is print
+    node.check_disk()
+    node.kill()
+    node.dial_instances((("127.0.0.1:1", "127.0.0.1:2"),))
+    assert "127.0.0.1:1=127.0.0.1:2" in node.launch().argv

@@ -27,11 +27,6 @@ class ByteStream:
         self._data = b""
         self._offset = 0
 
-    @property
-    def is_empty(self) -> bool:
-        """Whether every byte has been read."""
-        return self._offset == len(self._data)
-
     def push(self, data: bytes) -> None:
         """Append bytes that have arrived."""
         self._data = self._data[self._offset :] + data

@@ -26,11 +26,6 @@ class Comparison:
     excess: Effect
     novel: Effect
 
-    def keeping(self, is_kept: Callable[[Change], bool]) -> "Comparison":
-        """Return the comparison of some changes only."""
-        parts = (self.usual, self.done, self.missing, self.excess, self.novel)
-        return Comparison(*(select(part, is_kept) for part in parts))
-
 
 def select(effect: Effect, is_kept: Callable[[Change], bool]) -> Effect:
     """Return a part of an effect."""
