@@ -56,5 +56,5 @@ PLAIN = Variant()
 
 def variant_of(program: object) -> Variant:
     """Return the variant that a program has unless its cluster chooses another."""
-    variant: Variant = getattr(program, "variant", PLAIN)
-    return variant
+    variant = getattr(program, "variant", None)  # A user's program may use this name for something else.
+    return variant if isinstance(variant, Variant) else PLAIN

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from cutheal import Cluster, Node, Schedule
+from cutheal import Cluster, Node, Nodecore, Schedule
 from cutheal.harness.faults.active import ActiveFault, ClockFault
 from cutheal.harness.network.proxies.verification.matrix import Evidence, Reading
+from cutheal.harness.programs.variant import PLAIN, variant_of
 
 
 def test_old_attributes_of_a_fault_read_and_write_the_new_ones() -> None:
@@ -65,3 +66,9 @@ def test_the_former_internals_of_a_node_still_work(cluster):
     node.kill()
     node.dial_instances((("127.0.0.1:1", "127.0.0.1:2"),))
     assert "127.0.0.1:1=127.0.0.1:2" in node.launch().argv
+
+
+def test_a_program_may_have_an_attribute_called_variant(cluster_factory):
+    program = type("Tuned", (Nodecore,), {"variant": "fast"})()
+    assert cluster_factory(program=program, nodes=1, cp=True).leader().name == "s1"
+    assert variant_of(program) is PLAIN
