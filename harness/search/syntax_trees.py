@@ -29,9 +29,8 @@ def to_source(tree: ast.AST) -> str:
     """Return the source code of a tree. Unlike `ast.unparse`, this prefers double quotes, as black does."""
     source = ast.unparse(ast.fix_missing_locations(tree))
     lines = source.split("\n")
-    open_f_strings: list[
-        str
-    ] = []  # Python 3.12 has tokens for their parts, and 3.11 cannot nest equal quotes.
+    # Python 3.12 has tokens for the parts of an f-string, and 3.11 cannot nest equal quotes.
+    open_f_strings: list[str] = []
     for token in tokenize.generate_tokens(io.StringIO(source).readline):
         (start_row, start_column), (end_row, end_column) = token.start, token.end
         if tokenize.tok_name[token.type] == "FSTRING_START":
