@@ -46,6 +46,17 @@ ENVIRONMENT = {
     "ERL_CRASH_DUMP_SECONDS": "0",
 }
 
+CORE_FEATURE_FLAGS = {
+    "implicit_default_bindings": (3, 8),
+    "maintenance_mode_status": (3, 8),
+    "quorum_queue": (3, 8),
+    "user_limits": (3, 8),
+    "virtual_host_metadata": (3, 8),
+    "stream_queue": (3, 9),
+    "classic_mirrored_queue_version": (3, 10),
+}
+"""The feature flags of the server itself before 3.11, each with the version that added it."""
+
 AUTHORIZATION = {
     "Authorization": f"Basic {b64encode(b'guest:guest').decode()}",
     "Content-Type": "application/json",
@@ -148,7 +159,7 @@ class RabbitMQ(ReadyMade):
                 "enabled_plugins": "[rabbitmq_management].\n",
                 ".erlang.cookie": File(_COOKIE, mode=0o400),
             },
-            env={**ENVIRONMENT, **tools, "PATH": found.path_with("erl")},
+            env={**ENVIRONMENT, **tools, **_feature_flags(found), "PATH": found.path_with("erl")},
             netns=True,
             port=port,
         )
@@ -251,6 +262,18 @@ class Channel:
             self._connection.drain_events(TIMEOUT_REAL_S)
         reader.close()
         return [body.partition(" ")[2] for body in bodies if body.startswith(f"{key} ")]
+
+
+def _feature_flags(found: Installation) -> dict[str, str]:
+    """Return the environment that leaves the feature flags of plugins disabled, for versions before 3.11.
+
+    Such a node sends its enabled flags to a peer as it starts. It crashes if the peer is starting too, and
+    has not yet loaded the plugin that defines one. The management plugin's flags only add two metrics.
+    """
+    if found.version >= (3, 11):
+        return {}
+    known = [name for name, since in CORE_FEATURE_FLAGS.items() if since <= found.version]
+    return {"RABBITMQ_FEATURE_FLAGS": ",".join(known)}
 
 
 def _serves(api: Management) -> bool:
