@@ -159,7 +159,7 @@ class RabbitMQ(ReadyMade):
                 "enabled_plugins": "[rabbitmq_management].\n",
                 ".erlang.cookie": File(_COOKIE, mode=0o400),
             },
-            env={**ENVIRONMENT, **tools, **_feature_flags(found), "PATH": found.path_with("erl")},
+            env={**ENVIRONMENT, **tools, **_workarounds(found), "PATH": found.path_with("erl")},
             netns=True,
             port=port,
         )
@@ -264,16 +264,20 @@ class Channel:
         return [body.partition(" ")[2] for body in bodies if body.startswith(f"{key} ")]
 
 
-def _feature_flags(found: Installation) -> dict[str, str]:
-    """Return the environment that leaves the feature flags of plugins disabled, for versions before 3.11.
-
-    Such a node sends its enabled flags to a peer as it starts. It crashes if the peer is starting too, and
-    has not yet loaded the plugin that defines one. The management plugin's flags only add two metrics.
-    """
-    if found.version >= (3, 11):
-        return {}
-    known = [name for name, since in CORE_FEATURE_FLAGS.items() if since <= found.version]
-    return {"RABBITMQ_FEATURE_FLAGS": ",".join(known)}
+def _workarounds(found: Installation) -> dict[str, str]:
+    """Return the environment that avoids two crashes which the management plugin causes in old versions."""
+    environment = {}
+    if found.version < (3, 11):
+        # A starting node sends its enabled flags to a peer, and exits if that peer has not yet loaded the
+        # plugin that defines one. The management plugin's flags only add two metrics, so they stay disabled.
+        known = [name for name, since in CORE_FEATURE_FLAGS.items() if since <= found.version]
+        environment["RABBITMQ_FEATURE_FLAGS"] = ",".join(known)
+    if found.version < (3, 12):
+        # After a partition, a closed connection that still has data to send remains beside the new one.
+        # The plugin crashes if it finds two connections to one peer, so that data is discarded instead.
+        no_linger = "-kernel inet_dist_connect_options [{{linger,{{true,0}}}}]"
+        environment["RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"] = no_linger
+    return environment
 
 
 def _serves(api: Management) -> bool:
