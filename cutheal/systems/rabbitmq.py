@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from cutheal import Clients, Command, ExternalProgram, File, HostPort, HttpClient, Node, NodePlan
+from cutheal import ApiError, Clients, Command, ExternalProgram, File, HostPort, HttpClient, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
-from cutheal.systems.admin.transport import TIMEOUT_REAL_S
+from cutheal.systems.admin.transport import TIMEOUT_REAL_S, connection, receive, send
 from cutheal.systems.ready_made import OWN_NAME, ReadyMade, as_lines, free_port, only_key
 from cutheal.systems.software import Installation, Software, client_library, numbers_in
 
@@ -62,6 +62,9 @@ AUTHORIZATION = {
     "Content-Type": "application/json",
 }
 
+PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
+METHOD_FRAME = b"\x01"
+
 PREFETCH_MAX = 65_535
 
 DELIVERIES_MAX = 1_000_000
@@ -78,6 +81,7 @@ class Management(HttpClient):
     def __init__(self, node: NodePlan) -> None:
         super().__init__(f"http://{node.host}:{free_port(15672)}", TIMEOUT_REAL_S)
         self.node_name = f"rabbit@{node.name}"
+        self.amqp_address = (node.host, free_port(5672))
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         """Send JSON to a path below /api/, and return the response."""
@@ -281,7 +285,15 @@ def _workarounds(found: Installation) -> dict[str, str]:
 
 
 def _serves(api: Management) -> bool:
-    return bool(api.request("GET", "health/checks/protocol-listener/amqp"))
+    """Return whether a node accepts AMQP clients. A probe clutters its log, so the health check is first."""
+    try:
+        return bool(api.request("GET", "health/checks/protocol-listener/amqp"))
+    except ApiError:
+        # The check reads a replicated table. A peer that gives up on this node just as a partition heals
+        # deletes its listeners from there, although they stay open.
+        with connection(*api.amqp_address) as stream:
+            send(stream, PROTOCOL_HEADER)
+            return receive(stream, 1) == METHOD_FRAME
 
 
 def _leads_queue(api: Management, queue: str = OWN_NAME) -> bool:

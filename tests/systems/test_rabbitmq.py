@@ -3,8 +3,8 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.systems import RabbitMQ
-from cutheal.systems.rabbitmq import Channel
+from cutheal import ApiError
+from cutheal.systems import RabbitMQ, rabbitmq
 from tests.systems import applications
 from tests.systems.contract import Contract, require, within_s
 
@@ -50,9 +50,27 @@ def test_before_3_12_a_connection_that_has_timed_out_discards_its_unsent_data(cl
     def has_unsent_data():
         return largest_send_queue_bytes(second) > 10_000
 
-    with closing(Channel(second.plan)) as client, cluster.isolate(first):
+    with closing(rabbitmq.Channel(second.plan)) as client, cluster.isolate(first):
         with suppress(TimeoutError, amqp.exceptions.MessageNacked):
             client.add("large", "x" * 1_000_000)
         cluster.wait_until(has_unsent_data, True, within_s=30)
         cluster.wait_until(lambda: second.has_logged("net_tick_timeout"), True, within_s=within_s(cluster))
         cluster.wait_until(has_unsent_data, False, within_s=10)
+
+
+def test_a_node_that_serves_is_ready_although_its_listeners_are_not_on_record(cluster_factory, monkeypatch):
+    """A peer can delete them as a partition heals. Here the node does so itself."""
+    system = require(RabbitMQ(nodes=1))
+    if system.installation().version >= (3, 11):
+        pytest.skip("Later versions of RabbitMQ keep their listeners in another table.")
+    forget = "timer:apply_interval(100, mnesia, clear_table, [rabbit_listener]), timer:sleep(infinity)"
+    monkeypatch.setitem(rabbitmq.ENVIRONMENT, "ERL_AFLAGS", f"-eval 'spawn(fun() -> {forget} end)'")
+    cluster = cluster_factory(program=system)
+
+    def passes_the_health_check():
+        with suppress(ApiError):
+            return bool(cluster.nodes[0].api.request("GET", "health/checks/protocol-listener/amqp"))
+        return False
+
+    cluster.wait_until(passes_the_health_check, False, within_s=within_s(cluster))
+    cluster.wait_ready(within_s=within_s(cluster))
