@@ -81,7 +81,7 @@ class Management(HttpClient):
     def __init__(self, node: NodePlan) -> None:
         super().__init__(f"http://{node.host}:{free_port(15672)}", TIMEOUT_REAL_S)
         self.node_name = f"rabbit@{node.name}"
-        self.amqp_address = (node.host, free_port(5672))
+        self.amqp_address = (node.host, node.port)
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         """Send JSON to a path below /api/, and return the response."""
