@@ -1,4 +1,6 @@
-from contextlib import closing, suppress
+import socket
+import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -9,6 +11,9 @@ from tests.systems import applications
 from tests.systems.contract import Contract, require, within_s
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
+
+DISTRIBUTION_PORT = 25672
+TIME_WAIT = "06"
 
 
 class TestRabbitMQ(Contract):
@@ -33,9 +38,15 @@ def test_before_3_11_only_the_feature_flags_of_the_server_itself_are_enabled(clu
     assert [flag for flag in stable if flag["state"] == "enabled"] == expected
 
 
-def largest_send_queue_bytes(node):
-    _, *sockets = Path(f"/proc/{node.pid}/net/tcp").read_text().splitlines()
-    return max(int(line.split()[4].partition(":")[0], 16) for line in sockets)
+def unsent_bytes_by_connection(node, peer):
+    """Read the send queue of each connection that `node` has opened to the distribution port of `peer`."""
+    host = int.from_bytes(socket.inet_aton(peer.host), sys.byteorder)
+    _, *lines = Path(f"/proc/{node.pid}/net/tcp").read_text().splitlines()
+    return {
+        local: int(queues.partition(":")[0], 16)
+        for _, local, remote, state, queues, *_ in map(str.split, lines)
+        if remote == f"{host:08X}:{DISTRIBUTION_PORT:04X}" and state != TIME_WAIT
+    }
 
 
 def test_before_3_12_a_connection_that_has_timed_out_discards_its_unsent_data(cluster_factory):
@@ -43,19 +54,17 @@ def test_before_3_12_a_connection_that_has_timed_out_discards_its_unsent_data(cl
     system = require(RabbitMQ())
     if system.installation().version >= (3, 12):
         pytest.skip("This version of RabbitMQ tolerates two connections to one peer.")
-    amqp = pytest.importorskip("amqp")
     cluster = cluster_factory(program=system, speed=5)
-    first, second, _ = cluster.nodes  # The second node has connected to the first, which leads the queue.
+    first, second, _ = cluster.nodes
+    (connection,) = unsent_bytes_by_connection(second, first)  # The first node started alone.
 
-    def has_unsent_data():
-        return largest_send_queue_bytes(second) > 10_000
+    def unsent_bytes():
+        return unsent_bytes_by_connection(second, first).get(connection, 0)
 
-    with closing(rabbitmq.Channel(second.plan)) as client, cluster.isolate(first):
-        with suppress(TimeoutError, amqp.exceptions.MessageNacked):
-            client.add("large", "x" * 1_000_000)
-        cluster.wait_until(has_unsent_data, True, within_s=30)
+    with cluster.isolate(first):
+        cluster.wait_until(lambda: unsent_bytes() > 0, True, within_s=30)  # Heartbeats pile up.
         cluster.wait_until(lambda: second.has_logged("net_tick_timeout"), True, within_s=within_s(cluster))
-        cluster.wait_until(has_unsent_data, False, within_s=10)
+        cluster.wait_until(unsent_bytes, 0, within_s=30)
 
 
 def test_a_node_that_serves_is_ready_although_its_listeners_are_not_on_record(cluster_factory, monkeypatch):
