@@ -1,6 +1,7 @@
 import socket
 import sys
 from contextlib import suppress
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -55,15 +56,19 @@ def test_before_3_12_a_connection_that_has_timed_out_discards_its_unsent_data(cl
     if system.installation().version >= (3, 12):
         pytest.skip("This version of RabbitMQ tolerates two connections to one peer.")
     cluster = cluster_factory(program=system, speed=5)
-    first, second, _ = cluster.nodes
-    (connection,) = unsent_bytes_by_connection(second, first)  # The first node started alone.
+    # Only outgoing connections are affected, and either node of a pair may have been the one to connect.
+    node, peer, connection = next(
+        (node, peer, connection)
+        for node, peer in permutations(cluster.nodes, 2)
+        for connection in unsent_bytes_by_connection(node, peer)
+    )
 
     def unsent_bytes():
-        return unsent_bytes_by_connection(second, first).get(connection, 0)
+        return unsent_bytes_by_connection(node, peer).get(connection, 0)
 
-    with cluster.isolate(first):
+    with cluster.isolate(peer):
         cluster.wait_until(lambda: unsent_bytes() > 0, True, within_s=30)  # Heartbeats pile up.
-        cluster.wait_until(lambda: second.has_logged("net_tick_timeout"), True, within_s=within_s(cluster))
+        cluster.wait_until(lambda: node.has_logged("net_tick_timeout"), True, within_s=within_s(cluster))
         cluster.wait_until(unsent_bytes, 0, within_s=30)
 
 
