@@ -18,6 +18,7 @@ from cutheal.nodecore.errors import BadRequest, NodeError, NoLeader
 from cutheal.nodecore.raft.engine import RaftThread
 from cutheal.nodecore.raft.machine import StateMachine, encode_command
 from cutheal.nodecore.runtime.counters import Counters
+from cutheal.nodecore.runtime.inbox import result_within
 from cutheal.nodecore.runtime.logfmt import LogWriter
 from cutheal.nodecore.runtime.probe_arrivals import ProbeArrivals
 
@@ -126,9 +127,9 @@ class RaftProtocol(protocol.CPProtocol[NodeConfig, protocol.CPRequestProcessor])
                     return protocol.Response(success=True, data=self.status().members)
                 case "transferLeader":
                     transfer = TransferLeadership(request_id=0, target=value or None)
-                    return self._running().submit(transfer).result(self._command_timeout_s)
+                    return result_within(self._running().submit(transfer), self._command_timeout_s)
                 case "doSnapshot":
-                    return self._running().submit(SnapshotRequested()).result(self._command_timeout_s)
+                    return result_within(self._running().submit(SnapshotRequested()), self._command_timeout_s)
                 case _:
                     known = "members, transferLeader, doSnapshot"
                     return protocol.refused(f"the command: expected one of {known}, got {name!r}")

@@ -26,6 +26,7 @@ from cutheal.nodecore.errors import Unavailable
 from cutheal.nodecore.runtime.cluster_conf import MemberList
 from cutheal.nodecore.runtime.counters import Counters
 from cutheal.nodecore.runtime.health_prober import HealthProber
+from cutheal.nodecore.runtime.inbox import Inbox
 from cutheal.nodecore.runtime.listeners import Listeners
 from cutheal.nodecore.runtime.logfmt import LogWriter
 from cutheal.nodecore.runtime.lookup_poller import LookupPoller
@@ -82,7 +83,7 @@ class Runtime:
         self._core = core
         self._peers = PeerPool(config, log, self.deliver, self.counters)
         self._lock = threading.Lock()
-        self._deadline_moved = threading.Condition(self._lock)
+        self._deadline_moved = Inbox[None]()
         self._request_ids = itertools.count(1)
         self._pending: dict[int, Future[Any]] = {}
         self._deadline_s: float | None = None
@@ -112,11 +113,12 @@ class Runtime:
             self._running = False
             pending = list(self._pending.values())
             self._pending.clear()
-            self._deadline_moved.notify()
+            self._deadline_moved.wake()
         for future in pending:
             future.set_exception(Stopped("this node is shutting down; try another node"))
         if self._timer.ident is not None:
             self._timer.join()
+        self._deadline_moved.close()
         self._peers.close()
         self.push_socket.close()
         self.health_prober.close()
@@ -253,7 +255,7 @@ class Runtime:
         self._deadline_s = deadline_s
         # A later deadline needs no wake-up: the timer checks the deadline again when its wait ends.
         if deadline_s is not None and (previous_s is None or deadline_s < previous_s):
-            self._deadline_moved.notify()
+            self._deadline_moved.wake()
 
     def _run_timer(self) -> None:
         while self._running:
@@ -274,13 +276,13 @@ class Runtime:
         self.counters.record_max("loop_lag_seconds_highest", lag_s)
 
     def _wait_for_deadline(self, not_before_s: float) -> None:
-        with self._lock:
-            while self._running:
+        while self._running:
+            with self._lock:
                 due_s = math.inf if self._deadline_s is None else max(self._deadline_s, not_before_s)
-                remaining_s = due_s - time.monotonic()
-                if remaining_s <= 0:
-                    return
-                self._deadline_moved.wait(None if self._deadline_s is None else remaining_s)
+            remaining_s = due_s - time.monotonic()
+            if remaining_s <= 0:
+                return
+            self._deadline_moved.wait(remaining_s)
 
     def _log_core_error(self, event: events.NodeEvent, error: Exception) -> None:
         fields = {"while": type(event).__name__, "error": repr(error)}

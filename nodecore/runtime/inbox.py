@@ -1,14 +1,24 @@
-"""A queue that a thread can wait for with `poll`, together with its sockets (the self-pipe trick)."""
+"""A queue that a thread can wait for with `poll`, together with its sockets (the self-pipe trick).
 
+The node's timers wait in this way too, and not with `threading`. Some builds of Python, such as that of
+conda-forge, measure the timeouts of locks on the wall clock, so a clock that is set back would stall them.
+"""
+
+import select
 import socket
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from concurrent.futures import Future
+from contextlib import closing, suppress
 from typing import Generic, TypeVar
 
 _Item = TypeVar("_Item")
 _JOIN_TIMEOUT_S = 5.0
+
+_WAIT_MAX_S = 86_400.0
+"""`poll` takes its timeout in milliseconds, as a 32-bit integer."""
 
 
 class Inbox(Generic[_Item]):
@@ -39,15 +49,27 @@ class Inbox(Generic[_Item]):
 
     def take(self) -> Iterator[_Item]:
         """Yield and remove all queued items, including those that arrive during the iteration."""
-        with suppress(BlockingIOError):
-            self._read_end.recv(4096)
+        self._clear_wake_ups()
         while self._items:
             yield self._items.popleft()
+
+    def wait(self, timeout_s: float) -> bool:
+        """Wait for a wake-up and consume it. Return False after the timeout, or after a day at most."""
+        poller = select.poll()
+        poller.register(self._read_end, select.POLLIN)
+        if not poller.poll(max(0.0, min(timeout_s, _WAIT_MAX_S)) * 1000):
+            return False
+        self._clear_wake_ups()
+        return True
 
     def close(self) -> None:
         """Close the socket pair."""
         self._write_end.close()
         self._read_end.close()
+
+    def _clear_wake_ups(self) -> None:
+        with suppress(BlockingIOError):
+            self._read_end.recv(4096)
 
 
 class Worker(Inbox[_Item]):
@@ -80,3 +102,18 @@ class Worker(Inbox[_Item]):
         if self.thread.is_alive():
             raise RuntimeError(f"thread {self.thread.name!r} did not exit within {_JOIN_TIMEOUT_S} s")
         super().close()
+
+
+def result_within(future: Future[_Item], timeout_s: float) -> _Item:
+    """Return the result of a future. Unlike `Future.result`, a wall clock that jumps cannot end this early.
+
+    Raises:
+        TimeoutError: The future is not done after `timeout_s`.
+    """
+    deadline_s = time.monotonic() + timeout_s
+    with suppress(TimeoutError):  # Nearly every wait ends here, and needs no sockets.
+        return future.result(timeout_s)
+    with closing(Inbox[None]()) as done:
+        future.add_done_callback(lambda _: done.wake())
+        done.wait(deadline_s - time.monotonic())
+    return future.result(0)

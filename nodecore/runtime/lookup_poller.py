@@ -2,10 +2,12 @@
 
 import threading
 from collections.abc import Callable
+from contextlib import ExitStack, closing
 
 import msgspec
 
 from cutheal.nodecore.runtime.cluster_conf import LookupFailed, MemberList
+from cutheal.nodecore.runtime.inbox import Inbox
 from cutheal.nodecore.runtime.logfmt import LogWriter
 from cutheal.nodecore.runtime.member_lookup import LookupKind, MemberLookup
 
@@ -55,8 +57,8 @@ class LookupPoller:
         self._failures = 0
         self._last_error: str | None = None
         self._previous_text: str | None = None
-        self._stopping = threading.Event()
-        self._thread: threading.Thread | None = None
+        self._is_stopping = False
+        self._cleanup = ExitStack()
 
     def state(self) -> LookupState:
         """Return the source and its health. Any thread may call this."""
@@ -71,16 +73,22 @@ class LookupPoller:
     def start(self) -> None:
         """Start polling."""
         self._warn_if_unlisted()
-        if self._lookup.poll_interval_s is not None:
-            self._thread = threading.Thread(target=self._run, name="lookup", daemon=True)
-            self._thread.start()
+        interval_s = self._lookup.poll_interval_s
+        if interval_s is None:
+            return
+        stop_signal = self._cleanup.enter_context(closing(Inbox[None]()))
+        thread = threading.Thread(
+            target=self._run, args=(stop_signal, interval_s), name="lookup", daemon=True
+        )
+        thread.start()
+        self._cleanup.callback(thread.join)
+        self._cleanup.callback(stop_signal.wake)
 
     def stop(self) -> None:
         """Abort the poll in progress and wait for the thread to exit."""
-        self._stopping.set()
+        self._is_stopping = True
         self._lookup.abort()
-        if self._thread is not None:
-            self._thread.join()
+        self._cleanup.close()
 
     def poll(self) -> None:
         """Fetch the list once, and call `on_change` if it differs from the last valid one."""
@@ -90,7 +98,7 @@ class LookupPoller:
                 return
             members = self._lookup.parse(text)
         except LookupFailed as error:
-            if not self._stopping.is_set():
+            if not self._is_stopping:
                 self._record_failure(str(error))
             return
         self._record_success()
@@ -99,8 +107,8 @@ class LookupPoller:
             self._warn_if_unlisted()
             self._on_change(members)
 
-    def _run(self) -> None:
-        while not self._stopping.wait(self._lookup.poll_interval_s):
+    def _run(self, stop_signal: Inbox[None], interval_s: float) -> None:
+        while not stop_signal.wait(interval_s):
             self.poll()
 
     def _may_be_partly_written(self, text: str) -> bool:

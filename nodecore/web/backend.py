@@ -12,6 +12,7 @@ from cutheal.nodecore.core.model.operations import ClientOperation, CpCompleted
 from cutheal.nodecore.core.raft.status import RaftStatus
 from cutheal.nodecore.errors import NodeError, OutcomeUnknown, Overloaded
 from cutheal.nodecore.runtime.driver import Runtime
+from cutheal.nodecore.runtime.inbox import result_within
 from cutheal.nodecore.runtime.nonblocking import WouldBlock, this_thread
 
 CpProtocol = protocol.CPProtocol[NodeConfig, protocol.CPRequestProcessor]
@@ -104,7 +105,7 @@ def wait_for_reply(future: Future[_Reply]) -> _Reply:
         NodeError: The submission failed.
     """
     try:
-        return future.result(_REPLY_TIMEOUT_S)
+        return result_within(future, _REPLY_TIMEOUT_S)
     except TimeoutError as error:
         message = f"no reply within {_REPLY_TIMEOUT_S:.0f} s; the request may or may not have taken effect"
         raise OutcomeUnknown(message) from error
