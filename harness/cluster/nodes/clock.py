@@ -24,6 +24,9 @@ RATE_MAX = 10**6
 YEAR_2200_NS = 7_258_118_400 * 10**9
 """The latest time that a clock can show. It must fit into 64 bits as nanoseconds since 1970."""
 
+MISTIMED_WAITS = "in proxy mode, this also mistimes the node's waits for a time of day; use namespace mode"
+"""The impact of a skew in proxy mode that the node would not have on a real machine."""
+
 _NS_PER_S = 10**9
 
 
@@ -56,7 +59,7 @@ class NodeClock:
         fault = ClockFault(self.node, text, lambda fault: self._heal(process, fault))
         self._faults.append((fault, self._now_ns()))
         try:
-            self._apply(process)
+            self._apply(process, fault)
         except Exception as error:
             self._faults.pop()
             if isinstance(error, skew.CannotSetClock):
@@ -74,7 +77,7 @@ class NodeClock:
         self.is_paused = False
         while self._faults:
             fault, _ = self._faults.pop()
-            fault.impact = "until the node exited"
+            fault.impact = "; ".join(filter(None, ("until the node exited", fault.impact)))
             fault.record_end()
 
     def _heal(self, process: Process, fault: ActiveFault) -> None:
@@ -83,10 +86,13 @@ class NodeClock:
             fault.record_end()
             self._faults = remaining
             with suppress(ProcessDied):  # The node has crashed, and so there is no clock to correct.
-                self._apply(process)
+                self._apply(process, fault)
 
-    def _apply(self, process: Process) -> None:
-        """Set the clocks of the node's processes to the sum of the active skews."""
+    def _apply(self, process: Process, changed: ActiveFault | None = None) -> None:
+        """Set the clocks of the node's processes to the sum of the active skews.
+
+        `changed` is the skew that begins or ends. It gets a note if it cannot be simulated faithfully.
+        """
         shift = self._total_shift(self._now_ns())
         if self.cluster_time:
             with self.disk_at_full_speed():
@@ -98,7 +104,10 @@ class NodeClock:
                 if not self.is_paused:
                     process.pause()
                 try:
-                    results = [skew.set_clock(pid, shift) for pid in process.live_pids]
+                    pids = process.live_pids
+                    results = [skew.set_clock(pid, shift) for pid in pids]
+                    if changed and any(map(skew.waits_for_time_of_day, pids)):
+                        changed.impact = MISTIMED_WAITS
                     return False not in results
                 finally:
                     if not self.is_paused:

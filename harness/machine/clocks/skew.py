@@ -12,7 +12,7 @@ import os
 import platform
 import struct
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from msgspec import Struct
@@ -53,6 +53,15 @@ _JMP_REL32 = struct.Struct("<Bi")
 _JMP_OPCODE = 0xE9
 _WORD_BYTES = 8
 """A jump is written as one whole word, together with the original bytes that follow it."""
+
+# The system calls that can wait until an absolute time of day, with their numbers on x86-64.
+_SYS_FUTEX = 202
+_SYS_RESTART_SYSCALL = 219  # This continues a futex that a signal has interrupted, with the same arguments.
+_SYS_CLOCK_NANOSLEEP = 230
+_FUTEX_PRIVATE_FLAG = 128
+_FUTEX_WAIT_BITSET_REALTIME = 9 | 256
+_CLOCK_REALTIME = 0
+_TIMER_ABSTIME = 1
 
 # The parts of the ELF64 format that are needed to list the symbols of the vDSO.
 _ELF_HEADER = struct.Struct("<32xQ14xHH")  # e_phoff, e_phentsize, e_phnum
@@ -106,6 +115,14 @@ def set_clock(pid: int, shift: ClockShift) -> bool:
         os.close(memory_fd)
 
 
+def waits_for_time_of_day(pid: int) -> bool:
+    """Return whether a thread of a stopped process waits until an absolute time of day.
+
+    The kernel compares such a deadline with the unskewed clock, so the wait is off by the whole skew.
+    """
+    return any(map(_is_absolute_wait, _thread_registers(pid)))
+
+
 def memory_access_error(pid: int, error: OSError) -> CannotSetClock:
     """Return the exception for a failure to open `/proc/PID/mem`, which needs permission for ptrace."""
     problem = f"cannot access the memory of process {pid}: {error.strerror}"
@@ -125,7 +142,7 @@ def _patch_vdso(pid: int, memory_fd: int, vdso_address: int, vdso: bytes, shift:
     unsafe_offsets = {patch_offset + offset for offset in CRITICAL_SECTION}
     for offset in functions.values():
         unsafe_offsets.update(range(offset + 1, offset + _WORD_BYTES))
-    if any(address - vdso_address in unsafe_offsets for address in _instruction_pointers(pid)):
+    if any(instruction - vdso_address in unsafe_offsets for *_, instruction in _thread_registers(pid)):
         return False
 
     parameters = _PARAMETERS.pack(shift.begin_ns, round(shift.drift * 2**32), shift.ahead_ns)
@@ -163,11 +180,21 @@ def _vdso_range(pid: int) -> tuple[int, int]:
     raise CannotSetClock(f"process {pid} has no vDSO")
 
 
-def _instruction_pointers(pid: int) -> set[int]:
-    """Return the address of the next instruction of each stopped thread."""
-    addresses = set()
+def _thread_registers(pid: int) -> Iterator[list[int]]:
+    """Yield the numbers in `/proc/PID/task/TID/syscall` for each stopped thread.
+
+    They are the number of the system call, its six arguments, the stack pointer and the instruction pointer.
+    Outside a system call, the number is -1 and there are no arguments.
+    """
     for thread in Path(f"/proc/{pid}/task").iterdir():
         fields = (thread / "syscall").read_text().split()
         if len(fields) > 1:  # For a thread that is not stopped, the file contains only "running".
-            addresses.add(int(fields[-1], 16))
-    return addresses
+            yield [int(field, 0) for field in fields]
+
+
+def _is_absolute_wait(registers: Sequence[int]) -> bool:
+    call, *arguments = registers
+    if call in (_SYS_FUTEX, _SYS_RESTART_SYSCALL):
+        _, operation, _, deadline_address, *_ = arguments
+        return operation & ~_FUTEX_PRIVATE_FLAG == _FUTEX_WAIT_BITSET_REALTIME and deadline_address != 0
+    return call == _SYS_CLOCK_NANOSLEEP and arguments[:2] == [_CLOCK_REALTIME, _TIMER_ABSTIME]

@@ -12,6 +12,7 @@ import psutil
 import pytest
 
 from cutheal import Command, ForeignProgram, LogLine
+from cutheal.harness.cluster.nodes.clock import MISTIMED_WAITS
 from cutheal.harness.faults.schedule import Clock, Schedule
 from cutheal.harness.machine.clocks import skew
 
@@ -114,6 +115,39 @@ def test_wait_for_an_absolute_deadline_follows_the_skewed_clock(cluster_factory,
         mark = s1.log.mark()
         s1.log.wait_for("waited", mark)
         s1.log.wait_for(r"waited (0\.[5-9]|[1-4]\.)", s1.log.mark())  # a busy machine may delay one wakeup
+
+
+WAITS_ONCE = """
+import ctypes, sys, time
+libc, lock = ctypes.CDLL(None), ctypes.create_string_buffer(64)
+libc.sem_init(lock, 0, 0)
+REALTIME, MONOTONIC, ABSOLUTE = 0, 1, 1
+far = (ctypes.c_long * 2)(int(time.time()) + 86_400, 0)
+print("waiting", flush=True)
+eval(sys.argv[1])
+"""
+
+
+@pytest.mark.parametrize(
+    ("call", "netns", "is_mistimed"),
+    [
+        ("libc.sem_timedwait(lock, far)", False, True),
+        ("libc.clock_nanosleep(REALTIME, ABSOLUTE, far, None)", False, True),
+        ("libc.sem_timedwait(lock, far)", True, False),
+        ("libc.sem_wait(lock)", False, False),
+        ("libc.sem_clockwait(lock, MONOTONIC, far)", False, False),
+        ("libc.clock_nanosleep(REALTIME, 0, far, None)", False, False),
+    ],
+)
+def test_a_skew_says_whether_it_mistimes_a_wait(cluster_factory, call, netns, is_mistimed):
+    command = Command([sys.executable, "-c", WAITS_ONCE, call], netns=netns)
+    cluster = cluster_factory(program=ForeignProgram(command, ready=LogLine("waiting")), nodes=1)
+    (s1,) = cluster.nodes
+    processes = [psutil.Process(pid) for pid in s1.process.live_pids]
+    cluster.wait_until(lambda: {each.status() for each in processes}, {psutil.STATUS_SLEEPING}, within_s=60)
+    for offset in ("+1h", "-1h"):  # The second skew finds a call that the first one has interrupted.
+        with s1.clock(offset) as fault:
+            assert fault.impact == (MISTIMED_WAITS if is_mistimed else "")
 
 
 def test_nemesis_applies_a_scheduled_skew(cluster_factory):
