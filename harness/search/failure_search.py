@@ -33,6 +33,9 @@ from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.tally import Tally
 from cutheal.harness.search.time_limits import DEFAULT_BUDGET_REAL_S, TimeLimits
 
+SEED_COUNT = 2**32
+"""A search draws its seed from this many, and accepts every one of them back."""
+
 REPRODUCTION_ATTEMPTS = 3
 """How many new clusters get a chance to reproduce a failure."""
 
@@ -154,7 +157,7 @@ class FailureSearch:
         )
         self._fault_free_request = replace(template, fault_free=True)
         template = replace(template, aim_at_leader=UNSET if options.timed_kinds else "if-declared")
-        self.seed = secrets.randbelow(2**32) if options.seed is None else options.seed
+        self.seed = secrets.randbelow(SEED_COUNT) if options.seed is None else options.seed
         self._novelty = NoveltySearch(self.seed, template=template, learns=options.seed is None)
         trigger_delay = 0 if ON_LOG in options.faults else DEFAULT_DELAY_SCHEDULES
         self._rare_lines = RareLineSearch(self.seed, options.trigger_share, trigger_delay)

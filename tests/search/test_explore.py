@@ -16,6 +16,7 @@ from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.machine.clocks.dilation import dilation_problem
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.search.failure_search import SEED_COUNT
 from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.replay_case import ReplayCase
 from tests.fixtures.conftest import InnerRun
@@ -100,6 +101,23 @@ def test_faults_all_selects_every_kind_that_the_program_supports(
     with pytest.raises(SystemExit):
         cli.main([*argv, "--faults", "fire"])
     assert "fire" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("seed", [0, SEED_COUNT - 1])
+def test_explore_accepts_every_seed_that_it_can_report(
+    inner: InnerRun, capsys: pytest.CaptureFixture[str], seed: int
+) -> None:
+    inner.prepare(
+        test="""
+        @pytest.mark.cluster(nodes=1)
+        def test_it(cluster):
+            with cluster.nemesis(for_s=2, dwell_s=1, faults=["pause"]):
+                pass
+        """
+    )
+    argv = ["explore", f"{inner.pytester.path}/test_inner.py", "--budget=1s", "-n1", "--json"]
+    assert cli.main([*argv, f"--seed={seed}"]) == ExitCode.OK
+    assert json.loads(capsys.readouterr().out)["seed"] == seed
 
 
 def test_a_node_that_exits_cleanly_during_a_restart_makes_the_run_inconclusive(

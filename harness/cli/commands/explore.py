@@ -27,7 +27,7 @@ from cutheal.harness.faults.schedule import kinds_of
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.deterministic.kernel import NoKernel
 from cutheal.harness.search.deterministic_runner import DeterministicRunner
-from cutheal.harness.search.failure_search import FailureSearch, Runner, SearchOptions
+from cutheal.harness.search.failure_search import SEED_COUNT, FailureSearch, Runner, SearchOptions
 from cutheal.harness.search.pytest_runner import CannotRun, throttled_runner
 from cutheal.harness.search.rare_lines import ON_LOG
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
@@ -58,7 +58,8 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
     )
     add_workers(parser, default=None)
     add_deterministic(parser)
-    parser.add_argument("--seed", type=parse_integer, metavar="N", help="random seed for the schedules")
+    parse_seed = partial(parse_integer, least=0, most=SEED_COUNT - 1)
+    parser.add_argument("--seed", type=parse_seed, metavar="N", help="random seed for the schedules")
     parser.add_argument(
         "--faults",
         type=_parse_fault_kinds,
@@ -257,8 +258,8 @@ def _remote_argv(arguments: argparse.Namespace, machine_index: int) -> list[str]
         argv += ["--faults", ",".join(arguments.faults)]
     if arguments.nodes:
         argv += ["--nodes", ",".join(arguments.nodes)]
-    if arguments.seed:
-        argv += ["--seed", str(arguments.seed + machine_index)]
+    if arguments.seed is not None:
+        argv += ["--seed", str((arguments.seed + machine_index) % SEED_COUNT)]
     if arguments.deterministic:
         argv.append(OLD_DETERMINISTIC_FLAG)  # The other machine may run an earlier release.
     return argv

@@ -95,7 +95,7 @@ def parse_arguments(parser: argparse.ArgumentParser, argv: Sequence[str] | None)
 
 def parse_integer(text: str, least: int = 1, most: int = 1_000_000) -> int:
     """Parse an option's value as an integer in the inclusive range from `least` to `most`."""
-    is_integer = text.isascii() and text.isdecimal() and len(text) <= 9  # int() refuses very long strings.
+    is_integer = text.isascii() and text.isdecimal() and len(text) <= 20  # int() refuses very long strings.
     if not is_integer or not least <= int(text) <= most:
         raise argparse.ArgumentTypeError(f"expected an integer from {least} to {most}, got {text!r}")
     return int(text)
