@@ -115,6 +115,10 @@ class Deployment(Roster):
         self.nodes = [node for node in self._initial_nodes if node.state.last_process]
         self.links.refresh_processes()
 
+    def admit_temporary_node(self) -> None:
+        """Let the next `add_node` go ahead even if no slots are free, because its node soon leaves again."""
+        self._slots.fit(len(self.nodes) + 1, may_overload=True)
+
     def add_node(self) -> Node:
         """Start a new node once all running nodes know it, so that they queue their later changes for it."""
         self.spec.require_growth("cluster.add_node()")

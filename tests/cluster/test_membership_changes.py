@@ -8,6 +8,7 @@ import pytest
 
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
+from cutheal.harness.faults.schedule import Join, Schedule
 from cutheal.harness.machine.cpus.slots import ExtraSlots, NoFreeSlots, Slots
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.nodecore_program.program import Nodecore
@@ -90,6 +91,21 @@ def test_timeout_names_the_nodes_that_did_not_read_their_members_file(
     assert [node.name for node in cluster.nodes] == ["s1", "s2"]
     cluster.links.verify()
     cluster.wait_converged(within_s=60)
+
+
+@pytest.mark.cluster(nodes=2)
+def test_without_free_slots_a_nemesis_adds_a_node_but_a_test_cannot(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    slots, others = Slots(tmp_path, 4), Slots(tmp_path, 4)
+    monkeypatch.setattr(cluster._deployment._slots, "_slots", slots)
+    schedule = Schedule(nodes=("s1", "s2"), faults=(Join(at_s=0, for_s=1),), for_s=1)
+    with slots.take(2, owner="this cluster"), others.take(2, owner="another"):
+        with cluster.nemesis(schedule=schedule):
+            pass
+        assert [node.name for node in cluster.describe().removed] == ["s3"]
+        with pytest.raises(NoFreeSlots):
+            cluster.add_node()
 
 
 def test_slots_are_taken_and_released_as_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:

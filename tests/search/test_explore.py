@@ -120,6 +120,28 @@ def test_explore_accepts_every_seed_that_it_can_report(
     assert json.loads(capsys.readouterr().out)["seed"] == seed
 
 
+def test_a_run_that_lacks_slots_to_grow_is_set_aside(
+    inner: InnerRun, capsys: pytest.CaptureFixture[str]
+) -> None:
+    inner.prepare(
+        test="""
+        from cutheal import NoFreeSlots
+
+        @pytest.mark.cluster(nodes=1)
+        def test_it(cluster):
+            with cluster.nemesis(for_s=2, dwell_s=1, faults=["pause"]) as block:
+                pass
+            if block.schedule.faults:  # The runs without faults have the machine to themselves.
+                raise NoFreeSlots("other clusters use them")
+        """
+    )
+    argv = ["explore", f"{inner.pytester.path}/test_inner.py", "--budget=1s", "-n1", "--json"]
+    assert cli.main(argv) == ExitCode.INCONCLUSIVE
+    result = json.loads(capsys.readouterr().out)
+    assert not result["failed"]
+    assert result["unproved"] == result["schedules"] > 0
+
+
 def test_a_node_that_exits_cleanly_during_a_restart_makes_the_run_inconclusive(
     inner: InnerRun, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -339,6 +339,8 @@ class Nemesis(ThreadedAsyncContext):
             if fault.node not in self._new_programs:
                 raise ValueError(f"cluster.nemesis() has no new program for {fault.node}; pass upgrade_to=")
             return begin_upgrade(self._node(fault.node), self._new_programs[fault.node])
+        if isinstance(fault, AddNode):  # A test cannot reserve slots for the joins that a search adds.
+            self._cluster.deployment.admit_temporary_node()
         result = self._cluster.perform(fault.call)
         match fault:
             case LosePower(node=""):

@@ -167,14 +167,14 @@ class ExtraSlots:
         self._owner = owner
         self._extra: list[ExitStack] = []
 
-    def fit(self, nodes: int) -> None:
+    def fit(self, nodes: int, *, may_overload: bool = False) -> None:
         """Acquire or release slots to fit exactly this many nodes, but never fewer than the initial number.
 
         Raises:
-            NoFreeSlots: Other clusters hold the slots.
+            NoFreeSlots: Other clusters hold the slots. With `may_overload`, the free ones are enough.
         """
         while self._nodes + len(self._extra) < nodes:
-            self._extra.append(self._take_for_one_node(nodes))
+            self._extra.append(self._take_for_one_node(nodes, may_overload=may_overload))
         while self._extra and self._nodes + len(self._extra) > nodes:
             self._extra.pop().close()
 
@@ -182,10 +182,10 @@ class ExtraSlots:
         """Release all extra slots."""
         self.fit(0)
 
-    def _take_for_one_node(self, nodes: int) -> ExitStack:
+    def _take_for_one_node(self, nodes: int, *, may_overload: bool) -> ExitStack:
         with ExitStack() as stack:
             got = stack.enter_context(self._slots.take(self._per_node, owner=self._owner))
-            if got < self._per_node and not self._slots.all_ours:
+            if got < self._per_node and not (may_overload or self._slots.all_ours):
                 raise NoFreeSlots(
                     f"no free slots for node number {nodes} of this cluster: this machine runs "
                     f"{self._slots.capacity} processes at once, and other clusters use them; "
