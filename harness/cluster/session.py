@@ -124,6 +124,8 @@ class Session:
         """The name of each node of a closed cluster, by its addresses."""
         self._ports = Reservations()
         self._slots = Slots(options.run_directory / SLOTS_DIRECTORY, self.slots_capacity)
+        self.clusters_that_fit = 0
+        """How many clusters like the last one that was started have slots at once, or 0 before the first."""
         self.reuse = ClusterPool(self._slots, AcceleratedStarts(options.run_directory / ACCELERATED_STARTS))
         self._canary = Canary()
         self._canary_lock = Lock()
@@ -197,6 +199,7 @@ class Session:
         start = monotonic()
         with ExitStack() as undo:
             slots = self._slots_for(spec, time_scale)
+            self.clusters_that_fit = max(1, self.slots_capacity // max(1, slots))
             undo.enter_context(self._slots.take(slots, owner=owner, on_wait=on_wait))
             on_phase_timed("slots", monotonic() - start)
             start = monotonic()

@@ -87,7 +87,7 @@ class PytestRunner:
         workers: int,
         write_bundles: bool = True,
         bundles_dir: Path | None = None,
-        throttle: Callable[[int], int] | None = None,
+        throttle: Callable[[Sequence[RunReport]], int] | None = None,
         start_by: float = inf,
     ) -> None:
         self.workers = workers
@@ -159,7 +159,7 @@ class PytestRunner:
         in_progress: set[Connection] = set()
         finished: list[RunReport] = []
         while True:
-            limit = self._throttle(len(finished)) if self._throttle else self.workers
+            limit = self._throttle(finished) if self._throttle else self.workers
             capacity = max(0, limit - len(in_progress))
             idle = [connection for connection in self._connections if connection not in self._busy]
             for connection, request in zip(idle[:capacity], pending, strict=False):

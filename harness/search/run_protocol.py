@@ -68,6 +68,7 @@ class RunReport(Struct, frozen=True, kw_only=True):
         file: The path of the test's file.
         module: The name under which that file is imported.
         took_real_s: The duration of the run, including teardown.
+        clusters_that_fit: How many clusters like the test's have slots at once, or 0 if that is not known.
         features: Hashes of the distinct log lines and client errors, which guide the novelty search.
         rare_phrases: How often each rare phrase was logged under the nemesis. See `rare_lines.py`.
         added_kinds: The fault kinds that `add_restarts` and `aim_at_leader` added to those of the test.
@@ -98,6 +99,7 @@ class RunReport(Struct, frozen=True, kw_only=True):
     file: str = ""
     module: str = ""
     took_real_s: float = 0.0
+    clusters_that_fit: int = 0
     features: tuple[int, ...] = field(default=(), name="seen")
     added_kinds: tuple[str, ...] = field(default=(), name="added")
     unsupported_kinds: dict[str, str] = field(default_factory=dict, name="left_out")

@@ -6,15 +6,18 @@ need a busy client disappear, although the number of schedules still grows a lit
 
 Latency alone does not show that, because Linux prefers a thread that has just woken up. It is needed for
 limits that leave CPUs idle, such as the quota of a container.
+
+Runs that wait for slots leave the CPUs idle too, so the limit never grows beyond the clusters that fit.
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import psutil
 
 from cutheal.clock import monotonic
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
+from cutheal.harness.search.run_protocol import RunReport
 
 MAX_WORKERS_PER_CORE = 8
 """More workers than this did not increase throughput for any system that we tried."""
@@ -77,14 +80,19 @@ class RunThrottle:
         self._max_runs = max_runs
         self._min_runs = min(max_runs, MIN_WORKERS_PER_CORE * usable_cores())
         self._limit = self._min_runs
+        self._ceiling = max_runs
         self._stalled_since = stalled_since
         self._any_run_finished = False
         """The limit does not grow before a run has finished, which shows that the machine can carry it."""
         self._last_adjusted = monotonic()
 
-    def __call__(self, newly_finished: int) -> int:
-        """Return the current limit, given the number of runs that have finished since the last call."""
-        self._any_run_finished |= newly_finished > 0
+    def __call__(self, newly_finished: Sequence[RunReport]) -> int:
+        """Return the current limit, given the runs that have finished since the last call."""
+        for run in newly_finished:
+            self._any_run_finished = True
+            if run.clusters_that_fit:
+                self._ceiling = max(self._min_runs, min(self._max_runs, run.clusters_that_fit))
+                self._limit = min(self._limit, self._ceiling)
         elapsed_real_s = monotonic() - self._last_adjusted
         if elapsed_real_s < ADJUST_EVERY_REAL_S:
             return self._limit
@@ -96,5 +104,5 @@ class RunThrottle:
         if stalled_fraction > SLOW_DOWN_ABOVE or busy_fraction > BUSY_ABOVE or is_low_on_memory:
             self._limit = max(self._min_runs, self._limit - 1)
         elif self._any_run_finished and stalled_fraction < SPEED_UP_BELOW and busy_fraction < IDLE_BELOW:
-            self._limit = min(self._max_runs, self._limit + usable_cores())
+            self._limit = min(self._ceiling, self._limit + usable_cores())
         return self._limit
