@@ -20,7 +20,7 @@ class SocketMap(dict[int, Any]):
 
     Before each poll, a socket's interest is refreshed if the socket is new, had an event, or is a listener.
     All sockets are refreshed after another thread wakes the loop. They are also refreshed once per second,
-    because waitress marks idle connections for closing without an event.
+    in case waitress has changed the state of a connection without an event.
     """
 
     def __init__(self) -> None:

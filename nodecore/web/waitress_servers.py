@@ -5,6 +5,7 @@ starve the peers: a peer call took 2.7 s instead of 1 ms.
 """
 
 import encodings.idna  # noqa: F401 - Otherwise each forked node spends 5 ms importing it on its first lookup.
+import math
 import os
 import signal
 import socket
@@ -101,7 +102,11 @@ class Servers:
     def run(self) -> None:
         """Serve until `stop` is called, then drain and return."""
         this_thread.may_block = False
+        next_idle_check_s = 0.0
         while not self._stopping:
+            if (now_s := time.monotonic()) >= next_idle_check_s:
+                next_idle_check_s = now_s + _POLL_TIMEOUT_S
+                self._close_idle_connections(now_s)
             self._run_once(_POLL_TIMEOUT_S)
         self._drain()
         this_thread.may_block = True
@@ -129,9 +134,15 @@ class Servers:
             clear_untrusted_proxy_headers=False,  # Nothing reads them, and clearing them adds a middleware.
             ident="nodecore",
         )
-        server.channel_class = _SingleWriteChannel
+        server.channel_class = _Channel
+        server.next_channel_cleanup = math.inf  # waitress would time it by the wall clock, which can jump.
         server.pull_trigger = skip_on_loop_thread(server.pull_trigger)
         return server
+
+    def _close_idle_connections(self, now_s: float) -> None:
+        for server in self._servers:
+            server.maintenance(now_s)
+        self._sockets.mark_all_dirty()
 
     def _drain(self) -> None:
         for server in self._servers:
@@ -177,8 +188,17 @@ class _SingleWriteTask(WSGITask):
         self.content_bytes_written = len(data)
 
 
-class _SingleWriteChannel(HTTPChannel):
+class _Channel(HTTPChannel):
     task_class = _SingleWriteTask
+
+    @property
+    def last_activity(self) -> float:
+        """The monotonic time of the last read or write, in place of the time of day that waitress assigns."""
+        return self._last_activity_s
+
+    @last_activity.setter
+    def last_activity(self, _time_of_day: float) -> None:
+        self._last_activity_s = time.monotonic()
 
 
 def skip_on_loop_thread(wake_loop: Callable[[], None]) -> Callable[[], None]:

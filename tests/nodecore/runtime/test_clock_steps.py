@@ -1,8 +1,11 @@
-"""A node keeps its timers when its wall clock jumps.
+"""A node keeps its timers and its connections when its wall clock jumps.
 
 These tests matter most on a Python that measures the timeouts of locks on the wall clock. CI runs them on
 such a build, that of conda-forge.
 """
+
+from contextlib import closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -32,6 +35,24 @@ def test_a_node_whose_clock_is_ahead_expires_an_instance_without_heartbeats(clus
         s1.api.register("orders", INSTANCE)
         # Polling with requests would run the timers that are due, so the test watches the log.
         s1.log.wait_for("event=instance_removed", mark, within_s=WITHIN_S)
+
+
+@pytest.mark.cluster(nodes=1)
+def test_a_clock_that_jumps_ahead_does_not_make_connections_look_idle(cluster):
+    s1 = cluster["s1"]
+    with closing(HTTPConnection(s1.host, s1.port, timeout=60)) as connection:
+
+        def status():
+            connection.request("GET", "/cutheal/state")
+            with connection.getresponse() as response:
+                response.read()
+                return response.status
+
+        assert status() == 200
+        with s1.clock("+1h"):
+            for _ in range(2):  # The server looks for idle connections between two requests.
+                s1.api.members()
+            assert [status(), status()] == [200, 200]
 
 
 @pytest.mark.cluster(nodes=3, cp=True)

@@ -15,6 +15,7 @@ from cutheal.nodecore.config import Limits
 from cutheal.nodecore.core.model.answers import Done
 from cutheal.nodecore.core.model.events import ClientRequest, NodeEffect, NodeEvent, Reply, Tick
 from cutheal.nodecore.runtime.wire.nacos_constants import NAMING_PREFIX
+from cutheal.nodecore.web import waitress_servers
 from cutheal.nodecore.web.socket_map import SocketMap
 from cutheal.nodecore.web.waitress_servers import Servers, bind
 from tests.doubles.descriptors import HIGH_DESCRIPTOR, high_descriptors
@@ -39,6 +40,17 @@ def test_server_handles_descriptors_above_the_select_limit() -> None:
         servers = Servers(client.application, listener, peer, Limits())
         with looping(servers, addresses[1]):
             assert [_request_status(address) for address in addresses] == [b"HTTP/1.1 200 OK"] * 2
+
+
+def test_an_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waitress_servers, "_POLL_TIMEOUT_S", 0.05)
+    with (
+        wsgi_client() as client,
+        served(client.application, Limits(channel_idle_real_s=1)) as (_, address, _),
+        socket.create_connection(address, TIMEOUT_REAL_S) as idle,
+    ):
+        idle.sendall(b"GET")
+        assert idle.recv(1) == b""
 
 
 def test_probe_is_served_while_the_core_is_busy() -> None:
