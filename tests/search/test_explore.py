@@ -92,7 +92,8 @@ def test_faults_all_selects_every_kind_that_the_program_supports(
         """
     )
     argv = ["explore", f"{inner.pytester.path}/test_inner.py", "--budget=1s", "-n1", "--json"]
-    assert cli.main([*argv, "--faults", "all"]) == ExitCode.OK
+    # With this seed, a node joins after the clock of another has jumped ahead.
+    assert cli.main([*argv, "--faults", "all", "--seed=1629191112"]) == ExitCode.OK
     result = json.loads(capsys.readouterr().out)
     leader_kinds = {"kill-leader", "pause-leader", "isolate-leader"}
     assert set(result["left_out"]) == {"all-kill", "all-power", "power", "rot", "disk", *leader_kinds}
