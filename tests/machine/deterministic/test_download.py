@@ -7,9 +7,11 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread
 
+import psutil
 import pytest
 
 from cutheal.harness.machine.deterministic import linux_source
+from cutheal.harness.machine.waits.waiting import wait_for
 from tests.machine.deterministic.toy_kernel import BUILD_REQUIREMENTS, Project, installed_content
 from tests.pages import ROOT
 
@@ -106,6 +108,9 @@ def test_interrupted_download_leaves_no_partial_file(project, server, signal_num
     server.fault = "stalled"
     with project.start() as installer:
         assert server.is_stalled.wait(60)
+        # Python prints a traceback of its own if Ctrl-C interrupts the constructor of the response.
+        status_of = psutil.Process(installer.pid).status
+        wait_for("the installer to block", status_of, lambda now: now == psutil.STATUS_SLEEPING, 60)
         installer.send_signal(signal_number)
         _, stderr = installer.communicate()
     assert installer.returncode == status
