@@ -20,6 +20,10 @@ ROUTE_PORT = 6222
 REPLICAS_MAX = 5
 NO_SUCH_MESSAGE = 10037
 
+ONE_THREAD = {"GOMAXPROCS": "1"}
+"""NATS 2.10.29 starts the goroutine that sends Raft's messages before it stores the account which that uses.
+If the goroutine runs first, the server never sends one. On a single thread, it rarely runs that early."""
+
 
 @dataclass(frozen=True)
 class Nats(ReadyMade):
@@ -59,9 +63,11 @@ class Nats(ReadyMade):
             **(routes if self.nodes > 1 else {}),
             **flattened(self.settings),
         }
+        has_start_race = self.nodes > 1 and self.installation().version[:2] == (2, 10)
         command = Command(
             [str(self.installation().server), "--config", "nats.conf"],
             files={"nats.conf": json.dumps(nested(settings), indent=1)},
+            env=ONE_THREAD if has_start_race else {},
             netns=True,
             port=port,
         )
