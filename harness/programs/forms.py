@@ -183,6 +183,7 @@ class Command(OwnHostAlias):
         cwd: The working directory. The default is the node's `data_dir`.
         user: The user to run as when pytest runs as root, for programs that refuse root, such as PostgreSQL.
             That user then owns the node's `data_dir`. Under any other user, this has no effect.
+        inherit_env: Pass False to give it none of pytest's variables, not even PATH, but only those in `env`.
 
     Raises:
         ProgramError: A placeholder is unknown, or the command is empty or a single string.
@@ -199,6 +200,7 @@ class Command(OwnHostAlias):
     files: Mapping[str, str | File] = field(default_factory=dict)
     cwd: str | Path = ""
     user: str | None = None
+    inherit_env: bool = True
 
     probe_path: ClassVar[None] = None
 
@@ -266,6 +268,7 @@ class Command(OwnHostAlias):
         return Start(
             argv=(self._locate(executable, plan), *arguments),
             env=(UNBUFFERED_PYTHON, *placeholders.fill_env(self.env, plan)),
+            inherit_env=self.inherit_env,
             cwd=str(Path(self.cwd).absolute()) if self.cwd else plan.data_dir,
             user=_user_to_become(self.user, plan),
             files=tuple(self._files_with(partial(placeholders.fill, plan=plan)).items()),

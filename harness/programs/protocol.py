@@ -136,6 +136,8 @@ class Start:
     """The names and contents of files to create in the node's data directory."""
     engine: str = ""
     """The path of the `docker` or `podman` executable, if the process supervises a container."""
+    inherit_env: bool = True
+    """Whether `env` is added to the environment of pytest. Otherwise it takes its place."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

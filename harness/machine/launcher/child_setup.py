@@ -93,6 +93,8 @@ def _set_up_and_run(spec: ChildSpec, prepare: Callable[[], None]) -> int:
     """
     _bind_to_launcher(spec)
     prepare()
+    if not spec.launch.inherit_env:
+        os.environ.clear()
     os.environ.update(spec.launch.env)
     if spec.launch.namespaces is not None:
         init = enter_host(spec.launch.namespaces, partial(_report_started, spec))

@@ -47,6 +47,7 @@ class Launch(Struct, frozen=True, kw_only=True):
         argv: The command, which is looked up on PATH. With `entry`, these are the function's arguments.
         entry: A "module:function" that a fork of the launcher calls with `list(argv)`.
         env: Variables that are added to the environment of pytest.
+        inherit_env: False means that `env` takes the place of that environment.
         cwd: The working directory. The default is the launcher's.
         user: The user as whom a command runs. None means that of the launcher.
         preload: Slow modules that the launcher imports once, before it forks. It does the same for an `entry`
@@ -64,6 +65,7 @@ class Launch(Struct, frozen=True, kw_only=True):
     argv: tuple[str, ...]
     entry: str | None = None
     env: tuple[tuple[str, str], ...] = ()
+    inherit_env: bool = True
     cwd: str | None = None
     user: str | None = None
     preload: tuple[str, ...] = ()
