@@ -100,5 +100,6 @@ from .harness.workload.plan import MIXES as MIXES
 from .harness.workload.plan import WorkloadPlan as WorkloadPlan
 from .harness.workload.workload import Indeterminate as Indeterminate
 from .harness.workload.workload import Refused as Refused
+from .harness.workload.workload import Unreplicated as Unreplicated
 from .harness.workload.workload import Workload as Workload
 from .harness.workload.workload import WorkloadStuck as WorkloadStuck

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Sequence
 
-from cutheal.harness.checkers.operation import ABSENT, Operation, Outcome
+from cutheal.harness.checkers.operation import ABSENT, Operation, Outcome, of_clients
 from cutheal.harness.checkers.verdict import Anomaly, Conclusion, Finding, conclude
 
 MAX_EVIDENCE = 3
@@ -27,7 +27,7 @@ def check_availability(
         print(minority.figures)  # {'s1': 0.25}
 
     Args:
-        operations: Operations that name the node they were sent to.
+        operations: Operations that name the node they were sent to. Final reads do not count.
         sides: The names of the nodes on each side.
         since_ns: The start of the period to check, on the history's clock.
         until_ns: The end of that period, or None for the end of the history.
@@ -35,7 +35,7 @@ def check_availability(
     """
     in_period = [
         operation
-        for operation in operations
+        for operation in of_clients(operations)
         if operation.invoked_ns >= since_ns and (until_ns is None or operation.invoked_ns < until_ns)
     ]
     findings = []

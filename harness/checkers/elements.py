@@ -28,7 +28,7 @@ def check_set(operations: Iterable[Operation]) -> Conclusion:
     findings: list[Finding] = []
     checked = unread = 0
     for key, subhistory in group_by_key(operations, takes=["add"], returns=["read"]).items():
-        adds = successful(subhistory, "add")
+        adds = [add for add in successful(subhistory, "add") if not add.may_be_lost]
         reads = successful(subhistory, "read")
         if not reads:
             unread += len(adds)

@@ -4,7 +4,7 @@
 or whose outcome is indeterminate, has no `returned`.
 """
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, StrEnum
 from math import inf
@@ -82,6 +82,9 @@ class Absent(_Literal):
 
 ABSENT = Absent.ABSENT
 
+FINAL_READ_PREFIX = "last-"
+"""The prefix of the processes that perform the final reads, which are cutheal's own."""
+
 MAX_VALUE_DEPTH = 300
 """How deeply lists and objects may be nested in a value. Much more would overflow Python's stack."""
 
@@ -121,7 +124,9 @@ class Operation:
     error: str = ""
     """Why the operation failed or is indeterminate."""
     served_by: str = ""
-    """The node to which the client library took the request, if that is not `node`. No verdict uses it."""
+    """The node to which the client library took the request, if that is not `node`."""
+    may_be_lost: bool = False
+    """Whether it is a write that some replica lacked, and another fault or another leader has followed."""
 
     @property
     def serving_node(self) -> str:
@@ -139,6 +144,11 @@ class Operation:
             is_stale = write.ended_before(read) and read.result is None
         """
         return self.returned is not None and self.returned < other.invoked
+
+
+def of_clients(operations: Iterable[Operation]) -> list[Operation]:
+    """Return the operations without the final reads, which say nothing about what the clients saw."""
+    return [operation for operation in operations if not operation.process.startswith(FINAL_READ_PREFIX)]
 
 
 def end_of(operation: Operation) -> float:

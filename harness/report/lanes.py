@@ -9,9 +9,7 @@ import math
 from collections.abc import Mapping, Sequence
 
 from cutheal.harness.checkers import Operation, Outcome
-
-FINAL_READ_PREFIX = "last-"
-"""The prefix of the processes that perform the final reads."""
+from cutheal.harness.checkers.operation import FINAL_READ_PREFIX
 
 _MAX_DIGITS = 100
 

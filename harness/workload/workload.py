@@ -15,6 +15,7 @@ from cutheal.clock import monotonic
 from cutheal.coroutines import resolve_awaitable
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
+from cutheal.harness.checkers.operation import FINAL_READ_PREFIX
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.workload.call_generator import CallGenerator
 from cutheal.harness.workload.plan import WorkloadPlan
@@ -51,6 +52,18 @@ class Indeterminate(CuthealError):
         except TimeoutError as error:
             raise Indeterminate(str(error)) from None
 
+    """
+
+
+class Unreplicated(CuthealError):
+    """Raise this in the `add` of a set if the leader has committed the write while a replica was away.
+
+    The write counts as acknowledged. It may be lost only if another fault or another leader follows.
+
+    Example:
+        client.sadd(key, value)
+        if not client.info("replication")["connected_slaves"]:
+            raise Unreplicated
     """
 
 
@@ -228,7 +241,7 @@ def perform(writer: HistoryWriter, process: int | str, client: Client, call: Cal
     """Perform an operation, record it, and return its outcome with the result or the error message.
 
     A `write_many` is recorded as one write for each key, each by a separate process. Any exception other than
-    `Refused` and `Indeterminate` propagates, and leaves the operation open in the history.
+    those of this module propagates, and leaves the operation open in the history.
     """
     node = client.asks
     recorded = [(process, call)]
@@ -238,8 +251,11 @@ def perform(writer: HistoryWriter, process: int | str, client: Client, call: Cal
         ]
     for process_id, invocation in recorded:
         writer.write(process_id, Kind.INVOKE, invocation, node=node)
+    is_unreplicated = False
     try:
         result = resolve_awaitable(client.do(call))
+    except Unreplicated:
+        result, is_unreplicated = None, True
     except (Refused, Indeterminate) as error:
         kind = Kind.FAIL if isinstance(error, Refused) else Kind.INFO
         for process_id, invocation in recorded:
@@ -250,7 +266,13 @@ def perform(writer: HistoryWriter, process: int | str, client: Client, call: Cal
     has_result = call.f == "read" or (result is not None and call.f != "write_many")
     for process_id, invocation in recorded:
         completion = Call(f=invocation.f, key=invocation.key, value=result) if has_result else invocation
-        writer.write(process_id, Kind.OK, completion, served_by=_other_serving_node(client, node))
+        writer.write(
+            process_id,
+            Kind.OK,
+            completion,
+            served_by=_other_serving_node(client, node),
+            unreplicated=is_unreplicated,
+        )
     return Kind.OK, result
 
 
@@ -265,7 +287,9 @@ def read_each(writer: HistoryWriter, client: Client, keys: Sequence[str], *, wit
     attempt_numbers = count(1)
 
     def read(key: str) -> Kind:
-        kind, _ = perform(writer, f"last-{next(attempt_numbers)}", client, Call(f="read", key=key))
+        kind, _ = perform(
+            writer, f"{FINAL_READ_PREFIX}{next(attempt_numbers)}", client, Call(f="read", key=key)
+        )
         return kind
 
     for key in keys:

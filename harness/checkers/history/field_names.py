@@ -16,6 +16,7 @@ EVENT_FIELDS = (
     "time",
     "node",
     "served_by",
+    "unreplicated",
     "error",
 )
 """`time` is Jepsen's. It counts from the start of the run, and may go back slightly from line to line."""

@@ -22,6 +22,7 @@ from cutheal.harness.checkers.history.fault_events import FaultEvents
 from cutheal.harness.checkers.history.field_names import EVENT_FIELDS, reject_misspelling
 from cutheal.harness.checkers.history.limits import EXCERPT_LENGTH, MAX_LINE_MIB, parse_integer
 from cutheal.harness.checkers.history.table import OperationTable
+from cutheal.harness.checkers.history.unreplicated import rows_that_may_be_lost
 from cutheal.harness.checkers.operation import ABSENT, BadOperation, Outcome, Value, frozen
 from cutheal.text_files import UnreadableFile, text_lines
 
@@ -87,6 +88,7 @@ class _HistoryBuilder:
         self._pending: dict[str | int, int] = {}
         """The row of each incomplete operation, by its process or by the index of its interval."""
         self._interned_keys: dict[Value, Value] = {}
+        self._unreplicated_rows: list[int] = []
         self._index = -1
         self._time_ns = 0
         self._is_torn = False
@@ -124,9 +126,13 @@ class _HistoryBuilder:
         if self._all_values_are_pairs and not self._has_keys:
             self._operations.split_key_value_pairs()
         self._operations.default_missing_values()
+        faults = self._faults.spans()
+        if self._unreplicated_rows:
+            at_risk = rows_that_may_be_lost(self._unreplicated_rows, self._operations, faults)
+            self._operations.rows_that_may_be_lost = at_risk
         return History(
             operations=self._operations,
-            faults=self._faults.spans(),
+            faults=faults,
             is_torn=self._is_torn,
             pace=self._faults.pace,
         )
@@ -220,6 +226,8 @@ class _HistoryBuilder:
             self._operations.annotate(row, node=str(event.get("node", "")), error=str(event.get("error", "")))
         if "served_by" in event:
             self._operations.set_served_by(row, sys.intern(str(event["served_by"])))
+        if event.get("unreplicated") is True:
+            self._unreplicated_rows.append(row)
 
     def _key(self, event: Event) -> Value:
         key = _hashable_field(event, "key")

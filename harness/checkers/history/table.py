@@ -28,6 +28,7 @@ class OperationTable(Sequence[Operation]):
         self._errors: list[str] = []
         self._served_by: dict[int, str] = {}
         """By row. Most histories have none."""
+        self.rows_that_may_be_lost: set[int] = set()
         self._invoked = array("q")
         self._returned = array("q")
         self._invoked_ns = array("q")
@@ -60,6 +61,7 @@ class OperationTable(Sequence[Operation]):
             node=self._nodes[row],
             error=self._errors[row],
             served_by=self._served_by.get(row if row >= 0 else row + len(self), ""),
+            may_be_lost=(row if row >= 0 else row + len(self)) in self.rows_that_may_be_lost,
         )
 
     def __eq__(self, other: object) -> bool:

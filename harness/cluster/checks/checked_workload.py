@@ -19,6 +19,7 @@ from cutheal.harness.checkers import Inconclusive, Verdict, require
 from cutheal.harness.checkers.dependencies import transactions_of
 from cutheal.harness.checkers.history import Call, History, Kind
 from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.checkers.operation import FINAL_READ_PREFIX, of_clients
 from cutheal.harness.checkers.verdict import CheckerResult
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
@@ -182,7 +183,7 @@ class CheckedWorkload(ThreadedAsyncContext):
 
     def _most_common_error(self, min_fraction: float = 0.0) -> str | None:
         """Describe the most common client error, if it ended more than a given fraction of all operations."""
-        operations = self._recording.history().operations
+        operations = of_clients(self._recording.history().operations)
         errors = Counter(operation.error for operation in operations if operation.error)
         if not errors:
             return None
@@ -259,7 +260,7 @@ class CheckedWorkload(ThreadedAsyncContext):
         """Perform a final read and record it. A dequeue is repeated until the queue is empty."""
         while True:
             kind, result = perform(
-                self._recording.writer, f"last-{next(self._attempt_numbers)}", client, call
+                self._recording.writer, f"{FINAL_READ_PREFIX}{next(self._attempt_numbers)}", client, call
             )
             if kind is not Kind.OK:
                 raise Indeterminate(result)

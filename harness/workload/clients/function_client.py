@@ -17,7 +17,7 @@ from cutheal.harness.http.request_count import counting_requests
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import close_api, is_refusal
 from cutheal.harness.workload.clients.served_by import ServingNodeTracker
-from cutheal.harness.workload.workload import Indeterminate, Refused
+from cutheal.harness.workload.workload import Indeterminate, Refused, Unreplicated
 
 Functions = Mapping[str, Callable[..., Any]]
 """A function for each operation: `{"add": lambda db, key, value: ..., "read": lambda db, key: ...}`."""
@@ -103,6 +103,8 @@ class FunctionClient:
         with counting_requests() as requests:
             try:
                 return _as_json(self._resolve(function(self._connection, *arguments)))
+            except Unreplicated:
+                raise
             except Refused as refused:
                 if refused.__cause__ is not None:  # The refusal stems from an error, not from a response.
                     self.close()
