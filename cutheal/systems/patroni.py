@@ -9,6 +9,7 @@ from typing import Any
 
 from cutheal import Command, ExternalProgram, HttpClient, Node, NodePlan, NotInstalled
 from cutheal.systems import etcd, postgres_server
+from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
 from cutheal.systems.postgres_server import HBA, REJECTION, PostgresServer
@@ -156,15 +157,31 @@ class Patroni(PostgresServer):
     def form(self, nodes: Sequence[Node]) -> str | None:
         servers = [node for node in nodes if self.serves_clients(node.name)]
         self._require_sync(servers)
-        # A member can win an election only when the configuration store has caught up with its state.
-        members = servers[0].api.rest.document("/cluster")["members"]
+        return self._why_not_electable(servers) or self._etcd().form(
+            [node for node in nodes if node not in servers]
+        )
+
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        servers = [node for node in (leader, *others) if self.serves_clients(node.name)]
+        if reason := self._why_not_electable(servers):
+            raise ServerError(reason)
+        return super().log_positions(leader, others, key)
+
+    def _why_not_electable(self, servers: Sequence[Node]) -> str | None:
+        """A member can win an election only when the configuration store has caught up with its state."""
+        names = [node.name for node in servers]
+        members = [
+            member
+            for member in servers[0].api.rest.document("/cluster")["members"]
+            if member["name"] in names
+        ]
         running = [member for member in members if member.get("state") in ("running", "streaming")]
         if len(running) < len(servers):
             return f"Patroni lists {len(running)} of {len(servers)} members as running"
         needs_sync = self.settings.get("synchronous_mode") and len(servers) > 1
         if needs_sync and not any(member["role"] in ("sync_standby", "quorum_standby") for member in members):
             return "Patroni has not chosen a synchronous standby"
-        return self._etcd().form([node for node in nodes if node not in servers])
+        return None
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if not self.serves_clients(node.name):

@@ -27,6 +27,7 @@ if [ ! -e data ]; then
     fi
     mv new data && sync .
 fi
+echo "cutheal: the data directory is ready"
 exec "$@" -D data -c hba_file={data_dir}/pg_hba.conf -c primary_conninfo="$PRIMARY"
 """
 
@@ -38,6 +39,8 @@ FENCE = (
 )
 
 DIVERGED = "forked off current database system timeline"
+
+HAS_STARTED = "cutheal: the data directory is ready"
 
 RECEIVED_BYTES = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'"
 
@@ -97,14 +100,13 @@ class Postgres(PostgresServer):
         return dict.fromkeys(names, server)
 
     def form(self, nodes: Sequence[Node]) -> str | None:
-        for node in nodes:
-            marker = node.data_dir / "replaced"
-            if node.has_logged(DIVERGED):
-                marker.touch()
-            if marker.exists():  # It has received more than the new primary, or a partition has deposed it.
-                node.restart()
+        _rebuild_diverged(nodes)
         self._require_sync(nodes)
         return None
+
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        _rebuild_diverged(others)
+        return super().log_positions(leader, others, key)
 
     def promote(self, old: Node, others: Sequence[Node]) -> None:
         """Make the old primary read-only if it still runs, and promote the standby that has received most."""
@@ -118,6 +120,16 @@ class Postgres(PostgresServer):
             (node.data_dir / "standby").touch()
         if others and len(others) == self.nodes - 1:  # Otherwise the primary may only be down.
             _promote_one(others)
+
+
+def _rebuild_diverged(servers: Sequence[Node]) -> None:
+    """Give a new copy to each server that has received more than the primary, or that it has replaced."""
+    for node in servers:
+        marker = node.data_dir / "replaced"
+        if node.has_logged(DIVERGED):
+            marker.touch()
+        if marker.exists() and node.has_logged(HAS_STARTED):  # Otherwise `START` is about to do that.
+            node.restart()
 
 
 def _promote_one(servers: Sequence[Node]) -> None:

@@ -1,10 +1,10 @@
 """What `Postgres` and `Patroni` have in common."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
-from cutheal import SQL, Clients, HostPort, Node, NodePlan, Refused
+from cutheal import SQL, Clients, HostPort, Node, NodePlan, Refused, Unreplicated
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.ready_made import ReadyMade
 from cutheal.systems.software import Software, Version, client_library
@@ -42,6 +42,13 @@ END $$
 """
 """Waits as a synchronous commit does, but without changing how the server treats the test's own commits."""
 
+STANDBY_POSITIONS = """
+SELECT application_name, coalesce(flush_lsn - '0/0', 0) FROM pg_stat_replication WHERE state = 'streaming'
+"""
+
+FLUSH = "SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'cutheal', 'flushed')"
+"""Standbys receive only what is on the primary's disk, for which a commit need not have waited."""
+
 
 @dataclass(frozen=True)
 class PostgresServer(ReadyMade):
@@ -61,6 +68,12 @@ class PostgresServer(ReadyMade):
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         leader.api.write()
 
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        leader.api.query(FLUSH)
+        flushed = dict(leader.api.query(STANDBY_POSITIONS))
+        standbys = {node: int(flushed.get(node.name, 0)) for node in others if self.serves_clients(node.name)}
+        return standbys | {leader: int(leader.api.value("SELECT pg_current_wal_flush_lsn() - '0/0'"))}
+
     def upgrade_problem(self, new: Self) -> str | None:
         old_major, new_major = self._postgres_version()[0], new._postgres_version()[0]
         if old_major == new_major:
@@ -77,6 +90,10 @@ class PostgresServer(ReadyMade):
 
         def add(connection: Any, key: str, value: int) -> None:
             SQL["set"]["add"](connection, key, value)
+            standbys = connection.execute(STANDBY_POSITIONS).fetchall()
+            if len(standbys) < self.nodes - 1:
+                connection.rollback()
+                raise Unreplicated
             connection.execute(self._wait_for_standbys)
             connection.commit()
 
@@ -101,4 +118,5 @@ class PostgresServer(ReadyMade):
         primaries = [node for node in servers if node.api.is_primary()]
         if len(primaries) != 1:
             raise ServerError(f"{len(primaries)} servers are primaries")
+        primaries[0].api.query(FLUSH)
         primaries[0].api.query(self._wait_for_standbys)

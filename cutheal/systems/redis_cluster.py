@@ -12,7 +12,7 @@ from cutheal import REDIS, Clients, Command, ExternalProgram, HostPort, Node, No
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
 from cutheal.systems.ready_made import OWN_NAME, free_port
-from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options
+from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options, replication_offsets
 from cutheal.systems.software import client_library
 
 SLOTS = 16_384
@@ -86,6 +86,16 @@ class RedisCluster(RedisServer):
                 raise ServerError(f"{node.name} does not yet send clients there")
             if "cluster_state:ok" not in node.api.call("CLUSTER", "INFO"):
                 raise ServerError(f"{node.name} still considers the cluster down")
+
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        primary = _myself(_members(leader.api))
+        selves = {node: _myself(_members(node.api)) for node in others}
+        # After a failover, a node of the shard may still follow the old primary, or believe that it is that.
+        other_shards = {member.id for member in _members(leader.api) if member.slots} - {primary.id}
+        replicas = [
+            node for node, member in selves.items() if other_shards.isdisjoint((member.id, member.primary_id))
+        ]
+        return replication_offsets(leader, replicas)
 
     def default_key(self, nodes: Sequence[Node]) -> str:
         """Return a key of the first shard that has data, because an empty one's failover shows little."""

@@ -10,7 +10,7 @@ from cutheal import Clients, Command, ExternalProgram, File, HostPort, Node, Nod
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
 from cutheal.systems.ready_made import OWN_NAME, Functions, as_text, free_port, host_of
-from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options
+from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options, replication_offsets
 from cutheal.systems.software import client_library
 
 SERVICE = "mymaster"
@@ -116,6 +116,9 @@ class RedisSentinel(RedisServer):
             # Clients may ask any sentinel, and one that is still busy reconfiguring names the old primary.
             if f"address={leader.address}," not in sentinel.api.info("sentinel")["master0"]:
                 raise ServerError(f"{sentinel.name} does not yet send clients there")
+
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        return replication_offsets(leader, [node for node in others if not self.serves_clients(node.name)])
 
     def clients(self) -> Clients:
         redis = client_library("redis", "redis")

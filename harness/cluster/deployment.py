@@ -329,7 +329,7 @@ class Deployment(Roster):
         addresses = {node.name: node.address for node in ring}
         in_order = {node.name: node.address for node in members}
         for_clients = {key: part.client_addresses(in_order) for key, part in self.parts.items()}
-        urls = {key: part.system.url(for_clients[key]) for key, part in self.parts.items()}
+        urls = {key: part.url(for_clients[key]) for key, part in self.parts.items()}
         lists = {key: tuple(map(Address, listed)) for key, listed in for_clients.items()}
         for node in ring:
             node.plan = replace(self.links.plan_with(node.plan, addresses), urls=urls, addresses=lists)

@@ -1,10 +1,11 @@
-"""Names the event that has triggered a fault, so that histories and reports can show it with the fault."""
+"""Says why a fault is being injected, so that histories and reports can show that with the fault."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
 _CAUSE: ContextVar[str | None] = ContextVar("cause", default=None)
+_IS_MAINTENANCE: ContextVar[bool] = ContextVar("is_maintenance", default=False)
 
 
 @contextmanager
@@ -26,3 +27,18 @@ def with_cause(description: str) -> str:
     """Return the description of a fault that is being injected, followed by its cause if it has one."""
     cause = current_cause()
     return description if cause is None else f"{description} {cause}"
+
+
+@contextmanager
+def maintenance() -> Iterator[None]:
+    """Mark the nodes that this thread stops as cutheal's own work, such as the rebuild of a standby."""
+    token = _IS_MAINTENANCE.set(True)
+    try:
+        yield
+    finally:
+        _IS_MAINTENANCE.reset(token)
+
+
+def in_maintenance() -> bool:
+    """Return whether this thread is operating a system, so that what it does is no fault of the test."""
+    return _IS_MAINTENANCE.get()

@@ -68,6 +68,9 @@ NOT_ON_TOXIPROXY = PACKET_KINDS | {CutKind.DROP, CutKind.HALF_OPEN}
 STREAM_KINDS = frozenset({CutKind.SLOW_CLOSE, CutKind.SLICE, CutKind.CUT_AFTER})
 """Kinds that the virtual switch cannot inject, because it sees only packets."""
 
+DEGRADING_KINDS = frozenset({CutKind.SLOW, CutKind.RATE, CutKind.DUPLICATE, CutKind.REORDER})
+"""Kinds under which every packet still arrives."""
+
 _DISCARDING_KINDS = frozenset(
     {CutKind.BLACKHOLE, CutKind.REFUSE, CutKind.RESET, CutKind.LOSE_REQUESTS, CutKind.LOSE_REPLIES}
 )

@@ -4,16 +4,14 @@ However its `with` block ends, the clients stop sending. Unless Ctrl-C was press
 then marked as complete.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import zip_longest
 from typing import TypeVar
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.cluster import Cluster
-from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.load.client_pool import STUCK_AFTER_S, ClientPool
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_directory import LoadDirectory
@@ -220,7 +218,11 @@ class RunningLoad:
     def _fault_bands(self, stopped_at: float) -> list[FaultBand]:
         """Return the faults and node outages that overlap the load, clipped to it."""
         periods = [(fault.description, fault.active_since, fault.ended) for fault in self._cluster.faults]
-        periods += [period for node in self._cluster.nodes for period in _outages(node)]
+        periods += [
+            (f"{node.name} {condition}", since, until)
+            for node in self._cluster.nodes
+            for condition, since, until in node.state.outages()
+        ]
         bands = []
         for description, since, until in periods:
             from_s = max(since, self.begin) - self.begin
@@ -228,11 +230,3 @@ class RunningLoad:
             if to_s > from_s:
                 bands.append(FaultBand(description, round(from_s, 6), round(to_s, 6)))
         return sorted(bands, key=lambda band: band.from_real_s)
-
-
-def _outages(node: Node) -> Iterator[tuple[str, float, float | None]]:
-    """Yield a description, a start and an end for each period in which a node was paused or down."""
-    for (since, condition), following in zip_longest(node.conditions, node.conditions[1:]):
-        if condition.is_fault:
-            until = following[0] if following else None
-            yield f"{node.name} {condition}", since, until

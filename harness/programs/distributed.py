@@ -62,6 +62,7 @@ class DistributedSystem(ABC):
 
     Equal descriptions share a cluster in a search, so make a subclass a frozen dataclass. The methods that
     get nodes bypass all cuts. If one raises an exception of the programs' `no_answer`, it is called again.
+    Each may be a coroutine function. A node that one of them restarts does not count as a fault of the test.
 
     Example:
         @dataclass(frozen=True)
@@ -134,6 +135,25 @@ class DistributedSystem(ABC):
         Example:
             lagging = [node.name for node in nodes if not node.api.document("/status")["in_sync"]]
             return f"{lagging[0]} is not in sync" if lagging else None
+        """
+        return None
+
+    def log_positions(self, leader: Any, others: Sequence[Any], key: str | None) -> Mapping[Any, int]:  # noqa: ARG002 - subclasses use them
+        """Return how far the leader's log goes, and how much of it each of its replicas among `others` has.
+
+        While a node is down or cut off, the system cannot be formed. A failover then polls this instead,
+        until the replicas have the earlier writes. If writes wait for a majority, it is not needed.
+
+        Example:
+            return {node: node.api.document("/status")["offset"] for node in (leader, *others)}
+        """
+        return {}
+
+    def failover_problem(self, old: Any, others: Sequence[Any], key: str | None) -> str | None:  # noqa: ARG002 - subclasses use them
+        """Return why `others`, which run and are connected, could not accept writes without `old`, or None.
+
+        Example:
+            return "no majority would be left; restart a node first" if len(others) < 2 else None
         """
         return None
 

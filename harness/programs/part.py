@@ -1,7 +1,8 @@
 """`Part`: one `DistributedSystem` as a part of a cluster, with the names and programs of its nodes."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.distributed import DistributedSystem, HostPort
 from cutheal.harness.programs.external import ExternalProgram
@@ -39,9 +40,17 @@ class Part:
         """The nodes that can lead it."""
         return [name for name, program in self.programs.items() if _can_lead(program)]
 
+    def serves_clients(self, name: str) -> bool:
+        """Return whether a node is among the addresses that its clients get."""
+        return resolve_awaitable(self.system.serves_clients(name))
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        """Return the URL that its usual client takes."""
+        return resolve_awaitable(self.system.url(addresses))
+
     def client_addresses(self, addresses: Mapping[str, str]) -> list[HostPort]:
         """Return those of some nodes' addresses that its clients use, in the same order."""
-        names = [name for name in addresses if name in self.programs and self.system.serves_clients(name)]
+        names = [name for name in addresses if name in self.programs and self.serves_clients(name)]
         return [HostPort(Address(addresses[name]).host, Address(addresses[name]).port) for name in names]
 
     def programs_of(self, new: DistributedSystem) -> Mapping[str, Program]:
@@ -51,8 +60,8 @@ class Part:
                 return programs
         if type(new) is not type(self.system):
             raise ProgramError(f"cannot upgrade {self} to {new.name}, which is another system")
-        programs = new.programs(self._prefix)
-        problem = self.system.upgrade_problem(new)
+        programs = resolve_awaitable(new.programs(self._prefix))
+        problem = resolve_awaitable(self.system.upgrade_problem(new))
         if programs.keys() != self.programs.keys():
             problem = f"it has {len(self.programs)} nodes, and the new version would have {len(programs)}"
         if problem:
@@ -66,13 +75,13 @@ def _can_lead(program: Program) -> bool:
 
 
 def _checked_programs(system: DistributedSystem, prefix: str) -> Mapping[str, Program]:
-    programs = system.programs(prefix)
+    programs = resolve_awaitable(system.programs(prefix))
     for name, program in programs.items():
         if not name.startswith(prefix) or not protocol.uses_netns(program):
             raise ProgramError(
                 f"{system.name}: programs() has to return programs with netns=True, under names that "
                 f"begin with its argument, but {name!r} is not such a node"
             )
-    if not any(map(system.serves_clients, programs)):
+    if not any(resolve_awaitable(system.serves_clients(name)) for name in programs):
         raise ProgramError(f"{system.name}: expected at least one node that serves clients, got none")
     return programs

@@ -99,15 +99,6 @@ class Contract:
             with pytest.raises(Unsupported, match="no leader"):
                 call()
 
-    def test_an_unmodified_client_follows_a_failover_by_a_kill(self, cluster, client):
-        before = self.store(cluster, client)
-        old, new = self.fail_over(cluster)
-        assert (old.condition, new.condition) == ("killed", "running")
-        assert not self.has_leader or cluster.leader() is new
-        self.wait_for_numbers(cluster, client, before, self.store(cluster, client))
-        old.restart()
-        cluster.wait_ready(within_s=within_s(cluster))
-
     def test_no_acknowledged_write_is_lost_in_a_failover_by_a_partition(self, cluster):
         with cluster.check("set", within_s=within_s(cluster)) as clients:
             wait_for_writes(cluster, clients)
@@ -115,9 +106,24 @@ class Contract:
             assert old.is_running
             assert new is not old
             assert old.name in cluster.faults[-1].description
+            assert not self.has_leader or cluster.leader() is new
+            wait_for_writes(cluster, clients)
             cluster.heal()
             cluster.wait_ready(within_s=within_s(cluster))
             wait_for_writes(cluster, clients)
+
+    def test_an_unmodified_client_follows_two_failovers_in_a_row_and_loses_nothing(self, cluster, client):
+        """The smallest cluster survives one failure, so the old leader returns, but nothing waits for it."""
+        numbers = [self.store(cluster, client)]
+        with cluster.isolate("app"):  # A fault outside of the system must not end the wait for replicas.
+            for _ in range(2):
+                old, new = self.fail_over(cluster)
+                assert (old.condition, new.condition) == ("killed", "running")
+                assert not self.has_leader or cluster.leader() is new
+                numbers.append(self.store(cluster, client))
+                self.wait_for_numbers(cluster, client, *numbers)
+                old.restart()
+        cluster.wait_ready(within_s=within_s(cluster))
 
     def test_a_wiped_node_joins_again(self, cluster, client):
         number = self.store(cluster, client)

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.systems.failover import several_systems
@@ -43,7 +44,7 @@ def choose_clients(
         # A system's functions fit only the connections of its own library, which the test may not have.
         clients = None
     else:
-        clients = part.system.clients()
+        clients = resolve_awaitable(part.system.clients())
     if clients is None:
         return ClientChoice(targets, connect or roster.spec.program.connect, given)
     if store or (given and model not in clients.store):
@@ -69,4 +70,4 @@ def _targets(roster: Roster, nodes: Sequence[Node | str]) -> list[Node]:
 
 
 def _serving(roster: Roster, part: Part) -> list[Node]:
-    return [node for node in roster.nodes_of(part) if part.system.serves_clients(node.name)]
+    return [node for node in roster.nodes_of(part) if part.serves_clients(node.name)]

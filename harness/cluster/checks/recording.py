@@ -81,7 +81,7 @@ class Recording:
         if downtime := self._downtimes.pop(node.name, None):
             number, description = downtime
             self._write_end(number, description, since_s)
-        if condition.is_fault:
+        if condition.is_fault and since_s not in node.state.maintenance_times:
             description = with_cause(f"{node.name} {condition}")
             number = self._write_start(description, process_facts(node.name, condition), since_s)
             self._downtimes[node.name] = (number, description)

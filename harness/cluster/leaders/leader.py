@@ -28,20 +28,23 @@ Claims = Mapping[str, Claim | str]
 """For each node's name, its claim, or the reason why it has none."""
 
 
-def claimed_leader(claims: Claims, cut_off: Collection[str] = ()) -> str | None:
+def claimed_leader(
+    claims: Claims, cut_off: Collection[str] = (), deposed: Collection[str] = ()
+) -> str | None:
     """Return the node that claims to lead, or None if none does or several cannot be told apart.
 
     A deposed leader often keeps its claim until it hears of its successor. So among several claimants, the
-    highest term wins, then the most followers, and then a node that is not `cut_off` from the majority.
+    highest term wins, then the most followers, then a node that is not `cut_off` from the majority, and then
+    one that no failover has `deposed`.
     """
     available = {name: claim for name, claim in claims.items() if isinstance(claim, Claim)}
     claimants = {name: claim for name, claim in available.items() if claim.is_leader}
     has_terms = all(claim.term is not None for claim in claimants.values())
 
-    def rank(name: str) -> tuple[int, int, bool]:
+    def rank(name: str) -> tuple[int, int, bool, bool]:
         term = claimants[name].term if has_terms else None
         followers = sum(claim.follows == name for claim in available.values())
-        return term or 0, followers, name not in cut_off
+        return term or 0, followers, name not in cut_off, name not in deposed
 
     best_rank = max(map(rank, claimants), default=None)
     best = [name for name in claimants if rank(name) == best_rank]

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from cutheal.clock import monotonic
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.cluster.leaders.election_groups import (
     Group,
     Voter,
@@ -21,11 +22,12 @@ from cutheal.harness.cluster.leaders.election_groups import (
     group_label,
     is_alone,
 )
-from cutheal.harness.cluster.leaders.leader import Claim, claimed_leader, describe_views
+from cutheal.harness.cluster.leaders.leader import Claim, Claims, claimed_leader, describe_views
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.faults.active import ActiveCut, ActiveFault
+from cutheal.harness.faults.cut import DEGRADING_KINDS
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.protocol import ProgramError, Unsupported, close_api, is_refusal
 from cutheal.harness.programs.system import System, program_of
@@ -84,6 +86,8 @@ class LeaderFinder:
         """The cluster's faults, which show whether a node that claims to lead is cut off."""
         self.sightings: list[Sighting] = []
         """The leaders that `leader=` has revealed so far, for reports. Repeats are left out."""
+        self._deposed: set[tuple[str, str | None]] = set()
+        """The nodes that a failover has replaced and that may not know it yet, each with its key."""
 
     @property
     def is_declared(self) -> bool:
@@ -162,7 +166,7 @@ class LeaderFinder:
             return None
         for start in range(len(nodes)):  # The first node may be cut off, or not ready.
             with outside_hosts(), suppress(*self._program.no_answer):
-                return part.system.default_key(nodes[start:])
+                return resolve_awaitable(part.system.default_key(nodes[start:]))
         return NO_KNOWN_KEY
 
     def survey(
@@ -198,10 +202,25 @@ class LeaderFinder:
             details += "\n  these roles are read from the logs; leader= lets the program report them itself"
         if self.candidates(among) != groups:  # A node has just logged its first role.
             return LeaderSurvey(details=details)
-        survey = _survey(claimed_leader(claims, self._cut_off(self._whole(group))), nodes, details)
+        survey = _survey(self._decide(claims, group, key), nodes, details)
         if is_declared and survey.leader is not None:
             self._record(Sighting(monotonic(), survey.leader, self._whole(group)))
         return survey if is_whole_cluster else replace(survey, group=group)
+
+    def note_failover(self, old: Node, new: Node, key: str | None) -> None:
+        """Prefer the successor for as long as both nodes claim to lead."""
+        self._deposed.add((old.name, key))
+        self._deposed.discard((new.name, key))
+
+    def _decide(self, claims: Claims, group: Group, key: str | None) -> str | None:
+        for name, claim in claims.items():
+            if isinstance(claim, Claim) and not claim.is_leader:
+                self._deposed.discard((name, key))
+        deposed = [name for name in group if (name, key) in self._deposed]
+        # Helpers such as sentinels decide which side of a partition has the majority.
+        part = self._roster.node(group[0]).state.part if group else None
+        electorate = tuple(part.programs) if part else self._whole(group)
+        return claimed_leader(claims, self._cut_off(electorate), deposed)
 
     def look_again(self) -> list[Exception]:
         """Record who leads each group now. Return the errors of `leader=` instead of raising them."""
@@ -317,9 +336,26 @@ class LeaderFinder:
 
         return list(filter(has_peer, nodes)) or list(nodes)
 
-    def _cut_edges(self) -> set[frozenset[str]]:
+    def reachable_from(self, node: Node, nodes: Sequence[Node]) -> list[Node]:
+        """Return those of the other nodes with which a node can exchange messages, however slowly."""
+        edges = self._cut_edges(ignored=DEGRADING_KINDS)
+        return [peer for peer in nodes if peer is not node and frozenset((node.name, peer.name)) not in edges]
+
+    def is_isolated(self, node: Node) -> bool:
+        """Return whether active network faults separate a node from all other endpoints."""
+        edges = self._cut_edges()
+        return all(
+            frozenset((node.name, name)) in edges for name in self._roster.links.names if name != node.name
+        )
+
+    def is_undisturbed(self, nodes: Sequence[Node]) -> bool:
+        """Return whether all of these nodes run, and no network fault is active between any two of them."""
+        names = {node.name for node in nodes}
+        return all(node.is_running for node in nodes) and not any(edge <= names for edge in self._cut_edges())
+
+    def _cut_edges(self, ignored: Collection[str] = ()) -> set[frozenset[str]]:
         cuts = [fault for fault in list(self.faults) if isinstance(fault, ActiveCut) and fault.ended is None]
-        return {frozenset(edge) for cut in cuts for edge in cut.edges}
+        return {frozenset(edge) for fault in cuts if fault.cut.kind not in ignored for edge in fault.edges}
 
     def _cut_off(self, group: Collection[str]) -> set[str]:
         """Return the nodes of a group that active network faults separate from its majority."""

@@ -6,7 +6,7 @@ Each fault is recorded with the interval in which it was certainly active, relat
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from itertools import pairwise, permutations
+from itertools import permutations
 from typing import TypedDict
 
 from cutheal.clock import monotonic
@@ -87,11 +87,11 @@ def _healable_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[Sch
 def _process_faults(cluster: ClusterParts, timeline: _Timeline) -> Iterator[ScheduledFault]:
     for node in cluster.nodes:
         power_seeds = iter(node.state.power_seeds)
-        for (start, condition), (end, _) in pairwise([*node.conditions, (timeline.now, None)]):
+        for condition, start, end in node.state.outages():
             interval = timeline.interval(start, end)
             if condition is ProcessState.POWERED_OFF:
                 yield scheduled(LosePower(node=node.name, seed=next(power_seeds)), **interval)
-            elif any(start <= time <= end for time in node.state.upgrade_times):
+            elif any(start <= time <= (end or timeline.now) for time in node.state.upgrade_times):
                 yield scheduled(UpgradeNode(node=node.name), **interval)
             elif condition in _FAULT_BY_CONDITION:
                 yield scheduled(_FAULT_BY_CONDITION[condition](node=node.name), **interval)

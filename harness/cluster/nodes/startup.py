@@ -4,11 +4,14 @@ A readiness check yields a `View` of the node's state, or a string that says why
 """
 
 from collections.abc import Callable
+from typing import TypeVar
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
 from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.programs.protocol import Program, View
+
+T = TypeVar("T")
 
 READY_WITHIN_S = 200.0
 """The scaled seconds that a node has to start, unless its program sets a limit."""
@@ -25,16 +28,16 @@ def boot_timeout_s(program: Program, time_scale: float) -> float:
 
 
 def with_progress(
-    is_ready: Callable[[View | str], bool],
+    is_ready: Callable[[T], bool],
     name: str,
-    describe: Callable[[View | str], str],
+    describe: Callable[[T], str],
     on_progress: Callable[[str], None],
-) -> Callable[[View | str], bool]:
+) -> Callable[[T], bool]:
     """Wrap a readiness predicate, so that it also reports progress while the node is slow to start."""
     start = monotonic()
     next_report_real_s = FIRST_PROGRESS_REAL_S
 
-    def check_and_report(view: View | str) -> bool:
+    def check_and_report(view: T) -> bool:
         nonlocal next_report_real_s
         if is_ready(view):
             return True

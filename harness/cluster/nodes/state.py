@@ -4,13 +4,13 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.client import NodeClient
 from cutheal.harness.cluster.nodes.clock import NodeClock
 from cutheal.harness.faults.active import FaultCallback
-from cutheal.harness.faults.cause import current_cause
+from cutheal.harness.faults.cause import current_cause, in_maintenance
 from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
@@ -27,6 +27,14 @@ UP = (ProcessState.RUNNING, ProcessState.PAUSED)
 """The states in which a node has a process."""
 
 
+class Outage(NamedTuple):
+    """A period of CLOCK_MONOTONIC in which a node was paused or down. `until` is None while it lasts."""
+
+    condition: ProcessState
+    since: float
+    until: float | None
+
+
 class NodeState:
     """The data that a node's lifecycle and its faults share. `Node` shows a part of it to tests."""
 
@@ -40,7 +48,6 @@ class NodeState:
         on_progress: Callable[[str], None],
     ) -> None:
         self.name = plan.name
-        """The node's name, such as "s1"."""
         self.address = plan.client_address
         """The `ip:port` under which the other nodes know this one."""
         self.plan = links.reached(plan)
@@ -66,6 +73,7 @@ class NodeState:
         self.waking = Lock()  # held during a start or resume, when the process runs before its state says so
         self.causes: dict[float, str] = {}
         """For each change of state that an event has triggered, a clause that names it, by its time."""
+        self.maintenance_times: set[float] = set()  # of the changes of state that are cutheal's own work
         self.local_plan = plan
         """The configuration with the addresses that apply inside the node's own namespace."""
         self.program = program_of(cluster_program, plan.name)
@@ -116,8 +124,20 @@ class NodeState:
         since = monotonic() if since is None else since
         if cause := current_cause():
             self.causes[since] = cause
+        if in_maintenance() and condition is not ProcessState.CRASHED:
+            self.maintenance_times.add(since)
         self.conditions.append((since, condition))
         self.on_change()
+
+    def outages(self) -> list[Outage]:
+        """Return the periods in which a fault kept the node from running, without those of maintenance."""
+        changes = list(self.conditions)
+        ends = [*(since for since, _ in changes[1:]), None]
+        return [
+            Outage(condition, since, until)
+            for (since, condition), until in zip(changes, ends, strict=True)
+            if condition.is_fault and since not in self.maintenance_times
+        ]
 
     def disk_at_full_speed(self) -> AbstractContextManager[None]:
         """Suspend a slow disk, because a process that waits for one cannot be stopped."""
@@ -134,6 +154,7 @@ class NodeState:
         """Discard the record of what was done to the node, and the client that the last test used."""
         self.conditions[:] = [(monotonic(), self.condition)]
         self.causes.clear()
+        self.maintenance_times.clear()
         self.power_seeds.clear()
         self.client.own_requests.clear()
         self.client.discard()

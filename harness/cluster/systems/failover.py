@@ -1,16 +1,15 @@
 """Implements `cluster.fail_over()` with the faults and waits that a test could use itself."""
 
 from collections.abc import Sequence
+from enum import StrEnum
 
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.cluster.systems.formation import Formation
-from cutheal.harness.cluster.waiting.waits import FORM_POLL_REAL_S
+from cutheal.harness.cluster.systems.formation import Formation, NotYet
 from cutheal.harness.faults.cut import Cut
-from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -19,6 +18,13 @@ CALL = "cluster.fail_over()"
 
 ELECTION_WITHIN_S = 120.0
 """By default, a failover gets these scaled seconds for its timers, and as long as a start for its work."""
+
+
+class FailoverKind(StrEnum):
+    """The ways in which a leader is removed, as `by=` names them."""
+
+    KILL = "kill"
+    PARTITION = "partition"
 
 
 class Failover:
@@ -37,33 +43,67 @@ class Failover:
         key: str | None,
         within_s: float | None,
     ) -> None:
-        if by not in ("kill", "partition"):
+        if by not in tuple(FailoverKind):
             raise ValueError(f"by: expected 'kill' or 'partition', got {by!r}")
         self._cluster, self._roster, self._waits = cluster, cluster.deployment, cluster.waits
-        self._by, self._key = by, key
+        self._by, self._key = FailoverKind(by), key
         if within_s is None:
             within_s = ELECTION_WITHIN_S + boot_timeout_s(self._roster.spec.program, cluster.time_scale)
         self._within_s = within_s
         is_system = target is None or (isinstance(target, str) and target in self._roster.parts)
         self._named = None if target is None or is_system else self._roster.node(target)
         self._group = self._candidates(target)
-        self._part = self._group[0].state.part
+        part = self._group[0].state.part
+        self._formation = Formation(self._roster, cluster.leaders, part) if part else None
 
     def run(self) -> Node:
         """Remove the leader, and return its successor once that accepts writes."""
-        if self._part and self._roster.links.no_faults_active():  # A replica may still be catching up.
-            self._waits.wait_formed(self._part, self._within_s)
-        old = self._named or self._find_leader()
-        successors = [node for node in self._group if node is not old]
-        if not any(node.is_running for node in successors):
-            raise Unsupported(f"no other node is running that could take over from {old.name}", call=CALL)
-        if self._by == "kill":
+        old = self._prepare(self._formation) if self._formation else self._find_old()
+        if self._by is FailoverKind.KILL:
             old.kill()
         else:
             self._cluster.faults.isolate(old, Cut.BLACKHOLE, CutScope(None, None, None, None))
-        if self._part:
-            return self._wait_for_writes(self._part, old)
-        return self._waits.wait_leader(within_s=self._within_s, among=successors, key=self._key)
+        new = self._wait_for_successor(old)
+        self._cluster.leaders.note_failover(old, new, self._key)
+        return new
+
+    def _prepare(self, formation: Formation) -> Node:
+        """Return the node to remove, once the replicas that it can reach have all earlier writes."""
+        can_form = self._cluster.leaders.is_undisturbed(formation.nodes)
+        if can_form:
+            self._waits.wait_formed(formation.part, self._within_s)
+        old = self._find_old()
+        problem = self._waits.repeat_step(
+            f"{formation.part} to respond", lambda: formation.failover_problem(old, self._key), self._within_s
+        )
+        if problem:
+            raise Unsupported(problem, call=CALL)
+        if not can_form:
+            self._wait_for_replicas(formation, old)
+        return old
+
+    def _wait_for_replicas(self, formation: Formation, leader: Node) -> None:
+        goal: int | None = None
+
+        def require_caught_up() -> None:
+            nonlocal goal
+            positions = formation.log_positions(leader, self._key)
+            if goal is None:  # It is read only once, because busy clients keep a slow replica behind.
+                goal = positions.get(leader, 0)
+            for node, position in positions.items():
+                if position < goal:
+                    raise NotYet(f"{node.name} is at position {position} of {goal}")
+
+        self._waits.repeat_step(
+            f"the replicas of {leader.name} to catch up", require_caught_up, self._within_s
+        )
+
+    def _find_old(self) -> Node:
+        """Return the node to remove. Raises Unsupported if it is the last one."""
+        if sum(node.is_running or node is self._named for node in self._group) < 2:
+            remedy = "use more nodes" if len(self._group) == 1 else "restart one first"
+            raise Unsupported(f"no other node is running that could take over; {remedy}", call=CALL)
+        return self._named or self._find_leader()
 
     def _candidates(self, target: Node | str | None) -> list[Node]:
         """Return the nodes that can lead or, where none does, that accept writes."""
@@ -92,23 +132,19 @@ class Failover:
         self._key = self._cluster.leaders.key_or_default([node.name for node in group], self._key)
         return self._waits.wait_leader(within_s=self._within_s, among=group, key=self._key)
 
-    def _wait_for_writes(self, part: Part, old: Node) -> Node:
-        formation = Formation(self._roster, self._cluster.leaders, part)
-        connected = self._cluster.leaders.connected(formation.nodes)
-        others = [node for node in connected if node is not old and node.is_running]
+    def _wait_for_successor(self, old: Node) -> Node:
+        formation = self._formation
+        if formation is None:
+            others = [node for node in self._group if node is not old]
+            return self._waits.wait_leader(within_s=self._within_s, among=others, key=self._key)
         self._waits.repeat_step(
-            f"{part} to replace {old.name}", part, lambda: part.system.promote(old, others), self._within_s
+            f"{formation.part} to replace {old.name}", lambda: formation.promote(old), self._within_s
         )
-        successor = self._waits.wait(
+        return self._waits.repeat_step(
             f"a successor of {old.name} to accept writes",
-            lambda: formation.writer(others, self._key),
-            lambda writer: isinstance(writer, Node),
+            lambda: formation.writer(formation.survivors(old), self._key),
             self._within_s,
-            str,
-            FORM_POLL_REAL_S,
         )
-        assert isinstance(successor, Node), "the wait accepts only a node"
-        return successor
 
 
 def several_systems(keys: Sequence[str], member: str) -> Unsupported:

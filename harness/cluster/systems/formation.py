@@ -1,67 +1,98 @@
 """Drives a whole system towards being formed, and explains a start that its settings have ruined."""
 
 import re
-from collections.abc import Callable, Sequence
-from weakref import WeakSet
+from collections.abc import Callable, Mapping, Sequence
+from typing import TypeVar
 
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import ProgramError
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-BEING_FORMED: WeakSet[Node] = WeakSet()
-"""The nodes that a system's `form` has right now. If it restarts one, that must not call `form` again."""
+T = TypeVar("T")
+
+
+class NotYet(Exception):
+    """A step of a system has to be repeated. The message says what is still missing."""
 
 
 class Formation:
-    """The steps of one system that may have to be repeated. Each returns what is still missing, or ""."""
+    """The steps of one system that may have to be repeated. Each raises `NotYet` until it has succeeded."""
 
     def __init__(self, roster: Roster, leaders: LeaderFinder, part: Part) -> None:
         self._leaders = leaders
-        self._part = part
         self._no_answer = roster.spec.program.no_answer
+        self.part = part
         self.nodes = roster.nodes_of(part)
 
-    def advance(self) -> str:
-        """Take the system's next step of forming. Once it needs none, try a write."""
+    def advance(self) -> None:
+        """Take the system's next step of forming. Once it needs none, make a write."""
         if stopped := [node for node in self.nodes if not node.is_running]:
-            return f"{stopped[0].name} is {stopped[0].condition}"
-        BEING_FORMED.update(self.nodes)
+            raise NotYet(f"{stopped[0].name} is {stopped[0].condition}")
+        if missing := self._call(lambda: self.part.system.form(self.nodes)):
+            raise NotYet(missing)
+        self.writer(self.nodes, None)
+
+    def writer(self, among: Sequence[Node], key: str | None) -> Node:
+        """Return the leader among some nodes, after it has accepted a write."""
+        leader = self._leader(among, key)
+        others = [node for node in among if node.is_running and node is not leader]
         try:
-            missing = self.attempt(lambda: self._part.system.form(self.nodes))
-        finally:
-            BEING_FORMED.difference_update(self.nodes)
-        if missing:
-            return missing
-        writer = self.writer(self.nodes, None)
-        return writer if isinstance(writer, str) else ""
+            refusal: object = self._call(lambda: self.part.system.write(leader, others, key))
+        except NotYet as error:
+            refusal = error
+        if refusal:
+            raise NotYet(f"{leader.name} accepts no write: {refusal}")
+        return leader
 
-    def writer(self, among: Sequence[Node], key: str | None) -> Node | str:
-        """Return the leader among some nodes if it has accepted a write, and otherwise the reason."""
-        running = [node for node in among if node.is_running]
-        if self._part.voters:
-            survey = self._leaders.survey([node.name for node in among], key=key)
-            leader = next((node for node in running if node.name == survey.leader), None)
-            if leader is None:
-                return f"there is no leader{survey.details}"
-        elif (leader := next(iter(running), None)) is None:
-            return "no node is running"
-        others = [node for node in running if node is not leader]
-        refusal = self.attempt(lambda: self._part.system.write(leader, others, key))
-        return f"{leader.name} accepts no write: {refusal}" if refusal else leader
+    def log_positions(self, leader: Node, key: str | None) -> Mapping[Node, int]:
+        """Return how much of the leader's log it has itself, and each replica that it can reach."""
+        others = [node for node in self._leaders.reachable_from(leader, self.nodes) if node.is_running]
+        return self._call(lambda: self.part.system.log_positions(leader, others, key))
 
-    def attempt(self, step: Callable[[], str | None]) -> str:
+    def failover_problem(self, old: Node, key: str | None) -> str | None:
+        """Return why no successor of a node could accept writes, or None if one can."""
+        return self._call(lambda: self.part.system.failover_problem(old, self.survivors(old), key))
+
+    def promote(self, old: Node) -> None:
+        """Replace a leader that has been removed, unless the system does that itself."""
+        self._call(lambda: self.part.system.promote(old, self.survivors(old)))
+
+    def after_wipe(self, wiped: Node) -> None:
+        """Prepare the other nodes for the start of one that has lost its data."""
+        others = [node for node in self.nodes if node is not wiped and node.is_running]
+        self._call(lambda: self.part.system.after_wipe(wiped, others))
+
+    def survivors(self, old: Node) -> list[Node]:
+        """Return the other nodes that run and are connected."""
+        return [node for node in self._leaders.connected(self.nodes) if node is not old and node.is_running]
+
+    def _leader(self, among: Sequence[Node], key: str | None) -> Node:
+        """Return the leader or, where all nodes accept writes, the first that runs."""
+        running = {node.name: node for node in among if node.is_running}
+        if not running:
+            raise NotYet("no node is running")
+        if not self.part.voters:
+            return next(iter(running.values()))
+        survey = self._leaders.survey([node.name for node in among], key=key)
+        if survey.leader not in running:
+            raise NotYet(f"there is no leader{survey.details}")
+        return running[survey.leader]
+
+    def _call(self, method: Callable[[], T]) -> T:
         """Call a method of the system. A node that does not respond is a reason to call it again."""
         try:
-            with outside_hosts():
-                return step() or ""
+            with outside_hosts(), maintenance():
+                return resolve_awaitable(method())
         except self._no_answer as error:
-            return str(error) or type(error).__name__
+            raise NotYet(str(error) or type(error).__name__) from None
 
 
 def finish_forming(roster: Roster) -> None:

@@ -3,8 +3,9 @@
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.cluster.systems.formation import BEING_FORMED
+from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.waiting.waits import Waits
+from cutheal.harness.faults.cause import in_maintenance
 from cutheal.harness.programs.part import Part
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -21,18 +22,16 @@ class SystemMembership:
 
     def after_wipe(self) -> None:
         """Prepare the other nodes for the start of this one, which has lost its data."""
-        nodes = self._roster.nodes_of(self._part)
-        others = [node for node in nodes if node is not self._node and node.is_running]
+        formation = Formation(self._roster, self._waits.leaders, self._part)
         self._waits.repeat_step(
             f"{self._part} to let {self._node.name} join again without its data",
-            self._part,
-            lambda: self._part.system.after_wipe(self._node, others),
+            lambda: formation.after_wipe(self._node),
             self._within_s,
         )
 
     def wait_joined(self) -> None:
         """Wait until the system is formed again."""
-        if self._node not in BEING_FORMED:
+        if not in_maintenance():  # Otherwise the system's own step has restarted the node, and goes on.
             self._waits.wait_formed(self._part, self._within_s)
 
     @property

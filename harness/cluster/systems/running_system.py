@@ -49,7 +49,8 @@ class RunningSystem:
         Example:
             redis.Sentinel(cluster["cache"].addresses)
         """
-        connected = self._cluster.leaders.connected(self.nodes)
+        leaders = self._cluster.leaders
+        connected = [node for node in leaders.connected(self.nodes) if not leaders.is_isolated(node)]
         nodes = sorted(self.nodes, key=lambda node: (not node.is_running, node not in connected))
         return self._part.client_addresses({node.name: node.address for node in nodes})
 
@@ -60,7 +61,7 @@ class RunningSystem:
         Example:
             psycopg.connect(cluster["db"].url)
         """
-        return self._part.system.url(self.addresses)
+        return self._part.url(self.addresses)
 
     def leader(self, *, key: str | None = None) -> Node | None:
         """Return its leader, or None if there is none right now. See `Cluster.leader`.

@@ -20,7 +20,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_hint, last_log_line, log_tail, with_progress
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.snapshot import take_snapshot
-from cutheal.harness.cluster.systems.formation import Formation
+from cutheal.harness.cluster.systems.formation import Formation, NotYet
 from cutheal.harness.cluster.waiting.convergence import DisagreementAges, NodeViews, disagreements
 from cutheal.harness.cluster.waiting.observation import Expected, Observation, Observe
 from cutheal.harness.machine.clocks.dilation import SHIM_NOT_PERMITTED
@@ -175,14 +175,24 @@ class Waits:
     def wait_formed(self, part: Part, within_s: float) -> None:
         """Wait until all nodes of a whole system have joined it, and it accepts a write."""
         formation = Formation(self._roster, self.leaders, part)
-        on_progress = formation.nodes[0].state.on_progress
-        is_formed = with_progress(lambda missing: not missing, f"forming {part}", str, on_progress)
-        self.wait(f"{part} to form", formation.advance, is_formed, within_s, str, FORM_POLL_REAL_S)
+        self.repeat_step(f"{part} to form", formation.advance, within_s)
 
-    def repeat_step(self, name: str, part: Part, step: Callable[[], None], within_s: float) -> None:
-        """Call a method of a whole system until its nodes have responded to it."""
-        attempt = partial(Formation(self._roster, self.leaders, part).attempt, step)
-        self.wait(name, attempt, lambda refusal: not refusal, within_s, str, FORM_POLL_REAL_S)
+    def repeat_step(self, name: str, step: Callable[[], T], within_s: float) -> T:
+        """Call a step of a whole system until it no longer raises `NotYet`, and return its result."""
+
+        def attempt() -> T | NotYet:
+            try:
+                return step()
+            except NotYet as missing:
+                return missing
+
+        def has_succeeded(result: T | NotYet) -> bool:
+            return not isinstance(result, NotYet)
+
+        accept = with_progress(
+            has_succeeded, f"waiting for {name}", str, self._roster.nodes[0].state.on_progress
+        )
+        return cast("T", self.wait(name, attempt, accept, within_s, str, FORM_POLL_REAL_S))
 
     def wait_members(
         self,
