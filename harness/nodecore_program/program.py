@@ -175,7 +175,11 @@ class _NamespaceNodecore(Nodecore):
 
     def start(self, plan: NodePlan) -> Start:
         start = Nodecore.start(self, replace(plan, config=self.settings, options=self.variant.options))
-        return Start(argv=(self.python, "-m", "cutheal.nodecore", *start.argv)) if self.python else start
+        return (
+            Start(argv=(self.python, "-E", "-P", "-m", "cutheal.nodecore", *start.argv))
+            if self.python
+            else start
+        )
 
 
 def raft_address(plan: NodePlan) -> str:

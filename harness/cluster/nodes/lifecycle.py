@@ -72,6 +72,7 @@ class NodeLifecycle:
             argv=start.argv,
             entry=start.entry,
             env=(*login_variables(start.user), *start.env) if start.user else start.env,
+            inherit_env=start.inherit_env,
             user=start.user,
             cwd=start.cwd,
             preload=start.preload,
