@@ -134,6 +134,16 @@ class Roster:
         """Return the nodes of a whole system that have been started."""
         return [node for node in self.nodes if node.name in part.programs]
 
+    def nodes_for_clients(self, targets: Iterable[Node | str]) -> list[Node]:
+        """Return some nodes, with those that serve a system's clients in place of its key."""
+        nodes: list[Node] = []
+        for target in targets:
+            if isinstance(target, str) and (part := self.parts.get(target)):
+                nodes += [node for node in self.nodes_of(part) if part.serves_clients(node.name)]
+            else:
+                nodes.append(self.node(target))
+        return nodes
+
     def node(self, node_or_name: Node | str) -> Node:
         """Return the node. Raise ValueError if it is not a node of this cluster."""
         name = self.name_of(node_or_name)

@@ -81,6 +81,8 @@ class ClientPool:
                 self._run_closed_loop(client)
         except BaseException as error:  # noqa: BLE001 - it is raised again in the test's thread
             error.add_note(f"raised by a load's operation, in the thread of client {client.number}")
+            if isinstance(error, AttributeError) and len(client.nodes) > 1:
+                error.add_note(f"its node is {client.node}; to choose the nodes, use load.run(nodes=[...])")
             if self.test_error is None:
                 self.test_error = error
             self._stopping.set()
@@ -115,7 +117,9 @@ class ClientPool:
         kind = example = None
         try:
             resolve_awaitable(self._operation(client))
-        except client.request_errors as error:
+        except Exception as error:
+            if not client._is_failed_request(error):  # noqa: SLF001 - it is not meant for tests
+                raise
             kind = error_kind(error)
             example = _describe(error)[:EXAMPLE_CHARS_MAX]
         ended_at = monotonic()

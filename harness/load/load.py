@@ -2,7 +2,7 @@
 
 import hashlib
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from itertools import count
@@ -11,6 +11,7 @@ from typing import Any
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.load.load_client import LoadOperation
 from cutheal.harness.load.load_directory import LoadDirectory
 from cutheal.harness.load.load_plan import BadLoad, LoadPlan
@@ -76,6 +77,7 @@ class Load:
         operation: LoadOperation | None = None,
         *,
         against: Cluster | None = None,
+        nodes: Sequence[Node | str] | None = None,
         lasting_s: float | None = None,
         **changed: Any,
     ) -> AbstractContextManager[RunningLoad]:
@@ -91,6 +93,7 @@ class Load:
                 `AssertionError` counts as a failed call. Any other exception is a bug in the test, and is
                 raised at the end of the block.
             against: The cluster. The default is the `cluster` fixture.
+            nodes: The nodes that the clients are assigned to, or the key of a system. The default is all.
             lasting_s: The minimum duration, in the cluster's seconds. A shorter block waits for the rest.
             changed: Overrides for the mark's `clients`, `rate_per_real_s`, `arrivals` and `seed`.
 
@@ -99,14 +102,20 @@ class Load:
         """
         plan = self._plan_with(changed)
         checked_operation = self._choose_operation(operation)
-        return self._running(against or self._default_cluster(), plan, checked_operation, lasting_s)
+        cluster = against or self._default_cluster()
+        return self._running(cluster, _targets(cluster, nodes), plan, checked_operation, lasting_s)
 
     @contextmanager
     def _running(
-        self, cluster: Cluster, plan: LoadPlan, operation: LoadOperation, lasting_s: float | None
+        self,
+        cluster: Cluster,
+        nodes: Sequence[Node],
+        plan: LoadPlan,
+        operation: LoadOperation,
+        lasting_s: float | None,
     ) -> Iterator[RunningLoad]:
-        directory = self._announce(cluster, plan)
-        running = RunningLoad(cluster, plan, operation, directory, self._workers)
+        directory = self._announce(cluster, nodes, plan)
+        running = RunningLoad(cluster, nodes, plan, operation, directory, self._workers)
         try:
             running.await_others()
             yield running
@@ -154,11 +163,12 @@ class Load:
             raise BadLoad(f"load.run: expected a function that takes a client, got {operation!r}")
         return operation
 
-    def _announce(self, cluster: Cluster, plan: LoadPlan) -> LoadDirectory:
+    def _announce(self, cluster: Cluster, nodes: Sequence[Node], plan: LoadPlan) -> LoadDirectory:
         number = next(self._numbers)
         title = self._test if number == 1 else f"{self._test} #{number}"
         digest = hashlib.sha256(f"{self._workers.own_name} {title}".encode()).hexdigest()
         directory = LoadDirectory(self._directory / digest[:_DIRECTORY_NAME_CHARS])
+        targets = {} if nodes == cluster.nodes else {"targets": ", ".join(node.name for node in nodes)}
         directory.announce(
             {
                 "test": title,
@@ -169,8 +179,8 @@ class Load:
                 "spread": self._mark.is_spread,
                 "plan": asdict(plan),
                 "program": cluster.program.name,
-                "nodes": [node.plan.to_json() for node in cluster.nodes],
-                "conditions": self._conditions(cluster, plan),
+                "nodes": [node.plan.to_json() for node in nodes],
+                "conditions": self._conditions(cluster, plan) | targets,
             }
         )
         return directory
@@ -194,3 +204,14 @@ class Load:
             "spread": self._mark.is_spread,
             "workers": self._workers.count,
         }
+
+
+def _targets(cluster: Cluster, nodes: Sequence[Node | str] | None) -> list[Node]:
+    if nodes is None:
+        return cluster.nodes
+    if isinstance(nodes, str | Node) or not nodes:
+        raise BadLoad(f"load.run: nodes: expected a list such as [{cluster.nodes[0].name!r}], got {nodes!r}")
+    try:
+        return cluster.parts.deployment.nodes_for_clients(nodes)
+    except ValueError as error:
+        raise BadLoad(f"load.run: nodes: {error}") from None

@@ -9,6 +9,7 @@ import requests
 
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, close_api
+from cutheal.harness.programs.wrapped_errors import is_error_of
 
 ALWAYS_COUNTED = (requests.RequestException, OSError, AssertionError)
 """Exceptions that count as failed requests with any program. An AssertionError means a wrong response."""
@@ -42,7 +43,7 @@ class LoadClient:
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The names of all nodes, in the cluster's order."""
+        """The names of the load's nodes. Without `nodes=`, these are all, in the cluster's order."""
         return tuple(self._plans)
 
     @property
@@ -55,6 +56,10 @@ class LoadClient:
         if node not in self._apis:
             self._apis[node] = self._program.connect(self._plans[node])
         return self._apis[node]
+
+    def _is_failed_request(self, error: Exception) -> bool:
+        # The program is asked again, because a framework may import its driver only in the first call.
+        return is_error_of(error, (*self.request_errors, *self._program.no_answer))
 
     def prepare(self) -> None:
         """Connect in advance, because an asynchronous operation cannot wait for an asynchronous `connect`."""

@@ -12,6 +12,7 @@ from typing import TypeVar
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.load.client_pool import STUCK_AFTER_S, ClientPool
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_directory import LoadDirectory
@@ -68,6 +69,7 @@ class RunningLoad:
     def __init__(
         self,
         cluster: Cluster,
+        nodes: Sequence[Node],
         plan: LoadPlan,
         operation: LoadOperation,
         directory: LoadDirectory,
@@ -86,9 +88,9 @@ class RunningLoad:
         self.begin = monotonic() + START_DELAY_S
         """The CLOCK_MONOTONIC time at which the load starts."""
         self._writer = SampleWriter(directory.samples_path(workers.own_name), self.begin, cluster.pace.speed)
-        nodes = [node.plan for node in cluster.nodes]
+        node_plans = [node.plan for node in nodes]
         own_numbers = clients_by_worker[workers.own_name]
-        clients = [LoadClient(number, nodes, cluster.program, plan.seed) for number in own_numbers]
+        clients = [LoadClient(number, node_plans, cluster.program, plan.seed) for number in own_numbers]
         self._pool = ClientPool(plan, clients, operation, self._writer)
         directory.start(self.begin, clients_by_worker)
         self._pool.start()

@@ -7,7 +7,6 @@ from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.systems.failover import several_systems
-from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Unsupported
 from cutheal.harness.workload.clients import Functions, Store
@@ -62,12 +61,4 @@ def choose_clients(
 def _targets(roster: Roster, nodes: Sequence[Node | str]) -> list[Node]:
     if not nodes and len(roster.parts) > 1:
         raise several_systems(list(roster.parts), "check(...)")
-    targets: list[Node] = []
-    for node in nodes or list(roster.parts):
-        part = roster.parts.get(node) if isinstance(node, str) else None
-        targets += _serving(roster, part) if part else [roster.node(node)]
-    return targets or list(roster.nodes)
-
-
-def _serving(roster: Roster, part: Part) -> list[Node]:
-    return [node for node in roster.nodes_of(part) if part.serves_clients(node.name)]
+    return roster.nodes_for_clients(nodes or list(roster.parts)) or list(roster.nodes)

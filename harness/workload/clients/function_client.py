@@ -16,6 +16,7 @@ from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.http.request_count import counting_requests
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import close_api, is_refusal
+from cutheal.harness.programs.wrapped_errors import is_error_of
 from cutheal.harness.workload.clients.served_by import ServingNodeTracker
 from cutheal.harness.workload.workload import Indeterminate, Refused, Unreplicated
 
@@ -109,7 +110,9 @@ class FunctionClient:
                 if refused.__cause__ is not None:  # The refusal stems from an error, not from a response.
                     self.close()
                 raise
-            except self._indeterminate_errors as error:
+            except Exception as error:
+                if not is_error_of(error, self._indeterminate_errors):
+                    raise
                 error_type = Refused if self._had_no_effect(error, requests.started) else Indeterminate
                 self.close()
                 raise error_type(f"{self.asks}: {_describe(error)}") from None
