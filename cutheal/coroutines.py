@@ -19,10 +19,12 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from queue import Empty, SimpleQueue
+from traceback import StackSummary
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 from cutheal.errors import CuthealError
+from cutheal.stacks import stack_of_coroutine
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
@@ -39,6 +41,9 @@ _LOOP_START_LOCK = threading.Lock()
 
 class CoroutineTimeout(CuthealError, TimeoutError):
     """A coroutine exceeded its timeout and was canceled."""
+
+    stack = StackSummary()
+    """The frames in which it was waiting."""
 
 
 class WrongLoop(CuthealError, TypeError):
@@ -189,7 +194,7 @@ def _run_in_loop(awaitable: Awaitable[T], within_real_s: float | None, loop: "Ab
     try:
         value, error = finished.get(timeout=within_real_s).result()
     except Empty:
-        raise CoroutineTimeout(f"no response within {within_real_s:.3g} s") from None
+        raise _timeout_of(awaitable, within_real_s) from None
     except CancelledError:  # The loop has shut down, perhaps before the coroutine started.
         _discard(awaitable)
         raise
@@ -197,6 +202,12 @@ def _run_in_loop(awaitable: Awaitable[T], within_real_s: float | None, loop: "Ab
         future.cancel()  # This has no effect if it has finished.
         del future, finished
     return cast("T", _unwrap(value, error))
+
+
+def _timeout_of(awaitable: object, within_real_s: float | None) -> CoroutineTimeout:
+    timeout = CoroutineTimeout(f"no response within {within_real_s:.3g} s")
+    timeout.stack = stack_of_coroutine(awaitable)
+    return timeout
 
 
 def _unwrap(value: object, error: BaseException | None) -> object:

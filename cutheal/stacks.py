@@ -1,6 +1,6 @@
-"""Dumps the stacks of all threads to stderr on a signal, to show what a hanging process is waiting for.
+"""Shows what hanging code waits for: the stack of one call, or those of all threads on a signal.
 
-This does not use `faulthandler`, which reads the frames of running threads and occasionally crashes a busy
+A dump does not use `faulthandler`, which reads the frames of running threads and occasionally crashes a busy
 process with SIGSEGV. Here the main thread reads them while it holds the GIL, so the dump appears the next
 time that thread runs Python code. A dump never ends the process, however many are requested at once.
 """
@@ -11,9 +11,12 @@ import sys
 import traceback
 from collections import deque
 from contextlib import suppress
+from pathlib import Path
 from types import FrameType
 
 _STDERR = 2
+_OWN_DIRECTORY = f"{Path(__file__).parent}/"
+_FRAMES_AT_EACH_END = 3
 _pending_signals: deque[int] = deque()
 """The signals that still need a dump. One can arrive in the middle of the dump for another."""
 
@@ -45,3 +48,24 @@ def _format_stack(innermost: FrameType) -> str:
         for frame, line in traceback.walk_stack(innermost)
     ]
     return "".join(traceback.format_list(frames[::-1]))
+
+
+def describe_blocked(stack: traceback.StackSummary) -> str:
+    """Return "blocked in FUNCTION (FILE:LINE)", and then the outermost and innermost frames of a call."""
+    frames = [frame for frame in stack if not frame.filename.startswith(_OWN_DIRECTORY)] or list(stack)
+    if not frames:
+        return "blocked"
+    lines = [f"    {frame.filename}:{frame.lineno} in {frame.name}: {frame.line}" for frame in frames]
+    if len(lines) > 2 * _FRAMES_AT_EACH_END + 1:
+        lines[_FRAMES_AT_EACH_END:-_FRAMES_AT_EACH_END] = ["    ..."]
+    last = frames[-1]
+    return "\n".join([f"blocked in {last.name} ({Path(last.filename).name}:{last.lineno})", *lines])
+
+
+def stack_of_coroutine(awaitable: object) -> traceback.StackSummary:
+    """Return the frames in which a suspended coroutine waits, the outermost first."""
+    frames = []
+    while frame := getattr(awaitable, "cr_frame", None):
+        frames.append((frame, frame.f_lineno))
+        awaitable = getattr(awaitable, "cr_await", None)
+    return traceback.StackSummary.extract(frames, lookup_lines=False)

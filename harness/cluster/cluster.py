@@ -37,6 +37,7 @@ from cutheal.harness.faults.topology import Grudge
 from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.processes import Exit
 from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S
+from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
 from cutheal.harness.nodecore_program.cluster_members import NodecoreClusterMembers
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.plan import NodePlan
@@ -411,7 +412,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def wait_until(self, observe: Observe[T], expected: Expected[T], *, within_s: float) -> T:
         """Call a function repeatedly until its result is the expected one, and return that result.
 
-        If a node does not respond, or responds with an error, the wait continues.
+        If a node does not respond, or responds with an error, the wait continues. A call that is still
+        blocked a few seconds after the deadline is interrupted, and fails the wait.
 
         Example:
             cluster.wait_until(lambda: s3.api.get("/messages"), ["hello"], within_s=60)
@@ -643,7 +645,9 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             ConditionNotMet: The deadline passed. The message has the last result and each node's state.
             NodeDied: A node exited unexpectedly.
         """
-        return self._waits.wait(name, observe, accept, within_s, describe, poll_real_s)
+        return self._waits.wait(
+            name, observe, accept, within_s, describe, poll_real_s, overrun_real_s=OVERRUN_REAL_S
+        )
 
     # ---- endpoints ----
 

@@ -16,7 +16,8 @@ from cutheal.harness.link import rules
 from cutheal.harness.link.address import POSTGRESQL_SOCKET_PREFIX, ServerAddress, format_address
 from cutheal.harness.link.injector import FaultInjector, LinkFault
 from cutheal.harness.link.link_matrix import matrix_of
-from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout
+from cutheal.harness.machine.waits.watchdog import wait_with_watchdog
 from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.verification.matrix import Matrix
 
@@ -223,9 +224,9 @@ class ServerLink:
             TypeError: `observe` is a coroutine function and the test is asynchronous. Use `until` there.
         """
         instead = "await server.until(observe, expected, within_real_s=)"
-        observation = Observation(observe, expected, (Exception,), within_real_s, instead)
+        observation = Observation(observe, expected, lambda _: True, within_real_s, instead)
         try:
-            return observation.awaited(wait_for, within_real_s)
+            return observation.awaited(wait_with_watchdog, within_real_s)
         except WaitTimeout as timeout:
             active = [fault for fault in self._all_faults if fault.ended is None]
             cuts = [f"{fault.description}, for {monotonic() - fault.active_since:.2f} s" for fault in active]

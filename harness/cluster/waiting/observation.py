@@ -6,12 +6,17 @@ from typing import Generic, TypeAlias, TypeVar
 
 from msgspec import Struct
 
+from cutheal.clock import monotonic
 from cutheal.coroutines import CoroutineTimeout, WrongLoop, resolve_in_test_loop
 from cutheal.excerpt import excerpt
+from cutheal.harness.machine.waits.interruption import RETRY_REAL_S
+from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
+from cutheal.stacks import describe_blocked
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 T = TypeVar("T")
+R = TypeVar("R")
 
 Observe: TypeAlias = Callable[[], Awaitable[T] | T]
 """A function or coroutine function that returns the current state of something."""
@@ -28,6 +33,10 @@ class NoAnswer(Struct, frozen=True):
 
     reason: str
 
+    def __repr__(self) -> str:
+        first_line, *stack = self.reason.split("\n")
+        return "\n".join([f"NoAnswer(reason={first_line!r})", *stack])
+
 
 @dataclass(eq=False)
 class Observation(Generic[T]):
@@ -36,14 +45,14 @@ class Observation(Generic[T]):
     Args:
         callback: The test's function, which is called at each poll.
         expected: The value or predicate that ends the wait.
-        tolerated: The exceptions of the callback after which the wait continues.
-        within_real_s: The timeout for each call of a coroutine function.
+        is_tolerated: Returns whether the wait continues after an exception of the callback.
+        within_real_s: The timeout of the wait, after which a coroutine is canceled.
         async_alternative: The call to recommend if this one would block the test's event loop.
     """
 
     callback: Observe[T]
     expected: Expected[T]
-    tolerated: tuple[type[Exception], ...]
+    is_tolerated: Callable[[Exception], bool]
     within_real_s: float
     async_alternative: str
 
@@ -53,7 +62,7 @@ class Observation(Generic[T]):
                 f"expected a function that is called until it returns what is expected, such as lambda: ..., "
                 f"got {excerpt(repr(self.callback), _ARGUMENT_CHARS_MAX)}"
             )
-        self.tolerated = (CoroutineTimeout, *self.tolerated)
+        self._deadline = monotonic() + self.within_real_s
 
     def awaited(self, wait: Callable[..., T | NoAnswer], timeout: float) -> T:
         """Poll with `wait`, whose first arguments are those of `wait_for`, and return the accepted result."""
@@ -64,10 +73,14 @@ class Observation(Generic[T]):
 
     def _poll(self) -> T | NoAnswer:
         try:
-            return resolve_in_test_loop(self.callback(), self.async_alternative, self.within_real_s)
+            return self._resolve(self.callback())
         except WrongLoop:
             raise
-        except self.tolerated as error:
+        except CoroutineTimeout as timeout:
+            return NoAnswer(f"{timeout}, {describe_blocked(timeout.stack)}")
+        except Exception as error:
+            if not self.is_tolerated(error):
+                raise
             return NoAnswer(str(error) or type(error).__name__)
 
     def _is_expected(self, result: T | NoAnswer) -> bool:
@@ -75,4 +88,9 @@ class Observation(Generic[T]):
             return False
         if not callable(self.expected):
             return result == self.expected
-        return bool(resolve_in_test_loop(self.expected(result), self.async_alternative, self.within_real_s))
+        return bool(self._resolve(self.expected(result)))
+
+    def _resolve(self, result: Awaitable[R] | R) -> R:
+        """Cancel a coroutine just before the watchdog would interrupt this thread, whose stack shows less."""
+        left_real_s = max(0.0, self._deadline - monotonic()) + OVERRUN_REAL_S - RETRY_REAL_S
+        return resolve_in_test_loop(result, self.async_alternative, min(left_real_s, self.within_real_s))

@@ -27,7 +27,8 @@ from cutheal.harness.machine.clocks.dilation import SHIM_NOT_PERMITTED
 from cutheal.harness.machine.kernel.linux import is_ending
 from cutheal.harness.machine.processes import Exit, Process, ProcessDied
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
-from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S, WaitTimeout, wait_for
+from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S, START_REAL_S, WaitTimeout, wait_for
+from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S, wait_with_watchdog
 from cutheal.harness.programs.container_status import UP, ContainerReport
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import (
@@ -37,6 +38,7 @@ from cutheal.harness.programs.protocol import (
     follows_time_scale,
     names_of_container,
 )
+from cutheal.harness.programs.wrapped_errors import is_error_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -50,6 +52,9 @@ LEADER_POLL_REAL_S = 0.020
 
 FORM_POLL_REAL_S = 0.05
 """The interval between polls of a system that is forming. Each one queries all of its nodes."""
+
+SURVEY_OVERRUN_REAL_S = 10.0
+"""How long a poll of all nodes may outlast its deadline. It may run into the timeouts of several of them."""
 
 SHORT_WAIT_REAL_S = 5.0
 """A wait up to this long may be too short for a program's timers, so its error mentions the time scale."""
@@ -101,17 +106,19 @@ class Waits:
         """Call a function repeatedly until its result is the expected one, and return that result."""
         alternative = "await cluster.until(observe, expected, within_s=)"
         within_real_s = self._roster.timeouts.real_s(within_s)
-        # An upgraded node may have another client, with its own exceptions.
-        programs = [self._program, *(node.program for node in self._roster.nodes)]
-        no_answer = tuple({error for program in programs for error in program.no_answer})
-        observation = Observation(observe, expected, no_answer, within_real_s, alternative)
+        observation = Observation(observe, expected, self._is_no_answer, within_real_s, alternative)
         try:
-            return observation.awaited(self.wait, within_s)
+            return observation.awaited(partial(self.wait, overrun_real_s=OVERRUN_REAL_S), within_s)
         except NodeDied:
             # A test that waits for a node's condition to be "crashed" has said that it expects this.
             if isinstance(expected, str) and expected == ProcessState.CRASHED == observe():
                 return cast("T", ProcessState.CRASHED)
             raise
+
+    def _is_no_answer(self, error: Exception) -> bool:
+        # An upgraded node may have another client, with its own exceptions.
+        programs = [self._program, *(node.program for node in self._roster.nodes)]
+        return any(is_error_of(error, program.no_answer) for program in programs)
 
     def run_for(self, for_s: float) -> None:
         """Let the cluster run for some scaled seconds, for example so that its timers expire."""
@@ -192,7 +199,12 @@ class Waits:
         accept = with_progress(
             has_succeeded, f"waiting for {name}", str, self._roster.nodes[0].state.on_progress
         )
-        return cast("T", self.wait(name, attempt, accept, within_s, str, FORM_POLL_REAL_S))
+        # A step may restart a node, which has its own deadline and must not be left half done.
+        overrun_real_s = self._program.boot_real_s or START_REAL_S
+        result = self.wait(
+            name, attempt, accept, within_s, str, FORM_POLL_REAL_S, overrun_real_s=overrun_real_s
+        )
+        return cast("T", result)
 
     def wait_members(
         self,
@@ -295,18 +307,21 @@ class Waits:
         within_s: float,
         describe: Callable[[T], str] = repr,
         poll_real_s: float = POLL_MIN_REAL_S,
+        *,
+        overrun_real_s: float = SURVEY_OVERRUN_REAL_S,
     ) -> T:
-        """Poll until a result is accepted, and return it."""
+        """Poll until a result is accepted, and return it. A poll may outlast the deadline by the overrun."""
         self._roster.require(name)
         timeouts = self._roster.timeouts
         try:
-            result = wait_for(
+            result = wait_with_watchdog(
                 name,
                 observe,
                 accept,
                 timeouts.real_s(within_s),
-                poll_real_s,
-                describe,
+                overrun_real_s=overrun_real_s,
+                poll_real_s=poll_real_s,
+                describe=describe,
                 interrupt=self.check_alive,
                 stalled_s_since=timeouts.stalled_s_since,
             )

@@ -1,0 +1,80 @@
+"""Makes the deadline of a wait hold even if one of its polls does not return."""
+
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, TypeVar
+
+from cutheal.clock import monotonic
+from cutheal.harness.machine.waits.interruption import RETRY_REAL_S, CallBlocked, InterruptibleCalls
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
+from cutheal.stacks import describe_blocked
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+T = TypeVar("T")
+
+OVERRUN_REAL_S = 2.0
+"""A call of the test's that is in progress at the deadline gets this much longer, and may still succeed."""
+
+
+def wait_with_watchdog(
+    name: str,
+    observe: Callable[[], T],
+    accept: Callable[[T], bool],
+    deadline_real_s: float,
+    *,
+    overrun_real_s: float = OVERRUN_REAL_S,
+    stalled_s_since: Callable[[float], float] = lambda _: 0.0,
+    **options: Any,
+) -> T:
+    """Wait as `wait_for` does, but interrupt `observe` or `accept` if it is blocked well after the deadline.
+
+    Raises:
+        WaitTimeout: The deadline passed. If a call was blocked, the message has its stack.
+    """
+    started_at = monotonic()
+
+    def remaining_real_s() -> float:
+        return started_at + deadline_real_s + stalled_s_since(started_at) - monotonic()
+
+    try:
+        with _watchdog(deadline_real_s, remaining_real_s, overrun_real_s) as calls:
+            return wait_for(
+                name,
+                lambda: calls.call(observe),
+                lambda seen: calls.call(lambda: accept(seen)),
+                deadline_real_s,
+                stalled_s_since=stalled_s_since,
+                **options,
+            )
+    except CallBlocked as blocked:
+        raise WaitTimeout(
+            name, monotonic() - started_at, f"still {describe_blocked(blocked.stack)}"
+        ) from None
+
+
+@contextmanager
+def _watchdog(
+    deadline_real_s: float, remaining_real_s: Callable[[], float], overrun_real_s: float
+) -> Iterator[InterruptibleCalls]:
+    """Interrupt the calls of a block from some time after its deadline, which stalls may postpone."""
+    calls, has_ended = InterruptibleCalls(), threading.Event()
+
+    def watch() -> None:
+        has_ended.wait(min(deadline_real_s, threading.TIMEOUT_MAX))
+        # The overrun is counted in steps, so that a stall of the machine uses up at most one of them.
+        steps_left = overrun_real_s / RETRY_REAL_S
+        while not has_ended.wait(RETRY_REAL_S):
+            steps_left -= 1
+            if steps_left <= 0 and remaining_real_s() <= -overrun_real_s:
+                calls.interrupt()
+
+    thread = threading.Thread(target=watch, name="watchdog of a wait", daemon=True)
+    try:
+        thread.start()
+        yield calls
+    finally:
+        has_ended.set()
+        if thread.is_alive():  # Ctrl-C may have interrupted its start.
+            thread.join()
