@@ -859,5 +859,6 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """
         try:
             self.triggers.end_all(requires_events=False)
+            self.parts.settle_failovers()
         finally:
             self._release()

@@ -18,6 +18,7 @@ from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
 from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
 from cutheal.harness.cluster.systems.membership import SystemMembership
+from cutheal.harness.cluster.systems.own_connections import OwnConnections
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.active import ActiveFault, FaultCallback
 from cutheal.harness.machine.containers.engine import find_engine
@@ -306,6 +307,7 @@ class Deployment(Roster):
         node.data_dir.mkdir(parents=True)
         if state.part:
             node.injector.membership = SystemMembership(self, state.part, node)
+            self.own_connections[name] = OwnConnections(Address(node.address).host)
         if has_disk:
             (address,) = self._ports.reserve(1)
             self._cleanup.callback(self._ports.release, [address])

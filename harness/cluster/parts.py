@@ -1,6 +1,7 @@
 """The objects behind one `Cluster`, on which the nemesis, triggers and checked workloads are built."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from cutheal.harness.cluster.deployment import Deployment
@@ -9,9 +10,12 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.operation import MethodCall
+from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from cutheal.harness.cluster.systems.failover_audit import PastFailover
 
 
 class ClusterParts:
@@ -37,6 +41,37 @@ class ClusterParts:
         self.leaders.faults = self.faults.injected
         self.histories: list[Path] = []
         """The history files that have been written, or are being written."""
+        self.history_periods: dict[Path, tuple[float, float]] = {}
+        """The CLOCK_MONOTONIC times between which each was written. The second is infinite until it ends."""
+        self.failovers: list[PastFailover] = []
+        self.doubts: list[str] = []
+        """The reasons why the test shows less than it seems to, as far as no summary has them yet."""
+
+    def was_recording(self, at: float) -> bool:
+        """Return whether a history was being written at a CLOCK_MONOTONIC time."""
+        return any(since <= at <= until for since, until in self.history_periods.values())
+
+    def histories_since(self, since: float) -> list["Path"]:
+        """Return the histories without those that had ended by a time, such as those of earlier tests."""
+        ended = [path for path, (_, until) in self.history_periods.items() if until < since]
+        return [path for path in self.histories if path not in ended]
+
+    def settle_failovers(self) -> None:
+        """Add a doubt for each failover that has not tested the clients. In strict mode, it is an error."""
+        for failover in [failover for failover in self.failovers if failover.audit]:
+            with suppress(LinkServerDied):  # That fails the test by itself.
+                failover.settle()
+            if failover.doubt:
+                doubt = f"fail_over() from {failover.old} to {failover.new}: {failover.doubt}"
+                self.doubts.append(doubt)
+                if self.mode.strict:
+                    self.faults.untested[doubt] = f"{doubt} (--cutheal-strict)"
+
+    def take_doubts(self) -> list[str]:
+        """Return the doubts about a test that has ended, and forget them."""
+        self.settle_failovers()
+        doubts, self.doubts = self.doubts, []
+        return doubts
 
     @property
     def nodes(self) -> list[Node]:

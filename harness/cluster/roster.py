@@ -4,7 +4,7 @@ Waits and snapshots need only this much. `Deployment` extends it with starting a
 """
 
 from collections.abc import Iterable
-from typing import Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from cutheal.clock import Pace
 from cutheal.harness.cluster.leaders.role_logs import RoleLogs
@@ -20,6 +20,9 @@ from cutheal.harness.network.interface import Network
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.programs.system import parts_of
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.systems.own_connections import OwnConnections
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -75,6 +78,8 @@ class Roster:
         """The namespaces of clients. Those of nodes are not listed."""
         self.servers: list[CheckedServer] = []
         self.role_logs = RoleLogs()
+        self.own_connections: dict[str, OwnConnections] = {}
+        """The connections that cutheal itself has made to each node of a whole system."""
 
     @property
     def speed(self) -> float:

@@ -1,11 +1,13 @@
 """`LoadResult`: the latencies, throughput and errors of a load, merged over all its processes."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from cutheal.harness.faults.success_gaps import Successes
 from cutheal.harness.load.latencies import Latencies
+from cutheal.harness.load.samples import BUCKET_REAL_S
 
 
 class TimeBucket(NamedTuple):
@@ -147,3 +149,12 @@ class LoadResult:
 def speed_of(conditions: Mapping[str, Any]) -> float:
     """Return the time dilation factor in a result's conditions, which omit it when it is 1."""
     return float(conditions.get("speed", 1.0))
+
+
+def successes_of(
+    over_time: Sequence[Sequence[float]], lasted_real_s: float, speed: float, began_s: float = 0.0
+) -> Successes:
+    """Return when a load's calls succeeded, on the nodes' clock. Each counts at the middle of its bucket."""
+    middles_real_s = [at_real_s + BUCKET_REAL_S / 2 for at_real_s, done, *_ in over_time if done]
+    end_real_s = max([lasted_real_s, *middles_real_s[-1:]])
+    return Successes(began_s, began_s + end_real_s * speed, [began_s + at * speed for at in middles_real_s])

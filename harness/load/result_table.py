@@ -5,7 +5,7 @@ from textwrap import shorten
 
 from cutheal.excerpt import pluralize
 from cutheal.harness.load.latencies import PERCENTILES
-from cutheal.harness.load.load_result import LoadResult
+from cutheal.harness.load.load_result import LoadResult, successes_of
 
 NOTABLE_STALL_MS = 20.0
 """A longer stall of the machine shows in the latencies of any load, so the table mentions it."""
@@ -65,11 +65,15 @@ def _details(result: LoadResult) -> list[str]:
         details.append(f"{result.unsent} scheduled requests had not been sent when the load ended")
     if len(result.bands) > LISTED_FAULTS_MAX:
         details.append(f"{pluralize(len(result.bands) - LISTED_FAULTS_MAX, 'earlier fault')}, then")
+    successes = successes_of(result.over_time, result.lasted_real_s, result.speed)
+    starts_s = [band.from_real_s * result.speed for band in result.bands]
     for band in result.bands[-LISTED_FAULTS_MAX:]:
         from_s, to_s = band.from_real_s * result.speed, band.to_real_s * result.speed
         # A fault of a few milliseconds would otherwise seem to have lasted no time at all.
         digits = 2 if to_s - from_s >= 0.01 else 3
-        details.append(f"{from_s:.{digits}f} to {to_s:.{digits}f} s: {band.fault}")
+        line = f"{from_s:.{digits}f} to {to_s:.{digits}f} s: {band.fault}"
+        gap = successes.longest_gap(from_s, to_s, starts_s)
+        details.append(f"{line}; {gap.describe()}" if gap else line)
     return details + [f"incomplete: {problem}" for problem in result.problems]
 
 

@@ -18,11 +18,12 @@ from cutheal.harness.checkers import Operation
 from cutheal.harness.checkers.formatting import format_value
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.model_registry import model_from_file_name
-from cutheal.harness.checkers.operation import ABSENT, BadOperation
+from cutheal.harness.checkers.operation import ABSENT, BadOperation, of_clients
 from cutheal.harness.report import headline
 from cutheal.harness.report.bundle_reader import Bundle, Load, in_machine_time, load_time_ns, read_bundle
+from cutheal.harness.report.client_outages import ClientOutages
 from cutheal.harness.report.failure_reason import error_lines
-from cutheal.harness.report.fault_effects import fault_effects, passed_headline
+from cutheal.harness.report.fault_effects import MAX_EFFECTS, fault_effects, passed_headline
 from cutheal.harness.report.fault_timeline import describe_fault, with_downtimes
 from cutheal.harness.report.findings import BUDGET_REAL_S, ReportFinding, find_anomalies
 from cutheal.harness.report.headline import Event, Timeline
@@ -83,8 +84,12 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
     messages = _keep_last(bundle.messages, MAX_MESSAGES, "messages", omitted)
     all_requests = sorted(record.requests, key=lambda request: request.since_ns)
     requests = _keep_last(all_requests, MAX_REQUESTS, "requests of the test", omitted)
+    operations = [
+        operation for operation in of_clients(bundle.operations) if operation.invoked_ns >= record.began_ns
+    ]
+    outages = ClientOutages(bundle, timeline)
     if record.has_passed:
-        title = passed_headline(record, timeline, bundle.operations)
+        title = passed_headline(record, timeline, operations)
     else:
         title = headline.headline(record, timeline, findings)
     document = {
@@ -93,7 +98,8 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "error": record.error,
         "headline": title,
         "passed": timeline.ms(record.failed_ns) if record.has_passed else None,
-        "effects": _event_rows(fault_effects(record, timeline, bundle.operations), timeline),
+        "effects": _event_rows(fault_effects(record, timeline, operations, outages.describe), timeline),
+        "outages": {str(span.since_ns): outages.describe(span) for span in timeline.faults[-MAX_EFFECTS:]},
         "isOfChecker": headline.failed_by_checker(record),
         "command": record.command,
         "seen": error_lines(record.error),
@@ -129,7 +135,7 @@ def _keep_last(items: Sequence[T], limit: int, noun: str, omitted: list[str]) ->
 def _leaders(bundle: Bundle) -> list[Leadership]:
     periods = []
     for node in bundle.nodes:
-        if node.name in bundle.logs:
+        if node.name in bundle.logs and not node.is_helper:
             peers = {alias for other in bundle.nodes for alias in _aliases(other)} - _aliases(node)
             periods += leaderships(node.name, bundle.logs[node.name].lines, node.states, peers)
     # A log dates an election exactly, so `leader=` counts only for the groups whose logs name no leader.

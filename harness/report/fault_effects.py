@@ -4,55 +4,69 @@ A test can pass because its fault hit a follower, or ended before the election b
 that. Like a headline, they state only what was recorded.
 """
 
-from collections.abc import Sequence
-from itertools import pairwise
+from collections.abc import Callable, Iterator, Sequence
 from math import inf
 
 from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.operation import Operation, Outcome
 from cutheal.harness.report.headline import Event, Timeline
 from cutheal.harness.report.leaders import Leadership
-from cutheal.harness.report.run_record import RunRecord, Span
+from cutheal.harness.report.run_record import FailoverRecord, RunRecord, Span
 
 MAX_EFFECTS = 200
 
 
 def passed_headline(record: RunRecord, timeline: Timeline, operations: Sequence[Operation]) -> str:
     """Return one line, such as "passed with 2 faults; the leader never changed"."""
-    faults = _own_faults(record, timeline)
+    faults = [span for span in timeline.faults if not span.is_inherited]
     clauses = [f"passed with {pluralize(len(faults), 'fault')}" if faults else "passed without any fault"]
     if faults and timeline.leaders:
         changes = sum(leader.since_ns >= _begin_ns(faults[0]) for leader in _successors(timeline))
+        changes = max(changes, len(record.failovers))  # The logs need not show the election of each key.
         times = "once" if changes == 1 else f"{changes} times"
         clauses.append(f"the leader changed {times}" if changes else "no change of leader was seen")
+    clauses += dict.fromkeys(
+        failover.doubt.partition(":")[0] for failover in record.failovers if failover.doubt
+    )
     if operations:
         clauses.append(_describe_operations(operations))
     return "; ".join(clauses)
 
 
-def fault_effects(record: RunRecord, timeline: Timeline, operations: Sequence[Operation]) -> list[Event]:
+def fault_effects(
+    record: RunRecord,
+    timeline: Timeline,
+    operations: Sequence[Operation],
+    describe_outage: Callable[[Span], str | None] = lambda _: None,
+) -> list[Event]:
     """Return a sentence for each of the last faults, with the time at which it began."""
-    faults = _own_faults(record, timeline)[-MAX_EFFECTS:]
-    successors = _successors(timeline)
+    faults = timeline.faults[-MAX_EFFECTS:]
+    successors = [leader for leader in _successors(timeline) if leader.since_ns >= record.began_ns]
     events = []
     for span in faults:
         end_ns = record.failed_ns if span.until_ns is None else span.until_ns
         next_ns = min((_begin_ns(other) for other in faults if _begin_ns(other) > end_ns), default=inf)
         elected = [leader for leader in successors if _begin_ns(span) <= leader.since_ns < next_ns]
         during = [operation for operation in operations if span.since_ns <= operation.invoked_ns <= end_ns]
-        clauses = [
-            _describe_fault(span, end_ns, timeline),
-            _describe_leaders(span, timeline),
-            _describe_election(span, end_ns, elected, timeline),
-            _describe_operations(during) if operations and end_ns > span.since_ns else None,
-        ]
+        clauses: list[str | None] = [_describe_fault(span, end_ns, timeline)]
+        failover = next((failover for failover in record.failovers if _is_fault_of(failover, span)), None)
+        if failover and failover.new not in [leader.node for leader in elected[:1]]:
+            duration = _seconds(failover.until_ns - span.since_ns, timeline)
+            clauses.append(f"{failover.new} had taken over after {duration}")
+        elif not span.is_inherited:
+            clauses += [
+                _describe_leaders(span, timeline),
+                _describe_election(span, end_ns, elected, timeline),
+            ]
+        if operations and end_ns > span.since_ns:
+            clauses.append(_describe_operations(during))
+        clauses += [describe_outage(span), failover.doubt if failover else None]
         events.append(Event(span.since_ns, "; ".join(filter(None, clauses))))
     return events
 
 
-def _own_faults(record: RunRecord, timeline: Timeline) -> list[Span]:
-    """Leave out the faults that earlier tests have injected into a shared cluster, and ended."""
-    return [span for span in timeline.faults if span.until_ns is None or span.until_ns >= record.began_ns]
+def _is_fault_of(failover: FailoverRecord, span: Span) -> bool:
+    return failover.since_ns <= span.since_ns <= failover.until_ns and span.facts.nodes == (failover.old,)
 
 
 def _begin_ns(span: Span) -> int:
@@ -64,8 +78,27 @@ def _successors(timeline: Timeline) -> list[Leadership]:
     by_group: dict[str | None, list[Leadership]] = {}
     for leader in timeline.leaders:
         by_group.setdefault(timeline.groups.get(leader.node), []).append(leader)
-    pairs = (pair for leaders in by_group.values() for pair in pairwise(leaders))
-    return sorted((new for old, new in pairs if new.node != old.node), key=lambda leader: leader.since_ns)
+    first_fault_ns = min((_begin_ns(span) for span in timeline.faults if not span.is_inherited), default=0)
+    successors = (
+        new for leaders in by_group.values() for new in _successors_in_group(leaders, first_fault_ns)
+    )
+    return sorted(successors, key=lambda leader: leader.since_ns)
+
+
+def _successors_in_group(leaders: Sequence[Leadership], first_fault_ns: int) -> Iterator[Leadership]:
+    """A sharded system has several leaders at once. One that returns to its place is no successor."""
+    places = max(1, len(_leading_at(leaders, first_fault_ns)))
+    incumbents: dict[str, Leadership] = {}
+    for leader in leaders:
+        if leader.node not in incumbents and len(incumbents) == places:
+            del incumbents[min(incumbents.values(), key=lambda old: old.until_ns or inf).node]
+            yield leader
+        incumbents[leader.node] = leader
+
+
+def _leading_at(leaders: Sequence[Leadership], at_ns: int) -> list[str]:
+    leading = (leader for leader in leaders if leader.since_ns <= at_ns <= (leader.until_ns or at_ns))
+    return list(dict.fromkeys(leader.node for leader in leading))
 
 
 def _seconds(duration_ns: int, timeline: Timeline) -> str:
@@ -87,11 +120,7 @@ def _describe_leaders(span: Span, timeline: Timeline) -> str | None:
     """Say who led when a fault began. A kill ends a leadership at that very time."""
     if not timeline.leaders:
         return None
-    at_ns = _begin_ns(span)
-    leaders = [
-        leader for leader in timeline.leaders if leader.since_ns <= at_ns <= (leader.until_ns or at_ns)
-    ]
-    names = list(dict.fromkeys(leader.node for leader in leaders))
+    names = _leading_at(timeline.leaders, _begin_ns(span))
     if not names:
         return "no leader was known before it"
     return f"the {'leader was' if len(names) == 1 else 'leaders were'} {' and '.join(names)}"

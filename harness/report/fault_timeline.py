@@ -3,7 +3,10 @@
 Everything here is decided from `FaultFacts`. The name of a fault is only ever displayed.
 """
 
+import sys
 from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
 
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.facts import FaultFacts, FaultKind, process_facts
@@ -24,15 +27,21 @@ _PROCESS_PREDICATES: dict[str | None, str] = {
 
 
 def with_downtimes(faults: Iterable[Span], record: RunRecord) -> list[Span]:
-    """Return the faults plus a span for each time that a node was not running, sorted by start."""
+    """Return the faults plus a span for each time that a node was not running, sorted by start.
+
+    That leaves out what cutheal itself has done to a node, and what had ended before the test began.
+    """
     spans = list(faults)
     for node in record.nodes:
         for state in node.states:
-            if state.what != ProcessState.RUNNING:
+            if state.what != ProcessState.RUNNING and not state.is_maintenance:
                 facts = process_facts(node.name, state.what)
-                description = f"{node.name} {state.label}"
-                spans.append(Span(description, state.since_ns, state.until_ns, fault=facts))
-    return sorted(spans, key=lambda span: span.since_ns)
+                name = f"{node.name} {state.label}"
+                span = Span(name, state.since_ns, state.until_ns, fault=facts)
+                if state.since_ns < record.began_ns:
+                    span = replace(span, what=name + INHERITED_SUFFIX, name=name, is_inherited=True)
+                spans.append(span)
+    return sorted(active_at(spans, record.began_ns, sys.maxsize), key=lambda span: span.since_ns)
 
 
 def active_at(spans: Iterable[Span], since_ns: int, until_ns: int | None = None) -> list[Span]:

@@ -15,7 +15,7 @@ _Bar = tuple[float, float | None, str]
 """The start and end of a bar in milliseconds, and the character that fills it."""
 
 
-def summary(record: RunRecord) -> str:
+def summary(record: RunRecord, document: Document | None = None) -> str:
     """List the last faults and the time of the failure, in seconds since the first node started.
 
     A line looks like "0.48 to 3.97 s: partition {s1, s2} | {s3} (blackhole)".
@@ -35,7 +35,9 @@ def summary(record: RunRecord) -> str:
     lines = []
     if len(faults) > MAX_LISTED_FAULTS:
         lines.append(f"{pluralize(len(faults) - MAX_LISTED_FAULTS, 'earlier fault')}, then")
-    lines += [f"{period(span)} s: {span.what}" for span in faults[-MAX_LISTED_FAULTS:]]
+    for span in faults[-MAX_LISTED_FAULTS:]:
+        outage = document["outages"].get(str(span.since_ns)) if document else None
+        lines.append(f"{period(span)} s: {span.what}" + (f"; {outage}" if outage else ""))
     failure = f"{seconds(record.failed_ns)} s: the test {'passed' if record.has_passed else 'failed'}"
     active = describe_faults(active_at(faults, record.failed_ns))
     lines.append(f"{failure}; {active}" if active else failure)

@@ -39,6 +39,8 @@ MAX_FILE_MIB = 256
 INHERITED_SUFFIX = ", since before this test"
 """Follows the description of a fault that an earlier test injected."""
 
+MAINTENANCE_CAUSE = "by cutheal, to form the system"
+
 _NS_PER_S = 1_000_000_000
 
 
@@ -55,6 +57,7 @@ class Span(msgspec.Struct, frozen=True, omit_defaults=True):
         fault: The facts of a fault. Read them through `facts`.
         name: The description without remarks on what the fault affected. Read it through `label`.
         is_inherited: Whether an earlier test injected the fault.
+        is_maintenance: Whether cutheal itself put the node into this state, which is then no fault.
     """
 
     what: str
@@ -66,6 +69,7 @@ class Span(msgspec.Struct, frozen=True, omit_defaults=True):
     fault: FaultFacts | None = None
     name: str | None = None
     is_inherited: bool = False
+    is_maintenance: bool = False
 
     @property
     def facts(self) -> FaultFacts:
@@ -90,6 +94,19 @@ class NodeRecord(msgspec.Struct, frozen=True):
     """The name of the group with which it elects a leader, if the test has several such groups."""
     seen_leading: tuple[tuple[int, int | None], ...] = ()
     """From when `leader=` showed that it leads, until when it showed that of another node."""
+    is_helper: bool = False
+    """Whether it cannot lead its system. Its log may name the leader of another election, as etcd's does."""
+
+
+class FailoverRecord(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A failover, from just before its fault until the successor had taken over."""
+
+    old: str
+    new: str
+    since_ns: int
+    until_ns: int
+    doubt: str | None = None
+    """Why it has not tested the clients, or may not have."""
 
 
 class CodeExcerpt(msgspec.Struct, frozen=True):
@@ -163,6 +180,7 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     faults: tuple[Span, ...] = ()
     link_messages: tuple[LinkMessage, ...] = ()
     requests: tuple[RequestRecord, ...] = ()
+    failovers: tuple[FailoverRecord, ...] = ()
 
     @property
     def pace(self) -> Pace:
@@ -213,6 +231,9 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
         nodes=tuple(node for prefix, cluster in clusters for node in _node_records(prefix, cluster)),
         faults=tuple(
             span for prefix, cluster in clusters for span in _cluster_faults(prefix, cluster, began_s)
+        ),
+        failovers=tuple(
+            failover for prefix, cluster in clusters for failover in _failovers(prefix, cluster, began_s)
         ),
         requests=tuple(
             request for prefix, cluster in clusters for request in _cluster_requests(prefix, cluster, began_s)
@@ -316,6 +337,15 @@ def _cluster_faults(prefix: str, cluster: Cluster, began_s: float) -> list[Span]
     ]
 
 
+def _failovers(prefix: str, cluster: Cluster, began_s: float) -> Iterator[FailoverRecord]:
+    for past in cluster.parts.failovers:
+        if past.began >= began_s:
+            doubt = past.doubt if past.is_counted else "it is not known whether a client met the failover"
+            yield FailoverRecord(
+                prefix + past.old, prefix + past.new, _to_ns(past.began), _to_ns(past.ended), doubt
+            )
+
+
 def _cluster_requests(prefix: str, cluster: Cluster, began_s: float) -> Iterator[RequestRecord]:
     for node in cluster.nodes:
         for entry in node.state.client.own_requests.since(_to_ns(began_s)):
@@ -357,6 +387,9 @@ def _node_records(prefix: str, cluster: Cluster) -> Iterator[NodeRecord]:
 
 
 def _seen_leading(name: str, sightings: Sequence[Sighting]) -> Iterator[tuple[int, int | None]]:
+    # The leaders of two keys do not succeed each other, so only the key that was last asked for is shown.
+    keys = {sighting.group: sighting.key for sighting in sightings if sighting.key is not None}
+    sightings = [sighting for sighting in sightings if sighting.key == keys.get(sighting.group)]
     for index, sighting in enumerate(sightings):
         if sighting.leader == name:
             successors = (later for later in sightings[index + 1 :] if later.group == sighting.group)
@@ -366,14 +399,24 @@ def _seen_leading(name: str, sightings: Sequence[Sighting]) -> Iterator[tuple[in
 def _node_record(prefix: str, node: Node, group: str) -> NodeRecord:
     starts = [_to_ns(since) for since, _ in node.conditions]
     ends = [*starts[1:], None]
-    causes = node.state.causes
+    own_times, part = node.state.maintenance_times, node.state.part
+    causes = node.state.causes | dict.fromkeys(own_times, MAINTENANCE_CAUSE)
     states = tuple(
-        Span(str(condition), start, end, name=f"{condition} {causes[since]}" if since in causes else None)
+        Span(
+            str(condition),
+            start,
+            end,
+            name=f"{condition} {causes[since]}" if since in causes else None,
+            is_maintenance=since in own_times,
+        )
         for (since, condition), start, end in zip(node.conditions, starts, ends, strict=False)
         if condition is not ProcessState.DONE  # A node that has finished its work is not a fault.
     )
     address = str(node.address)  # msgspec cannot encode subclasses of str.
-    return NodeRecord(prefix + node.name, address, states, tuple(node.log.arrivals), group)
+    is_helper = part is not None and node.name not in part.voters
+    return NodeRecord(
+        prefix + node.name, address, states, tuple(node.log.arrivals), group, is_helper=is_helper
+    )
 
 
 def _to_ns(seconds: float) -> int:

@@ -12,6 +12,7 @@ from functools import partial
 from itertools import count
 from typing import Any, Self
 
+from cutheal.clock import monotonic
 from cutheal.coroutines import ThreadedAsyncContext
 from cutheal.excerpt import pluralize
 from cutheal.failure_facts import with_facts
@@ -22,6 +23,7 @@ from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX, of_clients
 from cutheal.harness.checkers.verdict import CheckerResult
 from cutheal.harness.cluster.checks.recording import Recording
+from cutheal.harness.cluster.checks.successor_writes import unchecked_successor
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
@@ -38,6 +40,9 @@ POLL_REAL_S = 0.2
 
 EXIT_DETECTION_REAL_S = 0.5
 """How long it can take until this process learns that a node has exited."""
+
+SUCCESSOR_WITHIN_REAL_S = 5.0
+"""The clients keep running for this long after a failover, unless a write is acknowledged sooner."""
 
 MAX_KEYS_PER_FINAL_READ = 100
 
@@ -90,6 +95,8 @@ class CheckedWorkload(ThreadedAsyncContext):
         self._nodes = nodes
         self._check_alive = cluster.waits.check_alive_now
         self._workload = Workload(plan, self._recording.writer, make_client)
+        self._began = monotonic()
+        self._is_stopped = False
         self._attempt_numbers = count(1)
         used_keys = cluster.keys.used
         self._reused_keys = [key for key in plan.keys if key in used_keys]
@@ -112,10 +119,15 @@ class CheckedWorkload(ThreadedAsyncContext):
     @outside_hosts()
     def __exit__(self, kind: type[BaseException] | None, raised: BaseException | None, *_: object) -> None:
         try:
-            self._workload.__exit__(kind)
+            try:
+                if raised is None:
+                    self._let_successor_write()
+            finally:
+                self._workload.__exit__(kind)
             if raised is None:
                 self._require_valid(self._final_result())
                 self._check_alive()
+                self._note_unchecked_successor()
             elif client_errors := self._most_common_error(min_fraction=0.5):
                 with_facts(raised, client_errors=client_errors).add_note(client_errors)
         except AssertionError:
@@ -148,11 +160,42 @@ class CheckedWorkload(ThreadedAsyncContext):
         Raises:
             WorkloadStuck: A client did not stop.
         """
+        self._let_successor_write()
+        self._is_stopped = True
         self._workload.stop()
 
     def history(self) -> History:
         """Return the history that has been recorded so far."""
         return self._recording.history()
+
+    def _let_successor_write(self) -> None:
+        """If a failover has only just ended, give the clients a moment to find the new leader."""
+        ended = max((failover.ended for failover in self._cluster.failovers), default=0.0)
+        left_real_s = ended + SUCCESSOR_WITHIN_REAL_S - monotonic()
+        if self._is_stopped or not self._has_writes or ended < self._began or left_real_s < 0:
+            return
+        earlier = self.acknowledged
+        with suppress(WaitTimeout):  # The summary says so.
+            wait_for("a write on the successor", lambda: self.acknowledged > earlier, bool, left_real_s)
+
+    def _note_unchecked_successor(self) -> None:
+        if not self._has_writes or not (self._cluster.failovers or self._cluster.leaders.sightings):
+            return
+        # An application may depend on any system, but the clients of one system depend on no other.
+        parts = {node.state.part for node in self._nodes}
+        unrelated = (
+            []
+            if None in parts
+            else [node.name for node in self._cluster.nodes if node.state.part not in parts]
+        )
+        if doubt := unchecked_successor(self._cluster, self.history(), self._began, unrelated):
+            self._cluster.doubts.append(
+                f"check({self._model!r}): {doubt}; wait for clients.acknowledged to grow"
+            )
+
+    @property
+    def _has_writes(self) -> bool:
+        return self._plan.mix.keys() != {"read"}
 
     def _require_empty_keys(self) -> None:
         """Reject keys that hold data from an earlier block, because every model assumes empty keys."""
@@ -171,8 +214,7 @@ class CheckedWorkload(ThreadedAsyncContext):
         """Fail on a violation. If the check proves nothing, raise `Inconclusive` with the clients' errors."""
         if result.verdict is Verdict.NO:
             require(result)
-        has_writes = self._plan.mix.keys() != {"read"}
-        if has_writes and not self.acknowledged:
+        if self._has_writes and not self.acknowledged:
             cause = "nothing was acknowledged"
         elif result.verdict is Verdict.YES:
             return

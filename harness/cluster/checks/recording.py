@@ -5,11 +5,13 @@ paused or down is recorded as a fault too.
 """
 
 from itertools import chain, count
+from math import inf
 from pathlib import Path
 from typing import Self
 
 import msgspec
 
+from cutheal.clock import monotonic
 from cutheal.harness.checkers.history import FAULT, NEMESIS, Call, History, HistoryWriter, Kind
 from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.cluster.nodes.node import Node
@@ -33,7 +35,9 @@ class Recording:
     def __init__(self, cluster: ClusterParts, model: str | None = None) -> None:
         self.path = _unused_path(cluster.deployment.directory, f"history-{model}" if model else "history")
         """The history file. Its name includes the model, so that the report can check it the same way."""
+        self._began = monotonic()
         cluster.histories.append(self.path)
+        cluster.history_periods[self.path] = (self._began, inf)
         self._cluster = cluster
         self._fault_numbers = count(1)
         self._downtimes: dict[str, tuple[int, str]] = {}
@@ -56,6 +60,7 @@ class Recording:
         for node in self._followed:
             node.watchers.remove(self._on_state_change)
         self.writer.close()
+        self._cluster.history_periods[self.path] = (self._began, monotonic())
 
     def history(self) -> History:
         """Return everything that has been recorded so far.

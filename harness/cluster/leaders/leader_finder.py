@@ -68,11 +68,12 @@ class LeaderSurvey:
 
 
 class Sighting(NamedTuple):
-    """A node that was found to lead a group, at a CLOCK_MONOTONIC time."""
+    """A node that was found to lead a group or one of its keys, at a CLOCK_MONOTONIC time."""
 
     at: float
     leader: str
     group: Group
+    key: str | None = None
 
 
 class LeaderFinder:
@@ -204,7 +205,7 @@ class LeaderFinder:
             return LeaderSurvey(details=details)
         survey = _survey(self._decide(claims, group, key), nodes, details)
         if is_declared and survey.leader is not None:
-            self._record(Sighting(monotonic(), survey.leader, self._whole(group)))
+            self._record(Sighting(monotonic(), survey.leader, self._whole(group), key))
         return survey if is_whole_cluster else replace(survey, group=group)
 
     def note_failover(self, old: Node, new: Node, key: str | None) -> None:
@@ -227,13 +228,18 @@ class LeaderFinder:
         errors = []
         for group in self.groups() if self.is_declared else ():
             try:
-                self.survey(group, from_test_thread=False)
+                for key in {seen.key for seen in self.sightings if seen.group == group} or {None}:
+                    self.survey(group, from_test_thread=False, key=key)
             except Exception as error:  # noqa: BLE001 - it comes from the user's function
                 errors.append(error)
         return errors
 
     def _record(self, sighting: Sighting) -> None:
-        earlier = [other.leader for other in self.sightings if other.group == sighting.group]
+        earlier = [
+            other.leader
+            for other in self.sightings
+            if (other.group, other.key) == (sighting.group, sighting.key)
+        ]
         if earlier[-1:] != [sighting.leader]:
             self.sightings.append(sighting)
 

@@ -15,7 +15,8 @@ import socket
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextvars import ContextVar
 from functools import cache
 from traceback import walk_stack
 from types import FunctionType, ModuleType
@@ -54,6 +55,7 @@ class _ThreadState(threading.local):
 
 
 _THREAD = _ThreadState()
+_IS_OBSERVING: ContextVar[bool] = ContextVar("is_observing", default=False)
 _PLACED_SOCKETS: WeakSet[socket.socket] = WeakSet()
 """The sockets that are already in the right namespace."""
 _ENTERED_NETWORKS: WeakValueDictionary[int, Hosts] = WeakValueDictionary()
@@ -75,16 +77,19 @@ def enter_host(hosts: Hosts, name: str) -> AbstractContextManager[object]:
 @contextmanager
 def outside_hosts() -> Iterator[None]:
     """Leave the host that this thread has entered, if any, for the duration of a block."""
-    entered = _THREAD.entered
-    if entered is None:
-        yield
-        return
-    _THREAD.entered = None
+    entered, _THREAD.entered = _THREAD.entered, None
+    token = _IS_OBSERVING.set(True)
     try:
-        with entered.visit.interrupted():
+        with entered.visit.interrupted() if entered else nullcontext():
             yield
     finally:
         _THREAD.entered = entered
+        _IS_OBSERVING.reset(token)
+
+
+def is_own_call() -> bool:
+    """Return whether the caller is one of cutheal's own checks, or the client behind some `node.api`."""
+    return _IS_OBSERVING.get() or _is_called_by_an_api()
 
 
 @cache

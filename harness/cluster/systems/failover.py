@@ -1,14 +1,18 @@
 """Implements `cluster.fail_over()` with the faults and waits that a test could use itself."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import StrEnum
 
+from cutheal.clock import monotonic
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.leaders.leader_finder import AmbiguousLeader
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
+from cutheal.harness.cluster.systems.failover_audit import FailoverAudit, PastFailover
 from cutheal.harness.cluster.systems.formation import Formation, NotYet
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.programs.protocol import Unsupported
 
@@ -18,6 +22,9 @@ CALL = "cluster.fail_over()"
 
 ELECTION_WITHIN_S = 120.0
 """By default, a failover gets these scaled seconds for its timers, and as long as a start for its work."""
+
+NEW_KEY_WITHIN_REAL_S = 15.0
+"""A queue or topic that has just been created gets this long to show its leader."""
 
 
 class FailoverKind(StrEnum):
@@ -59,19 +66,47 @@ class Failover:
     def run(self) -> Node:
         """Remove the leader, and return its successor once that accepts writes."""
         old = self._prepare(self._formation) if self._formation else self._find_old()
-        if self._by is FailoverKind.KILL:
-            old.kill()
-        else:
-            self._cluster.faults.isolate(old, Cut.BLACKHOLE, CutScope(None, None, None, None))
+        audit = self._begin_audit(old)
+        began = monotonic()
+        self._remove(old, audit.on_return if audit else lambda: None)
         new = self._wait_for_successor(old)
         self._cluster.leaders.note_failover(old, new, self._key)
+        if audit:
+            audit.on_successor()
+        self._cluster.failovers.append(
+            PastFailover(
+                old=old.name,
+                new=new.name,
+                began=began,
+                ended=monotonic(),
+                audit=audit,
+                is_counted=bool(audit),
+            )
+        )
         return new
+
+    def _begin_audit(self, old: Node) -> FailoverAudit | None:
+        traffic = ClientTraffic(self._roster, self._formation.part) if self._formation else None
+        return (
+            FailoverAudit(traffic, old.name, self._cluster.was_recording)
+            if traffic and traffic.is_known
+            else None
+        )
+
+    def _remove(self, old: Node, on_return: Callable[[], None]) -> None:
+        if self._by is FailoverKind.KILL:
+            old.kill()
+            old.watchers.append(lambda _: on_return())
+        else:
+            cut = self._cluster.faults.isolate(old, Cut.BLACKHOLE, CutScope(None, None, None, None))
+            cut.watchers.append(lambda _: on_return())
 
     def _prepare(self, formation: Formation) -> Node:
         """Return the node to remove, once the replicas that it can reach have all earlier writes."""
         can_form = self._cluster.leaders.is_undisturbed(formation.nodes)
         if can_form:
             self._waits.wait_formed(formation.part, self._within_s)
+            self._require_known_key(formation)
         old = self._find_old()
         problem = self._waits.repeat_step(
             f"{formation.part} to respond", lambda: formation.failover_problem(old, self._key), self._within_s
@@ -81,6 +116,17 @@ class Failover:
         if not can_form:
             self._wait_for_replicas(formation, old)
         return old
+
+    def _require_known_key(self, formation: Formation) -> None:
+        """In a formed system, every key has a leader, unless it has only just been created."""
+        if self._key is None or self._named:
+            return
+        within_s = min(self._within_s, NEW_KEY_WITHIN_REAL_S / self._cluster.time_scale)
+        try:
+            self._waits.wait_leader(within_s=within_s, among=self._group, key=self._key)
+        except ConditionNotMet as error:
+            reason = f"{formation.part} is formed, but no node leads {self._key!r}; create it first"
+            raise ConditionNotMet(f"{CALL}: {reason}") from error
 
     def _wait_for_replicas(self, formation: Formation, leader: Node) -> None:
         goal: int | None = None

@@ -36,7 +36,10 @@ class Formation:
         """Take the system's next step of forming. Once it needs none, make a write."""
         if stopped := [node for node in self.nodes if not node.is_running]:
             raise NotYet(f"{stopped[0].name} is {stopped[0].condition}")
+        processes = {node: node.process for node in self.nodes}
         if missing := self._call(lambda: self.part.system.form(self.nodes)):
+            for node in (node for node in self.nodes if node.process is not processes[node]):
+                node.state.on_progress(f"cutheal has restarted {node.name}: {missing}")
             raise NotYet(missing)
         self.writer(self.nodes, None)
 

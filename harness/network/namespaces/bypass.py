@@ -32,6 +32,10 @@ class ForwardedConnection(NamedTuple):
     port: int
     client_port: int
     is_open: bool
+    last_sent: float = 0.0
+    """When the client last connected or sent anything."""
+    last_served: float = 0.0
+    """When it sent the last request that the server has responded to, or 0."""
 
 
 @dataclass(eq=False)

@@ -75,7 +75,7 @@ class Hosts:
         self.test_host = _name_of_test_host(node_names)
         """The name of the host on which the nodes reach the test's own servers."""
         self.time = time
-        self.bypasses = ForwardedPortAudit(self._forwarded_since)
+        self.bypasses = ForwardedPortAudit(self.forwarded_since)
         self.guests: dict[str, str] = {}
         """The host of each node that shares that of another node. A guest cannot be cut off on its own."""
         self.consul_hosts: set[str] = set()
@@ -350,7 +350,8 @@ class Hosts:
         guests = {guest for guest, its_host in self.guests.items() if its_host == host}
         return host if {host, *guests} <= self._powered_off_nodes else None
 
-    def _forwarded_since(self, since: float) -> list[ForwardedConnection]:
+    def forwarded_since(self, since: float) -> list[ForwardedConnection]:
+        """Return the connections from outside the hosts that are open, or have been used since a time."""
         rows = self._forwarder.request(do="callers", since=since)["callers"]
         return [ForwardedConnection(*row) for row in rows]
 

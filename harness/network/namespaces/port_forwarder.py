@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import monotonic, process_time
-from typing import Any, NamedTuple
+from typing import Any
 
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.control_channel import BACKLOG, CommandServer, listen_unix
@@ -62,13 +62,31 @@ def main(argv: Sequence[str]) -> int:
     return 0
 
 
-class AcceptedClient(NamedTuple):
+@dataclass(slots=True)
+class AcceptedClient:
     """A connection to a host's own address, accepted at a time of CLOCK_MONOTONIC."""
 
     accepted: float
     server_port: int
     client_port: int
     connection: socket.socket
+    last_sent: float = 0.0
+    last_served: float = 0.0
+
+    def on_data(self, from_client: bool, _chunk: memoryview) -> None:
+        """Note the time of a request, or that it has got a response."""
+        if from_client:
+            self.last_sent = monotonic()
+        else:
+            self.last_served = self.last_sent
+
+    def summary(self, target: str) -> ForwardedConnection:
+        """Return what the test's process learns about it."""
+        is_open = self.connection.fileno() >= 0
+        last_sent = max(self.accepted, self.last_sent)
+        return ForwardedConnection(
+            target, self.accepted, self.server_port, self.client_port, is_open, last_sent, self.last_served
+        )
 
 
 @dataclass
@@ -155,12 +173,9 @@ class PortForwarder:
             self._scan(self._hosts[self._test_host])
 
     def _connections_since(self, since: float) -> list[ForwardedConnection]:
-        return [
-            ForwardedConnection(name, accepted, server_port, client_port, is_open=connection.fileno() >= 0)
-            for name, host in self._hosts.items()
-            for accepted, server_port, client_port, connection in host.clients
-            if accepted >= since
-        ]
+        """Return the connections that are open, or that have been used since a time."""
+        summaries = (client.summary(name) for name, host in self._hosts.items() for client in host.clients)
+        return [summary for summary in summaries if summary.is_open or summary.last_sent >= since]
 
     def _localhost_port(self, host: ForwardedHost, port: int) -> int:
         if port not in host.localhost_ports:
@@ -241,11 +256,12 @@ def _relay(
 
     def on_accept(client: socket.socket, _: object) -> None:
         with suppress(OSError):  # the host is gone
+            accepted = AcceptedClient(monotonic(), server[1], client.getpeername()[1], client)
             if clients is not None:
-                clients.append(AcceptedClient(monotonic(), server[1], client.getpeername()[1], client))
+                clients.append(accepted)
             upstream = new_upstream_socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0)
             upstream.bind((ports.HOST, 0))  # many servers trust only clients from localhost
-            TcpForwarder(loop, client, upstream).connect(server)
+            TcpForwarder(loop, client, upstream, accepted.on_data).connect(server)
 
     listener = ports.bind_reusable(
         new_listening_socket(socket.AF_INET, socket.SOCK_STREAM, 0), address, BACKLOG
