@@ -40,6 +40,11 @@ class Part:
         """The nodes that can lead it."""
         return [name for name, program in self.programs.items() if _can_lead(program)]
 
+    @property
+    def needs_operator(self) -> bool:
+        """Whether only a failover replaces its leader, because its nodes hold no election."""
+        return type(self.system).promote is not DistributedSystem.promote
+
     def serves_clients(self, name: str) -> bool:
         """Return whether a node is among the addresses that its clients get."""
         return resolve_awaitable(self.system.serves_clients(name))

@@ -2,7 +2,8 @@
 
 import pytest
 
-from cutheal import Call, HistoryWriter, Kind, Verdict, check_availability, check_set, read_history
+from cutheal import Verdict, check_availability, check_set, read_history
+from cutheal.harness.checkers.history import Call, HistoryWriter, Kind
 
 
 def record(writer, process, f, value, node, kind=Kind.OK, **more):

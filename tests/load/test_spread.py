@@ -72,7 +72,10 @@ def announced(run_directory: Path, **changed: object) -> LoadDirectory:
 def spread_load(run_directory: Path) -> Load:
     """Return the load of a test in `gw0`, which `gw1` is invited to share."""
     cluster: Any = SimpleNamespace(
-        nodes=[SimpleNamespace(name=plan.name, plan=plan, conditions=[]) for plan in node_plans(2)],
+        nodes=[
+            SimpleNamespace(name=plan.name, plan=plan, state=SimpleNamespace(outages=list))
+            for plan in node_plans(2)
+        ],
         program=FakeProgram(),
         links=SimpleNamespace(title="toxiproxy 2.12.0"),
         pace=REAL_PACE,

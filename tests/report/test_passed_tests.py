@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.report.document import build_document
 from cutheal.harness.report.fault_effects import fault_effects, passed_headline
+from cutheal.harness.report.fault_timeline import with_downtimes
 from cutheal.harness.report.headline import Timeline
 from cutheal.harness.report.leaders import Leadership
 from cutheal.harness.report.run_record import RunRecord, Span
@@ -53,7 +54,15 @@ def test_an_effect_says_who_led_and_when_the_successor_came(successor_ns, expect
 
 
 def test_the_faults_of_earlier_tests_on_a_shared_cluster_are_left_out():
-    assert fault_effects(replace(RECORD, began_ns=6 * S), Timeline(faults=[ISOLATION]), []) == []
+    record = replace(RECORD, began_ns=6 * S)
+    assert fault_effects(record, Timeline(faults=with_downtimes([ISOLATION], record)), []) == []
+
+
+@pytest.mark.parametrize(("last", "expected"), [("s2", "no change"), ("s3", "changed once")])
+def test_the_leaders_of_shards_that_return_to_their_places_are_no_successors(last, expected):
+    before = [Leadership("s1", S, 3 * S), Leadership("s2", S, 3 * S)]
+    leaders = [*before, Leadership("s1", 6 * S, None), Leadership(last, 7 * S, None)]
+    assert expected in passed_headline(RECORD, Timeline(faults=[ISOLATION], leaders=leaders), [])
 
 
 def test_a_passed_test_gets_a_report_that_replaces_no_failure(inner: InnerRun, page):

@@ -188,8 +188,9 @@ def test_third(cluster):
 """
 
 
-def test_a_summary_has_only_what_its_own_test_did_and_strict_mode_wants_a_client(inner):
+def test_a_summary_has_only_what_its_own_test_did_and_strict_mode_wants_a_client(inner, monkeypatch):
     require(Postgres())
+    monkeypatch.delenv("TMPDIR")  # Under root, the servers' user could not reach the directory of this test.
     result = inner("-rPE", "--cutheal-report-passed", "--cutheal-strict", test=SHARED_CLUSTER)
     result.assert_outcomes(passed=3, errors=1)
     output = result.stdout.str()

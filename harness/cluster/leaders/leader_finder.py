@@ -335,7 +335,7 @@ class LeaderFinder:
 
     def connected(self, nodes: Sequence[Node]) -> list[Node]:
         """Return these nodes, except those that active network faults separate from all of the others."""
-        edges = self._cut_edges()
+        edges = self._cut_edges(ignored=DEGRADING_KINDS)
 
         def has_peer(node: Node) -> bool:
             return any(frozenset((node.name, peer.name)) not in edges for peer in nodes if peer is not node)

@@ -23,8 +23,8 @@ CALL = "cluster.fail_over()"
 ELECTION_WITHIN_S = 120.0
 """By default, a failover gets these scaled seconds for its timers, and as long as a start for its work."""
 
-NEW_KEY_WITHIN_REAL_S = 15.0
-"""A queue or topic that has just been created gets this long to show its leader."""
+LEADER_WITHIN_REAL_S = 15.0
+"""Without an election, a queue that has just been created or a leader that is starting gets this long."""
 
 
 class FailoverKind(StrEnum):
@@ -106,7 +106,12 @@ class Failover:
         can_form = self._cluster.leaders.is_undisturbed(formation.nodes)
         if can_form:
             self._waits.wait_formed(formation.part, self._within_s)
-            self._require_known_key(formation)
+        if can_form and self._key is not None:
+            self._require_leader_soon(f"no node of {formation.part} leads {self._key!r}; create it first")
+        elif not can_form and formation.part.needs_operator:
+            self._require_leader_soon(
+                f"{formation.part} has lost its leader already; restart or heal that first"
+            )
         old = self._find_old()
         problem = self._waits.repeat_step(
             f"{formation.part} to respond", lambda: formation.failover_problem(old, self._key), self._within_s
@@ -117,15 +122,14 @@ class Failover:
             self._wait_for_replicas(formation, old)
         return old
 
-    def _require_known_key(self, formation: Formation) -> None:
-        """In a formed system, every key has a leader, unless it has only just been created."""
-        if self._key is None or self._named:
+    def _require_leader_soon(self, reason: str) -> None:
+        """Do not wait for the whole deadline where no election is to be expected."""
+        if self._named:
             return
-        within_s = min(self._within_s, NEW_KEY_WITHIN_REAL_S / self._cluster.time_scale)
+        within_s = min(self._within_s, LEADER_WITHIN_REAL_S / self._cluster.time_scale)
         try:
             self._waits.wait_leader(within_s=within_s, among=self._group, key=self._key)
         except ConditionNotMet as error:
-            reason = f"{formation.part} is formed, but no node leads {self._key!r}; create it first"
             raise ConditionNotMet(f"{CALL}: {reason}") from error
 
     def _wait_for_replicas(self, formation: Formation, leader: Node) -> None:
