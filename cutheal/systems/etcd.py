@@ -7,7 +7,19 @@ from typing import Any
 
 from cutheal import Clients, Command, ExternalProgram, HostPort, HttpOk, Node, Refused
 from cutheal.systems.admin.etcd_gateway import EtcdGateway, encode
-from cutheal.systems.ready_made import OWN_NAME, Functions, ReadyMade, as_text, free_port, host_of
+from cutheal.systems.ready_made import (
+    OWN_NAME,
+    Functions,
+    ReadyMade,
+    free_port,
+    host_of,
+    majority_problem,
+)
+from cutheal.systems.settings import (
+    as_text,
+    is_off,
+    unquoted,
+)
 from cutheal.systems.software import Installation, Software
 
 SOFTWARE = Software(name="etcd", executables=["etcd"], install="apt install etcd-server", oldest=(3, 4))
@@ -35,7 +47,9 @@ class Etcd(ReadyMade):
         r"flag provided but not defined: .*|invalid (boolean )?value .*"
         r'|(?<=error verifying flags, ).*|(?<=failed to verify flags",).*'
     )
+    last_words = r'(?<= C \| etcdmain: ).*|(?<=^panic: ).*|(?<="level":"fatal",).*?(?=,"stacktrace"|$)'
     reserved = (
+        "config-file",  # With a file, etcd ignores all flags.
         "name",
         "data-dir",
         "listen-client-urls",
@@ -45,6 +59,11 @@ class Etcd(ReadyMade):
         "initial-cluster",
         "initial-cluster-state",
     )
+
+    def _settings_problem(self) -> str | None:
+        if is_off(self._setting("enable-grpc-gateway")):
+            return "enable-grpc-gateway has to stay on, because cutheal finds the leader there"
+        return None
 
     def installation(self) -> Installation:
         return SOFTWARE.find(self.bin_dir)
@@ -61,7 +80,7 @@ class Etcd(ReadyMade):
             "initial-cluster": ",".join(f"{name}=http://{host_of(name)}:{PEER_PORT}" for name in names),
             **self.settings,
         }
-        options = [f"--{name.lstrip('-')}={as_text(value)}" for name, value in flags.items()]
+        options = [f"--{name.lstrip('-')}={as_text(unquoted(value))}" for name, value in flags.items()]
         argv = ["./start", str(self.installation().server), *options]
         command = Command(argv, files={"start": START}, netns=True, port=port)
         member = self._program(
@@ -78,8 +97,14 @@ class Etcd(ReadyMade):
         return None
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
-        leader.api.write_key(OWN_NAME, "written")
+        with self._giving_up_on("database space exceeded|request is too large"):
+            leader.api.write_key(OWN_NAME, "written")
         leader.api.rpc("kv/deleterange", key=encode(OWN_NAME))
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        members = old.api.rpc("cluster/member/list")["members"]
+        voters = [member.get("name", "") for member in members if not member.get("isLearner")]
+        return majority_problem("etcd members", voters, others)
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         """Replace the member, as etcd's manual demands. Its old identity has promised to keep its log."""

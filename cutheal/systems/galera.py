@@ -1,5 +1,6 @@
 """MariaDB with Galera."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -8,7 +9,17 @@ from typing import Any
 
 from cutheal import SQL, Clients, Command, ExternalProgram, HostPort, Node, NodePlan
 from cutheal.systems.admin.sql_tools import MariaDbCli
-from cutheal.systems.ready_made import UNPRIVILEGED_USER, ReadyMade, as_lines, free_port, host_of
+from cutheal.systems.ready_made import (
+    BRING_BACK,
+    UNPRIVILEGED_USER,
+    ReadyMade,
+    free_port,
+    host_of,
+)
+from cutheal.systems.settings import (
+    as_lines,
+    is_on,
+)
 from cutheal.systems.software import Installation, Software, client_library
 
 SOFTWARE = Software(
@@ -16,7 +27,8 @@ SOFTWARE = Software(
     executables=["mariadbd"],
     install="apt install mariadb-server galera-4 rsync",
     oldest=(10, 5),
-    directories=["/usr/sbin", "/usr/libexec"],
+    directories=["/usr/libexec"],
+    version_arguments=["--no-defaults", "--version"],
 )
 
 PROVIDERS = ("lib*/galera*/libgalera_smm.so", "lib*/libgalera_smm.so")
@@ -26,7 +38,7 @@ START = """#!/bin/sh
 set -e
 mkdir -p data tmp
 if [ {name} = "$FIRST" ] && [ ! -e data/mysql ] && [ ! -e joiner ]; then
-    "$INSTALL_DB" --defaults-file={data_dir}/my.cnf --auth-root-authentication-method=normal
+    "$INSTALL_DB" --defaults-file=./my.cnf --datadir="$PWD/data" --auth-root-authentication-method=normal
     new=--wsrep-new-cluster
 elif grep -qs 'safe_to_bootstrap: 1' data/grastate.dat; then  # It was the last one to leave.
     new=--wsrep-new-cluster
@@ -55,7 +67,17 @@ class Galera(ReadyMade):
     name = "Galera"
     client_errors = ("pymysql:MySQLError", "MySQLdb:MySQLError")
     rejection = r"unknown (variable|option) '.*|Error while setting value .*|Unrecognized parameter .*"
+    last_words = (
+        r"(?<=\[ERROR\] ).*(?=(\n.*){1,30}(\[ERROR\] Aborting|Need to abort|: Terminated\.))"
+        r"|(?<=mariadbd: )Character set .*"
+    )
     reserved = ("port", "datadir", "socket", "wsrep_on", "wsrep_cluster_address", "wsrep_node_address")
+
+    def _settings_problem(self) -> str | None:
+        for name in ("skip-networking", "require_secure_transport"):
+            if is_on(self._setting(name)):
+                return f"{name} has to stay off, because cutheal connects over plain TCP"
+        return None
 
     def installation(self) -> Installation:
         return SOFTWARE.find(self.bin_dir)
@@ -73,20 +95,21 @@ class Galera(ReadyMade):
             "binlog_format": "ROW",
             "innodb_autoinc_lock_mode": 2,
             "innodb_log_file_size": "8M",
-            "loose-innodb_buffer_pool_size_max": "128M",  # The default reserves 8 TB of addresses.
+            # The default reserves 8 TB of addresses.
+            "loose-innodb_buffer_pool_size_max": self._setting("innodb_buffer_pool_size", "128M"),
             "wsrep_on": True,
-            "wsrep_provider": self.settings.get("wsrep_provider") or _provider(found),
+            "wsrep_provider": self._setting("wsrep_provider") or _provider(found),
             "wsrep_cluster_address": f"gcomm://{','.join(map(host_of, names))}",
             "wsrep_node_address": "{host}",
             "wsrep_node_name": "{name}",
             **self.settings,
         }
         # A node would give up after 30 s without a majority, and the first has to create its tables.
-        options = ["pc.wait_prim_timeout=P1D", "gcache.size=16M", settings.get("wsrep_provider_options")]
-        settings["wsrep_provider_options"] = f'"{";".join(filter(None, options))}"'
+        options = ["pc.wait_prim_timeout=P1D", "gcache.size=16M", self._setting("wsrep_provider_options")]
+        last_line = f'wsrep_provider_options="{";".join(map(str, filter(None, options)))}"\n'
         command = Command(
             ["./start", str(found.server)],
-            files={"start": START, "my.cnf": f"[mariadb]\n{as_lines(settings)}"},
+            files={"start": START, "my.cnf": f"[mariadb]\n{as_lines(settings)}{last_line}"},
             env={
                 "FIRST": names[0],
                 "INSTALL_DB": found.tool("mariadb-install-db"),
@@ -108,9 +131,10 @@ class Galera(ReadyMade):
             state, size = status.get("wsrep_local_state_comment"), status.get("wsrep_cluster_size")
             if (state, size) != ("Synced", str(len(nodes))):
                 return f"{node.name} is {state} in a cluster of {size}"
-        nodes[0].api.query(
-            "GRANT ALL ON *.* TO root@'%' IDENTIFIED VIA mysql_native_password WITH GRANT OPTION"
-        )
+        with self._giving_up_on("so it cannot execute this statement|does not satisfy the current policy"):
+            nodes[0].api.query(
+                "GRANT ALL ON *.* TO root@'%' IDENTIFIED VIA mysql_native_password WITH GRANT OPTION"
+            )
         for node in nodes:
             node.api.query("SET wsrep_sync_wait = 1; SELECT count(*) FROM mysql.user")
         return None
@@ -118,6 +142,15 @@ class Galera(ReadyMade):
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         for node in (leader, *others):  # Each replicates this statement to all members of its majority.
             node.api.query("CREATE DATABASE IF NOT EXISTS test")
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        """Galera counts only the current members, so it survives one failure after another down to two."""
+        if len(others) != 1:
+            return None
+        options = others[0].api.value("SELECT @@wsrep_provider_options")
+        if re.search(r"pc\.ignore_(sb|quorum) = (true|yes|on|1)|pc\.weight = (?!1;)", options, re.IGNORECASE):
+            return None
+        return f"only {others[0].name} would be left, which is no majority; {BRING_BACK}, or use more nodes"
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if others:

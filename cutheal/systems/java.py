@@ -17,7 +17,7 @@ OPTIONS = (
     "-XX:TieredStopAtLevel=1",  # A short run gains nothing from the optimizing compiler.
     "-XX:+UseSerialGC",
     "-XX:-UsePerfData",  # It would leave files in /tmp.
-    "-Djava.io.tmpdir={data_dir}",
+    "-Djava.io.tmpdir=.",  # ZooKeeper's script would split a path that has spaces.
     "-Djava.net.preferIPv4Stack=true",
 )
 

@@ -11,7 +11,18 @@ from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan,
 from cutheal.systems import java
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.kafka_wire import KafkaWire
-from cutheal.systems.ready_made import OWN_NAME, ReadyMade, as_lines, free_port, host_of, only_key
+from cutheal.systems.ready_made import (
+    BRING_BACK,
+    OWN_NAME,
+    ReadyMade,
+    free_port,
+    host_of,
+    majority_problem,
+    only_key,
+)
+from cutheal.systems.settings import (
+    as_lines,
+)
 from cutheal.systems.software import Installation, Software, client_library, numbers_in
 
 SOFTWARE = Software(
@@ -74,6 +85,7 @@ class Kafka(ReadyMade):
     )
     max_speed = 2
     why_no_faster = "its servers would miss their timeouts while Java loads their classes"
+    last_words = r"(Encountered fatal fault|Exiting Kafka due to fatal exception).*\n.*"
     reserved = (
         "listeners",
         "advertised.listeners",
@@ -113,7 +125,7 @@ class Kafka(ReadyMade):
             "controller.listener.names": "CONTROLLER",
             "listeners": f"PLAINTEXT://:{port},CONTROLLER://:{CONTROLLER_PORT}",
             "advertised.listeners": "PLAINTEXT://{address}",
-            "log.dirs": "{data_dir}/log",
+            "log.dirs": "log",
             "default.replication.factor": self._replicas,  # With 1, no topic would survive a failure.
             "offsets.topic.replication.factor": self._replicas,
             "transaction.state.log.replication.factor": self._replicas,
@@ -148,9 +160,10 @@ class Kafka(ReadyMade):
                 return f"{node.name} knows {len(view.brokers)} brokers"
         for node, view in views.items():
             if OWN_NAME not in view.topics:
-                node.api.create_topic(
-                    OWN_NAME, self._replicas, {"min.insync.replicas": self._replicas // 2 + 1}
-                )
+                # It is on every broker, so that it accepts writes for as long as the controllers do.
+                safe = {"min.insync.replicas": self.nodes // 2 + 1, "cleanup.policy": "delete"}
+                with self._giving_up_on("(?i)authorization failed"):
+                    node.api.create_topic(OWN_NAME, self.nodes, safe)
                 return f"{node.name} does not know the topic {OWN_NAME}"
             for topic, partitions in view.topics.items():
                 if any(len(partition.in_sync) < len(partition.replicas) for partition in partitions.values()):
@@ -167,7 +180,33 @@ class Kafka(ReadyMade):
         writers = [node for node in views if _leads_partition(node.api)]
         if not writers:
             raise ServerError(f"the topic {OWN_NAME} has no leader")
-        writers[0].api.produce(OWN_NAME)
+        with self._giving_up_on("MESSAGE_TOO_LARGE|INVALID_RECORD|INVALID_TIMESTAMP"):
+            writers[0].api.produce(OWN_NAME)
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        brokers = self._names(old.name.rpartition("kafka")[0], "kafka")
+        if problem := majority_problem("controllers", brokers, others):
+            return problem
+        (topic, number), view = _split(key or OWN_NAME), old.api.metadata()
+        replicas = view.topics[topic][number].replicas
+        if len(replicas) == 1:
+            return f"the topic {topic} has only one replica; create it with a replication factor of 3"
+        left = sum(_id_of(node) in replicas for node in others)
+        needed = int(old.api.topic_setting(topic, "min.insync.replicas"))
+        if left >= needed:
+            return None
+        remedy = BRING_BACK if needed < len(replicas) else "lower that, or give the topic more replicas"
+        return f"{left} replicas of {topic} would be left, but it has min.insync.replicas={needed}; {remedy}"
+
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        """Only a replica that counts as in sync can be elected, and with `acks=1` even that may be behind."""
+        topic, number = _split(key or OWN_NAME)
+        partition = leader.api.metadata().topics[topic][number]
+        return {
+            node: node.api.end_offset(topic, number) if _id_of(node) in partition.in_sync else -1
+            for node in (leader, *others)
+            if _id_of(node) in partition.replicas
+        }
 
     def default_key(self, nodes: Sequence[Node]) -> str:
         return only_key(
@@ -219,6 +258,10 @@ class Producer:
         finally:
             consumer.close()
         raise ServerError("the topic has not delivered the marker")
+
+
+def _id_of(node: Node) -> int:
+    return numbers_in(node.name)[-1]
 
 
 def _split(key: str) -> tuple[str, int]:

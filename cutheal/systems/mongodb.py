@@ -7,7 +7,18 @@ from typing import Any
 
 from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, Refused
 from cutheal.systems.admin.mongodb_wire import MongoWire
-from cutheal.systems.ready_made import OWN_NAME, Functions, ReadyMade, flattened, free_port, nested
+from cutheal.systems.ready_made import (
+    OWN_NAME,
+    Functions,
+    ReadyMade,
+    free_port,
+    majority_problem,
+)
+from cutheal.systems.settings import (
+    flattened,
+    nested,
+    unquoted,
+)
 from cutheal.systems.software import Installation, Software, client_library
 
 SOFTWARE = Software(
@@ -19,7 +30,11 @@ SOFTWARE = Software(
 
 REPLICA_SET = "rs0"
 VOTERS_MAX = 7
+TIMESTAMP_BITS = 64
 WRITE_WITHIN_MS = 2000
+
+BAD_CONFIGURATION = "InvalidReplicaSetConfig(?!: No host described)|BadValue|TypeMismatch|Unauthorized"
+"""The errors of `replSetInitiate` that another attempt would get too."""
 
 REPLICA_SET_SETTINGS = (
     "catchUpTakeoverDelayMillis",
@@ -50,6 +65,10 @@ class MongoReplicaSet(ReadyMade):
     name = "MongoDB"
     client_errors = ("pymongo.errors:PyMongoError",)
     rejection = r"Unrecognized option.*|Error parsing .*|(Unknown|Illegal) --setParameter.*|^BadValue: .*"
+    last_words = (
+        r"^.*(?=\ntry '.* --help')"
+        r"|(Error during global initialization|Error creating service context|\w+ in initAndListen).*"
+    )
     reserved = (
         "net.port",
         "net.bindip",
@@ -57,6 +76,12 @@ class MongoReplicaSet(ReadyMade):
         "replication.replsetname",
         "security.authorization",
     )
+    takes_lists = True
+
+    def _settings_problem(self) -> str | None:
+        if self._setting("net.tls.mode") == "requireTLS" or self._setting("net.ssl.mode") == "requireSSL":
+            return "cutheal connects without TLS, so set net.tls.mode to preferTLS"
+        return None
 
     def installation(self) -> Installation:
         return SOFTWARE.find(self.bin_dir)
@@ -71,14 +96,15 @@ class MongoReplicaSet(ReadyMade):
             "replication.replSetName": REPLICA_SET,
             "replication.oplogSizeMB": 990,  # The default is a share of the free space of the disk.
             **{
-                name: value
+                name: unquoted(value)
                 for name, value in flattened(self.settings).items()
                 if name not in REPLICA_SET_SETTINGS
             },
         }
         command = Command(
             [str(self.installation().server), "--config", "mongod.conf"],
-            files={"mongod.conf": json.dumps(nested(settings), indent=1)},  # JSON is a subset of YAML.
+            # JSON is a subset of YAML.
+            files={"mongod.conf": json.dumps(nested(settings), indent=1, default=str)},
             netns=True,
             port=port,
         )
@@ -91,7 +117,8 @@ class MongoReplicaSet(ReadyMade):
     def form(self, nodes: Sequence[Node]) -> str | None:
         hellos = {node: _hello(node.api) for node in nodes}
         if not any("setName" in hello for hello in hellos.values()):
-            nodes[0].api.command({"replSetInitiate": self._configuration(nodes)})
+            with self._giving_up_on(BAD_CONFIGURATION):
+                nodes[0].api.command({"replSetInitiate": self._configuration(nodes)})
             return "the replica set has just been initiated"
         primary = next((node for node in nodes if hellos[node]["isWritablePrimary"]), None)
         if primary is None:
@@ -115,6 +142,15 @@ class MongoReplicaSet(ReadyMade):
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         _write(leader.api, "majority")
 
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        names = {node.address: node.name for node in others}
+        members = old.api.command({"replSetGetConfig": 1})["config"]["members"]
+        voters = [names.get(member["host"], member["host"]) for member in members if member["votes"]]
+        return majority_problem("voting members", voters, others)
+
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        return {node: _position(node.api) for node in (leader, *others)}
+
     def clients(self) -> Clients:
         pymongo = client_library("pymongo", "pymongo")
 
@@ -134,6 +170,15 @@ def _hello(api: MongoWire) -> dict[str, Any]:
 
 def _is_primary(api: MongoWire) -> bool:
     return bool(_hello(api)["isWritablePrimary"])
+
+
+def _position(api: MongoWire) -> int:
+    """Return the term and the timestamp of a member's last write as one number, or -1 while it recovers."""
+    hello = _hello(api)
+    if not (hello["isWritablePrimary"] or hello.get("secondary")):
+        return -1
+    last = hello["lastWrite"]["opTime"]
+    return int(last["t"] << TIMESTAMP_BITS | last["ts"])
 
 
 def _write(api: MongoWire, members: int | str) -> None:

@@ -9,7 +9,21 @@ from typing import Any
 from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.nats_wire import NatsWire
-from cutheal.systems.ready_made import OWN_NAME, ReadyMade, flattened, free_port, host_of, nested, only_key
+from cutheal.systems.nats_config import as_nats_config
+from cutheal.systems.nats_start_race import restart_mute_server
+from cutheal.systems.ready_made import (
+    OWN_NAME,
+    ReadyMade,
+    free_port,
+    host_of,
+    majority_problem,
+    only_key,
+)
+from cutheal.systems.settings import (
+    flattened,
+    is_off,
+    is_on,
+)
 from cutheal.systems.software import Installation, Software
 
 SOFTWARE = Software(
@@ -20,9 +34,11 @@ ROUTE_PORT = 6222
 REPLICAS_MAX = 5
 NO_SUCH_MESSAGE = 10037
 
-ONE_THREAD = {"GOMAXPROCS": "1"}
-"""NATS 2.10.29 starts the goroutine that sends Raft's messages before it stores the account which that uses.
-If the goroutine runs first, the server never sends one. On a single thread, it rarely runs that early."""
+LOCKED_OUT = (
+    "Authorization Violation|Permissions Violation|Maximum Payload|maximum control line|requires TLS"
+    "|not enabled for account|insufficient storage"
+)
+"""The refusals that only other settings can end."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +58,28 @@ class Nats(ReadyMade):
     name = "NATS"
     client_errors = ("nats.errors:Error",)
     rejection = r"(?<=nats\.conf):\d+:\d+: .*|^nats-server: (?!.*nats\.conf).*"
-    reserved = ("port", "host", "listen", "http_port", "server_name", "cluster.routes", "jetstream.store_dir")
+    last_words = r"(?<=\[FTL\] ).*"
+    reserved = (
+        "port",
+        "host",
+        "listen",
+        "http_port",
+        "http_base_path",
+        "server_name",
+        "cluster.routes",
+        "jetstream.store_dir",
+    )
+    takes_lists = True
+
+    def _settings_problem(self) -> str | None:
+        if any(
+            is_off(self._setting(name)) for name in ("jetstream", "jetstream.enabled", "jetstream.enable")
+        ):
+            return "jetstream has to stay enabled, because only its streams have leaders"
+        for name in ("http", "monitor_port"):
+            if not str(self._setting(name, free_port(8222))).endswith(str(free_port(8222))):
+                return f"{name} cannot be changed, because cutheal relies on it"
+        return None
 
     def installation(self) -> Installation:
         return SOFTWARE.find(self.bin_dir)
@@ -63,11 +100,11 @@ class Nats(ReadyMade):
             **(routes if self.nodes > 1 else {}),
             **flattened(self.settings),
         }
-        has_start_race = self.nodes > 1 and self.installation().version[:2] == (2, 10)
+        if is_on(settings.get("jetstream")):
+            del settings["jetstream"]  # It would replace the section that has the directory.
         command = Command(
             [str(self.installation().server), "--config", "nats.conf"],
-            files={"nats.conf": json.dumps(nested(settings), indent=1)},
-            env=ONE_THREAD if has_start_race else {},
+            files={"nats.conf": as_nats_config(settings)},
             netns=True,
             port=port,
         )
@@ -77,6 +114,8 @@ class Nats(ReadyMade):
         return f"nats://{addresses[0]}"  # The server tells a client about the others.
 
     def form(self, nodes: Sequence[Node]) -> str | None:
+        if restarted := restart_mute_server(nodes):
+            return restarted
         for node in nodes:
             node.api.monitor.get("/healthz")
             if len(node.api.monitor.document("/varz").get("connect_urls", [node])) < len(nodes):
@@ -84,7 +123,8 @@ class Nats(ReadyMade):
         replicas = min(len(nodes), REPLICAS_MAX)
         if not any(OWN_NAME in _streams(node.api) for node in nodes):
             config = {"name": OWN_NAME, "subjects": [f"{OWN_NAME}.>"], "num_replicas": replicas}
-            nodes[0].api.request(f"$JS.API.STREAM.CREATE.{OWN_NAME}", config)
+            with self._giving_up_on(LOCKED_OUT):
+                nodes[0].api.request(f"$JS.API.STREAM.CREATE.{OWN_NAME}", config)
         for node in nodes:
             for name, stream in _streams(node.api).items():
                 group = stream.get("cluster", {})
@@ -100,6 +140,16 @@ class Nats(ReadyMade):
         for node in (leader, *others):  # Each server has to know the way to the leaders.
             node.api.request(f"{OWN_NAME}.written", "written")
             node.api.request(f"$JS.API.STREAM.INFO.{key or OWN_NAME}")
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        for name in (key or OWN_NAME, OWN_NAME):
+            group = old.api.request(f"$JS.API.STREAM.INFO.{name}").get("cluster", {})
+            replicas = [group.get("leader", old.name), *(peer["name"] for peer in group.get("replicas", []))]
+            if len(replicas) < 3:
+                return f"the stream {name} has num_replicas={len(replicas)}, but needs 3 to lose one"
+            if problem := majority_problem(f"replicas of the stream {name}", replicas, others):
+                return problem
+        return majority_problem("servers", self._names(old.name.rpartition("nats")[0], "nats"), others)
 
     def default_key(self, nodes: Sequence[Node]) -> str:
         return only_key("streams", [name for node in nodes for name in _streams(node.api)])

@@ -11,7 +11,16 @@ from typing import Any
 
 import cutheal
 from cutheal import ApiError, Clients, HostPort, Instance, Node, NodeApi, NodePlan, Program
-from cutheal.systems.ready_made import OWN_NAME, Functions, ReadyMade, flattened, free_port
+from cutheal.systems.ready_made import (
+    OWN_NAME,
+    Functions,
+    ReadyMade,
+    free_port,
+    majority_problem,
+)
+from cutheal.systems.settings import (
+    flattened,
+)
 from cutheal.systems.software import Installation, Software, numbers_in
 from cutheal.version import __version__
 
@@ -48,7 +57,7 @@ class Nodecore(ReadyMade):
     profile: str = "documented"
 
     name = "nodecore"
-    rejection = r"(?<=^nodecore: )(timings|limits)\..*"
+    rejection = r"(?<=^nodecore: )(timings\.|limits\.|--set).*"
 
     def installation(self) -> Installation:
         if self.bin_dir is None:
@@ -80,6 +89,9 @@ class Nodecore(ReadyMade):
         leader.api.delete_service(OWN_NAME)
         for other in others:  # A linearizable read shows that a node forwards to the new leader.
             _read_register(other.api, OWN_NAME)
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        return majority_problem("Raft members", old.raft.members, others)
 
     def clients(self) -> Clients:
         register: Functions = {"setup": _set_up, "read": _read_register, "write": _write_register}

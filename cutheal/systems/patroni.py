@@ -13,7 +13,14 @@ from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
 from cutheal.systems.postgres_server import HBA, REJECTION, PostgresServer
-from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port, host_of
+from cutheal.systems.postgres_settings import as_parameters, missing_standbys
+from cutheal.systems.ready_made import (
+    UNPRIVILEGED_USER,
+    free_port,
+    host_of,
+    majority_problem,
+)
+from cutheal.systems.settings import as_count, flattened, is_off, is_on, nested, unquoted
 from cutheal.systems.software import Installation, Software, Version
 
 SOFTWARE = Software(
@@ -48,6 +55,21 @@ PATRONI_SETTINGS = frozenset(
     }
 )
 """The names in Patroni's dynamic configuration. Any other setting is one of PostgreSQL."""
+
+LOCAL_SECTIONS = (
+    "bootstrap",
+    "ctl",
+    "etcd",
+    "etcd3",
+    "log",
+    "restapi",
+    "standby_cluster",
+    "tags",
+    "watchdog",
+)
+"""PostgreSQL would take a name in one of these for that of an extension, and Patroni would never see it."""
+
+PARAMETERS = "postgresql.parameters."
 
 REJOINING = {
     "use_pg_rewind": True,
@@ -95,9 +117,53 @@ class Patroni(PostgresServer):
     """
 
     name = "Patroni"
-    rejection = rf"{REJECTION}|Removing (\w+ )+parameter.*|(?<=WARNING: )Value=.* violates the rule.*"
+    rejection = (
+        rf"{REJECTION}|Removing (\w+ )+parameter.*|(?<=WARNING: )Value=.* violates the rule.*"
+        r"|(?<=^ValueError: )invalid literal.*"
+    )
     max_speed = 1
     why_no_faster = "Patroni compares PostgreSQL's start time with the real one in /proc"
+    takes_lists = True
+
+    def _settings_problem(self) -> str | None:
+        if local := [name for name in self._parameters if name.partition(".")[0] in LOCAL_SECTIONS]:
+            return f"{local[0]}: expected a dynamic setting of Patroni, such as ttl, or one of PostgreSQL"
+        if lists := [name for name, value in self._parameters.items() if isinstance(value, list | tuple)]:
+            return f"{lists[0]}: expected the value as a string, as postgresql.conf has it"
+        if (
+            self.nodes > 1
+            and str(self._parameters.get("default_transaction_isolation")).lower() == "serializable"
+        ):
+            return "default_transaction_isolation: Patroni could not query a standby; set it in your sessions"
+        return _dynamic_problem(self._dynamic) or super()._settings_problem()
+
+    @property
+    def _dynamic(self) -> dict[str, Any]:
+        """Its settings for Patroni itself, as YAML would read them."""
+        return nested(
+            {name: _as_yaml(value) for name, value in flattened(self.settings).items() if _is_dynamic(name)}
+        )
+
+    @property
+    def _parameters(self) -> dict[str, Any]:
+        return as_parameters(
+            {
+                name.removeprefix(PARAMETERS): value
+                for name, value in flattened(self.settings).items()
+                if not _is_dynamic(name)
+            }
+        )
+
+    def _missing_standbys(self, standbys: Sequence[str]) -> str | None:
+        if not self._dynamic.get("synchronous_mode"):
+            return super()._missing_standbys(standbys)
+        # Patroni chooses the names. Only in its strict mode does it insist on a standby.
+        strict = self._parameters | {"synchronous_standby_names": "*"}
+        if self._dynamic.get("synchronous_mode_strict") and missing_standbys(strict, standbys):
+            return (
+                "synchronous_mode_strict allows no commit without a standby; have 3 running, as with nodes=3"
+            )
+        return None
 
     def installation(self) -> Installation:
         parts = (SOFTWARE, postgres_server.SOFTWARE, etcd.SOFTWARE)
@@ -107,6 +173,8 @@ class Patroni(PostgresServer):
 
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         patroni, postgres = self.installation(), self._postgres()
+        if self._dynamic.get("synchronous_mode") == "quorum" and patroni.version < (4,):
+            raise self._cannot_form(f"{patroni} has no quorum mode; install version 4")
         # `cluster.leader()` is PostgreSQL's primary, so etcd does not report its own.
         store = {name: replace(member, leader=None) for name, member in self._etcd().programs(prefix).items()}
         command = Command(
@@ -123,10 +191,17 @@ class Patroni(PostgresServer):
         return dict.fromkeys(self._names(prefix, "pg"), member) | store
 
     def _config(self, etcd_names: Sequence[str], postgres: Installation) -> dict[str, Any]:
-        dynamic = {name: value for name, value in self.settings.items() if name in PATRONI_SETTINGS}
-        own = dict(dynamic.pop("postgresql", {}))
-        parameters = {name: value for name, value in self.settings.items() if name not in PATRONI_SETTINGS}
-        own["parameters"] = {"unix_socket_directories": "", **own.get("parameters", {}), **parameters}
+        dynamic = self._dynamic
+        own = dynamic.pop("postgresql", {})
+        own["parameters"] = {"unix_socket_directories": "", **self._parameters}
+        # Those in the section `postgresql` stay dynamic only, so that the REST API can change them.
+        parameters = as_parameters(
+            {
+                name: value
+                for name, value in self.settings.items()
+                if name.partition(".")[0] not in PATRONI_SETTINGS
+            }
+        )
         rest_port, account = free_port(8008), {"username": "postgres"}
         return {
             "scope": "cutheal",
@@ -161,6 +236,10 @@ class Patroni(PostgresServer):
             [node for node in nodes if node not in servers]
         )
 
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        store = list(self._etcd().programs(old.name.rpartition("pg")[0]))
+        return majority_problem("etcd members", store, others) or super().failover_problem(old, others, key)
+
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         servers = [node for node in (leader, *others) if self.serves_clients(node.name)]
         if reason := self._why_not_electable(servers):
@@ -178,7 +257,7 @@ class Patroni(PostgresServer):
         running = [member for member in members if member.get("state") in ("running", "streaming")]
         if len(running) < len(servers):
             return f"Patroni lists {len(running)} of {len(servers)} members as running"
-        needs_sync = self.settings.get("synchronous_mode") and len(servers) > 1
+        needs_sync = self._dynamic.get("synchronous_mode") and len(servers) > 1
         if needs_sync and not any(member["role"] in ("sync_standby", "quorum_standby") for member in members):
             return "Patroni has not chosen a synchronous standby"
         return None
@@ -198,6 +277,25 @@ class Patroni(PostgresServer):
 
     def _bin_dir_of(self, software: Software) -> str | Path | None:
         return self.bin_dir if software.is_in(self.bin_dir) else None
+
+
+def _dynamic_problem(dynamic: Mapping[str, Any]) -> str | None:
+    if not isinstance(dynamic.get("postgresql", {}), dict):
+        return f"postgresql: expected a dict, got {dynamic['postgresql']!r}"
+    if dynamic.get("synchronous_mode") not in (None, True, False, "quorum"):
+        return f"synchronous_mode: expected on, off or quorum, got {dynamic['synchronous_mode']!r}"
+    return None
+
+
+def _is_dynamic(name: str) -> bool:
+    return name.partition(".")[0] in PATRONI_SETTINGS and not name.startswith(PARAMETERS)
+
+
+def _as_yaml(value: Any) -> Any:
+    """Return the number or the boolean that a word stands for. Patroni would take "off" for true."""
+    if (number := as_count(value)) is not None:
+        return number
+    return is_on(value) if is_on(value) or is_off(value) else unquoted(value)
 
 
 def _is_healthy(api: PatroniApi) -> bool:

@@ -8,8 +8,14 @@ from typing import Any
 from cutheal import Command, ExternalProgram, Node
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
-from cutheal.systems.postgres_server import HBA, REJECTION, SOFTWARE, PostgresServer
-from cutheal.systems.ready_made import UNPRIVILEGED_USER, as_text, free_port, host_of
+from cutheal.systems.postgres_server import HBA, OWN_RULES, REJECTION, SOFTWARE, PostgresServer
+from cutheal.systems.postgres_settings import replication_problem
+from cutheal.systems.ready_made import (
+    UNPRIVILEGED_USER,
+    free_port,
+    host_of,
+)
+from cutheal.systems.settings import as_text, is_off
 from cutheal.systems.software import Installation
 
 START = """#!/bin/sh
@@ -28,7 +34,7 @@ if [ ! -e data ]; then
     mv new data && sync .
 fi
 echo "cutheal: the data directory is ready"
-exec "$@" -D data -c hba_file={data_dir}/pg_hba.conf -c primary_conninfo="$PRIMARY"
+exec "$@" -D data -c hba_file="$PWD/pg_hba.conf" -c primary_conninfo="$PRIMARY"
 """
 
 FENCE = (
@@ -41,6 +47,8 @@ FENCE = (
 DIVERGED = "forked off current database system timeline"
 
 HAS_STARTED = "cutheal: the data directory is ready"
+
+DEFAULT_WAL_SENDERS = 10
 
 RECEIVED_BYTES = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'"
 
@@ -62,6 +70,9 @@ class Postgres(PostgresServer):
     name = "PostgreSQL"
     rejection = REJECTION
 
+    def _settings_problem(self) -> str | None:
+        return super()._settings_problem() or replication_problem(self._parameters, self.nodes - 1)
+
     def installation(self) -> Installation:
         return SOFTWARE.find(self.bin_dir)
 
@@ -75,9 +86,12 @@ class Postgres(PostgresServer):
             "port": port,
             "listen_addresses": "*",
             "unix_socket_directories": "",
+            **({"max_wal_senders": 2 * self.nodes} if self.nodes > DEFAULT_WAL_SENDERS else {}),
             **kept_log,
-            **self.settings,
+            **self._parameters,
         }
+        if is_off(settings.get("default_transaction_read_only")):
+            del settings["default_transaction_read_only"]  # The command line would override `FENCE`.
         options = [f"--{name}={as_text(value, 'on', 'off')}" for name, value in settings.items()]
         hosts = ",".join(map(host_of, names))
         command = Command(
@@ -96,8 +110,12 @@ class Postgres(PostgresServer):
             user=UNPRIVILEGED_USER,
         )
         connect = partial(Psql, found.tool("psql"))
-        server = self._program(command, connect, ready=_responds, leader=Psql.is_primary, timeout_s=60)
+        server = self._program(command, connect, ready=self._responds, leader=Psql.is_primary, timeout_s=60)
         return dict.fromkeys(names, server)
+
+    def _responds(self, api: Psql) -> bool:
+        with self._giving_up_on("FATAL: could not (access file|load library)"):
+            return api.value(OWN_RULES + "SELECT 1") == "1"
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         _rebuild_diverged(nodes)
@@ -107,6 +125,11 @@ class Postgres(PostgresServer):
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         _rebuild_diverged(others)
         return super().log_positions(leader, others, key)
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        if others and all(map(_needs_new_copy, others)):
+            return f"{others[0].name} is a replaced primary, not a standby; heal the cuts, and restart it"
+        return super().failover_problem(old, others, key)
 
     def promote(self, old: Node, others: Sequence[Node]) -> None:
         """Make the old primary read-only if it still runs, and promote the standby that has received most."""
@@ -125,11 +148,15 @@ class Postgres(PostgresServer):
 def _rebuild_diverged(servers: Sequence[Node]) -> None:
     """Give a new copy to each server that has received more than the primary, or that it has replaced."""
     for node in servers:
-        marker = node.data_dir / "replaced"
         if node.has_logged(DIVERGED):
-            marker.touch()
-        if marker.exists() and node.has_logged(HAS_STARTED):  # Otherwise `START` is about to do that.
+            (node.data_dir / "replaced").touch()
+        if _needs_new_copy(node):
             node.restart()
+
+
+def _needs_new_copy(node: Node) -> bool:
+    # Until it has started, `START` is about to make one.
+    return (node.data_dir / "replaced").exists() and node.has_logged(HAS_STARTED)
 
 
 def _promote_one(servers: Sequence[Node]) -> None:
@@ -138,13 +165,9 @@ def _promote_one(servers: Sequence[Node]) -> None:
     standbys = list(filter(_is_standby, servers))
     if not standbys:
         raise ServerError("no standby is running")
-    best = max(standbys, key=lambda node: int(node.api.value(RECEIVED_BYTES) or 0))
-    best.api.query("SELECT pg_promote()")
+    best = max(standbys, key=lambda node: int(node.api.value(OWN_RULES + RECEIVED_BYTES) or 0))
+    best.api.query(OWN_RULES + "SELECT pg_promote()")
 
 
 def _is_standby(node: Node) -> bool:
-    return bool(node.api.value("SELECT pg_is_in_recovery()") == "t")
-
-
-def _responds(api: Psql) -> bool:
-    return api.value("SELECT 1") == "1"
+    return bool(node.api.value(OWN_RULES + "SELECT pg_is_in_recovery()") == "t")

@@ -2,11 +2,18 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Self
 
-from cutheal import SQL, Clients, HostPort, Node, NodePlan, Refused, Unreplicated
+from cutheal import SQL, Clients, HostPort, Node, Refused, Unreplicated
+from cutheal.systems import libpq
 from cutheal.systems.admin.errors import ServerError
-from cutheal.systems.ready_made import ReadyMade
+from cutheal.systems.postgres_settings import as_parameters, missing_standbys
+from cutheal.systems.ready_made import (
+    BRING_BACK,
+    ReadyMade,
+)
+from cutheal.systems.settings import is_on
 from cutheal.systems.software import Software, Version, client_library
 
 SOFTWARE = Software(
@@ -24,7 +31,11 @@ REJECTION = (
     r"|\S+ (\S+ )?is outside the valid range).*"
 )
 
+OWN_RULES = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 0; "
+"""Precedes cutheal's statements. The settings may make transactions serializable, which a standby refuses."""
+
 WAIT_FOR_STANDBYS = """
+SET LOCAL statement_timeout = 0;
 DO $$
 DECLARE
     committed pg_lsn := pg_current_wal_flush_lsn();
@@ -57,8 +68,26 @@ class PostgresServer(ReadyMade):
     nodes: int = 2
 
     client_errors = ("psycopg:Error", "psycopg2:Error", "asyncpg:PostgresError", "asyncpg:InterfaceError")
+    # A session ends with FATAL too, so these are only the words of a server that cannot start.
+    last_words = (
+        r"(?<=FATAL:  )(could not (access|load|map|create|open (log|directory))|private key file"
+        r"|WAL \w+ .*wal_level|parameter \S+ cannot|.* must be (at least|less than)|.*recovery.target).*"
+        r"|(?<=^postgres: )(.* must be |could not access ).*"
+    )
     needs_majority = False
     reserved = ("port", "listen_addresses", "data_directory", "hba_file", "primary_conninfo")
+
+    def _settings_problem(self) -> str | None:
+        if is_on(self._parameters.get("default_transaction_read_only")):
+            return (
+                "default_transaction_read_only has to stay off, because it marks a server that is no primary"
+            )
+        return None
+
+    @property
+    def _parameters(self) -> dict[str, Any]:
+        """Its settings for postgresql.conf."""
+        return as_parameters(self.settings)
 
     def url(self, addresses: Sequence[HostPort]) -> str:
         # libpq also takes the servers before the path, but SQLAlchemy and Python's own parser do not.
@@ -69,10 +98,19 @@ class PostgresServer(ReadyMade):
         leader.api.write()
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
-        leader.api.query(FLUSH)
-        flushed = dict(leader.api.query(STANDBY_POSITIONS))
+        leader.api.query(OWN_RULES + FLUSH)
+        flushed = dict(leader.api.query(OWN_RULES + STANDBY_POSITIONS))
         standbys = {node: int(flushed.get(node.name, 0)) for node in others if self.serves_clients(node.name)}
         return standbys | {leader: int(leader.api.value("SELECT pg_current_wal_flush_lsn() - '0/0'"))}
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        servers = [node.name for node in others if self.serves_clients(node.name)]
+        if not servers:
+            return f"no standby could take over; {BRING_BACK}"
+        return self._missing_standbys(servers[1:])
+
+    def _missing_standbys(self, standbys: Sequence[str]) -> str | None:
+        return missing_standbys(self._parameters, standbys)
 
     def upgrade_problem(self, new: Self) -> str | None:
         old_major, new_major = self._postgres_version()[0], new._postgres_version()[0]
@@ -83,18 +121,13 @@ class PostgresServer(ReadyMade):
     def clients(self) -> Clients:
         psycopg = client_library("psycopg", '"psycopg[binary]"')
 
-        def connect(node: NodePlan) -> Any:
-            return psycopg.connect(
-                host=node.host, port=node.port, user="postgres", dbname="postgres", connect_timeout=2
-            )
-
         def add(connection: Any, key: str, value: int) -> None:
             SQL["set"]["add"](connection, key, value)
             standbys = connection.execute(STANDBY_POSITIONS).fetchall()
             if len(standbys) < self.nodes - 1:
                 connection.rollback()
                 raise Unreplicated
-            connection.execute(self._wait_for_standbys)
+            connection.execute(self._wait_for_standbys, prepare=False)
             connection.commit()
 
         def read(connection: Any, key: str) -> Any:
@@ -104,7 +137,9 @@ class PostgresServer(ReadyMade):
                 raise Refused("a standby may be behind")
             return SQL["set"]["read"](connection, key)
 
-        return Clients(connect=connect, store={"set": {**SQL["set"], "add": add, "read": read}})
+        return Clients(
+            connect=partial(libpq.connect, psycopg), store={"set": {**SQL["set"], "add": add, "read": read}}
+        )
 
     def _postgres_version(self) -> Version:
         return self.installation().version
@@ -118,5 +153,7 @@ class PostgresServer(ReadyMade):
         primaries = [node for node in servers if node.api.is_primary()]
         if len(primaries) != 1:
             raise ServerError(f"{len(primaries)} servers are primaries")
-        primaries[0].api.query(FLUSH)
+        if problem := self._missing_standbys([node.name for node in servers if node not in primaries]):
+            raise self._cannot_form(problem)
+        primaries[0].api.query(OWN_RULES + FLUSH)
         primaries[0].api.query(self._wait_for_standbys)

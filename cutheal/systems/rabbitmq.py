@@ -1,18 +1,27 @@
 """RabbitMQ with quorum queues."""
 
 import json
+import re
 import secrets
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from cutheal import ApiError, Clients, Command, ExternalProgram, File, HostPort, HttpClient, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S, connection, receive, send
-from cutheal.systems.ready_made import OWN_NAME, ReadyMade, as_lines, free_port, only_key
+from cutheal.systems.ready_made import (
+    OWN_NAME,
+    ReadyMade,
+    free_port,
+    majority_problem,
+    only_key,
+)
+from cutheal.systems.settings import (
+    as_lines,
+)
 from cutheal.systems.software import Installation, Software, client_library, numbers_in
 
 SOFTWARE = Software(
@@ -24,12 +33,18 @@ SOFTWARE = Software(
 )
 
 START = """#!/bin/sh
+scripts=$1
+case $scripts in *" "*)  # They do not quote their own path.
+    ln -sfn "$(dirname "$scripts")" release
+    scripts=/proc/$$/cwd/release/$(basename "$scripts")
+esac
+ctl=$scripts/rabbitmqctl
 if [ -e rejoin ]; then  # It has been wiped, and the file names a node that still counts it as a member.
-    "$CTL" --node "rabbit@$(cat rejoin)" forget_cluster_node "$RABBITMQ_NODENAME"
+    "$ctl" --node "rabbit@$(cat rejoin)" forget_cluster_node "$RABBITMQ_NODENAME"
     rm rejoin
-    ("$CTL" wait --pid $$ --timeout 86400 && "$QUEUES" grow "$RABBITMQ_NODENAME" all) &
+    ("$ctl" wait --pid $$ --timeout 86400 && "$scripts/rabbitmq-queues" grow "$RABBITMQ_NODENAME" all) &
 fi
-exec "$1"
+exec "$scripts/rabbitmq-server"
 """
 
 ENVIRONMENT = {
@@ -64,6 +79,9 @@ AUTHORIZATION = {
 
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
 METHOD_FRAME = b"\x01"
+
+LOCKED_OUT = r"(?i)not_authori[sz]ed"
+"""What the management API says if the settings leave the user `guest` without its rights."""
 
 PREFETCH_MAX = 65_535
 
@@ -118,26 +136,29 @@ class RabbitMQ(ReadyMade):
         "amqp.exceptions:MessageNacked",  # It is no AMQPError. A queue that changes its leader sends nacks.
     )
     rejection = r"You've tried to set .*|Error transforming datatype for: .*|\S+ invalid, .*"
+    last_words = r"Syntax error in .*|Error running translation .*|(Error|Exception) during startup:\s*.*"
     reserved = (
         "listeners.tcp.default",
         "management.tcp.port",
         "default_user",
         "default_pass",
         "default_vhost",
+        "management.path_prefix",
     )
 
     def installation(self) -> Installation:
-        """Return the real start script. The one that packages put on PATH works only for one user."""
-        packaged = Path(SOFTWARE.directories[0])
-        server = SOFTWARE.locate(
-            packaged if self.bin_dir is None and SOFTWARE.is_in(packaged) else self.bin_dir
-        )
-        # The script cannot print a version, but the name of the server's own plugin has it.
-        prefix = server.resolve().parents[1]
-        plugins = [*prefix.glob("plugins/rabbit-[0-9]*"), *prefix.glob("lib/rabbitmq/plugins/rabbit-[0-9]*")]
-        if not plugins:
-            raise SOFTWARE.missing(f"The server that belongs to {server}")
-        return SOFTWARE.checked(Installation(SOFTWARE, server, numbers_in(plugins[0].name)[:3]))
+        """Return the real start script. The wrapper that packages put on PATH works only for one user."""
+        directories = SOFTWARE.usual_directories() if self.bin_dir is None else [self.bin_dir]
+        for server in map(SOFTWARE.locate, filter(SOFTWARE.is_in, directories)):
+            # The script cannot print a version, but the name of the server's own plugin has it.
+            prefix = server.resolve().parents[1]
+            plugins = [
+                *prefix.glob("plugins/rabbit-[0-9]*"),
+                *prefix.glob("lib/rabbitmq/plugins/rabbit-[0-9]*"),
+            ]
+            if plugins:  # A wrapper has none.
+                return SOFTWARE.checked(Installation(SOFTWARE, server, numbers_in(plugins[0].name)[:3]))
+        raise SOFTWARE.missing(f"The server that belongs to {SOFTWARE.locate(self.bin_dir)}")
 
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         names, port, found = self._names(prefix, "rabbit"), free_port(5672), self.installation()
@@ -154,16 +175,15 @@ class RabbitMQ(ReadyMade):
             },
             **self.settings,
         }
-        tools = {"CTL": found.tool("rabbitmqctl"), "QUEUES": found.tool("rabbitmq-queues")}
         command = Command(
-            ["./start", str(found.server)],
+            ["./start", str(found.server.resolve().parent)],
             files={
                 "start": START,
                 "rabbitmq.conf": as_lines(settings),
                 "enabled_plugins": "[rabbitmq_management].\n",
                 ".erlang.cookie": File(_COOKIE, mode=0o400),
             },
-            env={**ENVIRONMENT, **tools, **_workarounds(found), "PATH": found.path_with("erl")},
+            env={**ENVIRONMENT, **_workarounds(found), "PATH": found.path_with("erl")},
             netns=True,
             port=port,
         )
@@ -177,11 +197,17 @@ class RabbitMQ(ReadyMade):
         return f"amqp://guest:guest@{addresses[0]}/%2F"
 
     def form(self, nodes: Sequence[Node]) -> str | None:
+        with self._giving_up_on(LOCKED_OUT):
+            return self._form(nodes)
+
+    def _form(self, nodes: Sequence[Node]) -> str | None:
         for node in nodes:
             running = [member for member in node.api.request("GET", "nodes") if member["running"]]
             if len(running) < len(nodes):
                 return f"{node.name} sees {len(running)} running nodes"
         if OWN_NAME not in nodes[0].api.queues():
+            with self._giving_up_on("alarms in effect"):  # It would block every publisher.
+                nodes[0].api.request("GET", "health/checks/alarms")
             arguments = {
                 "x-queue-type": "quorum",
                 "x-quorum-initial-group-size": len(nodes),
@@ -204,6 +230,19 @@ class RabbitMQ(ReadyMade):
         for node in (leader, *others):  # The response waits for the queue's confirmation.
             if not node.api.request("POST", "exchanges/%2F/amq.default/publish", message)["routed"]:
                 raise ServerError(f"{node.name} does not route to the queue")
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        queues = old.api.queues()
+        for name in (key or OWN_NAME, OWN_NAME):
+            members = [member.partition("@")[2] for member in queues[name].get("members", [])]
+            if queues[name]["type"] == "classic":
+                if not _has_mirror(old.api, name):
+                    return f"{name} is a classic queue without a replica; declare it with x-queue-type=quorum"
+            elif len(members) < 3:
+                return f"the queue {name} has a group size of {len(members)}, but needs 3 to lose a member"
+            elif problem := majority_problem(f"members of the queue {name}", members, others):
+                return problem
+        return None
 
     def default_key(self, nodes: Sequence[Node]) -> str:
         queues = nodes[0].api.queues()
@@ -299,3 +338,13 @@ def _serves(api: Management) -> bool:
 def _leads_queue(api: Management, queue: str = OWN_NAME) -> bool:
     found = api.request("GET", f"queues/%2F/{quote(queue, safe='')}?disable_stats=true")
     return bool(found.get("leader", found.get("node")) == api.node_name)
+
+
+def _has_mirror(api: Management, queue: str) -> bool:
+    """Return whether a policy replicates a classic queue, which is possible before version 4."""
+    policies = [
+        policy
+        for policy in api.request("GET", "policies/%2F")
+        if policy["apply-to"] in ("all", "queues", "classic_queues") and re.search(policy["pattern"], queue)
+    ]
+    return bool(policies) and "ha-mode" in max(policies, key=lambda policy: policy["priority"])["definition"]

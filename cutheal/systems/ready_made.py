@@ -1,15 +1,19 @@
 """`ReadyMade`: the arguments that all ready-made systems have, and what they do alike."""
 
+import re
 import socket
 from abc import abstractmethod
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import KW_ONLY, dataclass, field
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import cache
 from pathlib import Path
 from typing import Any, ClassVar
 
-from cutheal import Command, DistributedSystem, ExternalProgram, NodePlan, ProgramError, Unsupported
+from cutheal import Command, DistributedSystem, ExternalProgram, Node, NodePlan, ProgramError, Unsupported
 from cutheal.systems.admin.errors import NO_ANSWER
+from cutheal.systems.environment import environment_for
+from cutheal.systems.settings import comparable, flattened, unquoted
 from cutheal.systems.software import Installation
 
 Functions = Mapping[str, Callable[..., Any]]
@@ -23,6 +27,9 @@ BOOT_REAL_S = 300.0
 
 NODES_MAX = 15
 """A cluster has up to 50 nodes, which leaves room for helpers, other systems and applications."""
+
+BRING_BACK = "first restart the nodes that are down and heal the cuts"
+"""The remedy for a failover that would leave too few nodes."""
 
 UNPRIVILEGED_USER = "nobody"
 """Under root, servers that refuse it run as this user, which exists whichever way they were installed."""
@@ -41,7 +48,7 @@ class ReadyMade(DistributedSystem):
         bin_dir: The directory of the server's executables. The default is PATH, and where packages put them.
 
     Raises:
-        ProgramError: The nodes cannot form a quorum, or a setting is one that cutheal has to choose.
+        ProgramError: The nodes cannot form a quorum, or the system could not form with these settings.
     """
 
     nodes: int = 3
@@ -54,6 +61,10 @@ class ReadyMade(DistributedSystem):
     fewest_nodes: ClassVar[int] = 1
     reserved: ClassVar[tuple[str, ...]] = ()
     """The settings that decide how the nodes are reached, which therefore cannot be changed."""
+    last_words: ClassVar[str | None] = None
+    """A regular expression for the cause that a server logs when it gives up on its start."""
+    takes_lists: ClassVar[bool] = False
+    """Whether the server's file has a notation for a Python list."""
 
     def __post_init__(self) -> None:
         system = type(self).__name__
@@ -68,10 +79,18 @@ class ReadyMade(DistributedSystem):
         bin_dir: object = self.bin_dir
         if bin_dir is not None and not isinstance(bin_dir, str | Path):
             raise ProgramError(f"{system}: bin_dir: expected a directory, got {bin_dir!r}")
-        if taken := [name for name in flattened(self.settings) if name.lower().lstrip("-") in self.reserved]:
-            raise ProgramError(
-                f"{system}: settings: {taken[0]} cannot be changed, because cutheal relies on it"
-            )
+        for name, value in flattened(self.settings).items():
+            if comparable(name) in map(comparable, self.reserved):
+                raise ProgramError(
+                    f"{system}: settings: {name} cannot be changed, because cutheal relies on it"
+                )
+            if isinstance(value, set | bytes) or (isinstance(value, list | tuple) and not self.takes_lists):
+                expected = "the value as a string, as the server's own file has it"
+                raise ProgramError(f"{system}: settings: {name}: expected {expected}, got {value!r}")
+        if problem := self._settings_problem():
+            raise ProgramError(f"{system}: settings: {problem}")
+        if self.settings and self.last_words:  # It starts with the defaults, so the settings are the cause.
+            object.__setattr__(self, "rejection", f"{self.rejection}|{self.last_words}")
 
     @abstractmethod
     def installation(self) -> Installation:
@@ -86,6 +105,29 @@ class ReadyMade(DistributedSystem):
             ProgramError: Its version is not supported.
         """
 
+    def _settings_problem(self) -> str | None:
+        """Return why it could never form with its settings, although the server would accept them."""
+        return None
+
+    def _setting(self, name: str, default: object = None) -> Any:
+        """Return the value of one of its settings, however the user has spelled and quoted that."""
+        given = {comparable(key): value for key, value in flattened(self.settings).items()}
+        return unquoted(given.get(comparable(name), default))
+
+    @contextmanager
+    def _giving_up_on(self, refusal: str) -> Iterator[None]:
+        """Turn an error that matches a pattern into ProgramError, so that no wait repeats the request."""
+        try:
+            yield
+        except NO_ANSWER as error:
+            if self.settings and re.search(refusal, str(error)):
+                raise self._cannot_form(str(error)) from None
+            raise
+
+    def _cannot_form(self, cause: str) -> ProgramError:
+        names = ", ".join(flattened(self.settings))
+        return ProgramError(f"{self.name} cannot form with its settings ({names}): {' '.join(cause.split())}")
+
     def _names(self, prefix: str, stem: str) -> list[str]:
         return [f"{prefix}{stem}{number}" for number in range(1, self.nodes + 1)]
 
@@ -93,7 +135,12 @@ class ReadyMade(DistributedSystem):
         self, command: Command, connect: Callable[[NodePlan], Any], **options: Any
     ) -> ExternalProgram:
         defaults: dict[str, Any] = {"name": self.name, "no_answer": NO_ANSWER, "boot_real_s": BOOT_REAL_S}
-        return ExternalProgram(command, connect=connect, **defaults | options)
+        environment = {
+            name: value.replace("{", "{{").replace("}", "}}")  # These have no placeholders.
+            for name, value in environment_for(command.argv).items()
+        }
+        isolated = replace(command, env={**environment, **command.env}, inherit_env=False)
+        return ExternalProgram(isolated, connect=connect, **defaults | options)
 
 
 def host_of(node: str) -> str:
@@ -130,38 +177,12 @@ def only_key(kind: str, names: Iterable[str]) -> str:
     return created[0] if created else OWN_NAME
 
 
-def flattened(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return nested settings under dotted names: `{"a": {"b": 1}}` becomes `{"a.b": 1}`."""
-    flat: dict[str, Any] = {}
-    for name, value in settings.items():
-        if isinstance(value, Mapping) and value:
-            flat |= {f"{name}.{inner}": leaf for inner, leaf in flattened(value).items()}
-        else:
-            flat[name] = value
-    return flat
-
-
-def nested(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the reverse of `flattened`."""
-    tree: dict[str, Any] = {}
-    for name, value in settings.items():
-        *sections, last = name.split(".")
-        branch = tree
-        for section in sections:
-            if not isinstance(branch.get(section), dict):
-                branch[section] = {}
-            branch = branch[section]
-        branch[last] = value
-    return tree
-
-
-def as_text(value: object, yes: str = "true", no: str = "false") -> str:
-    """Return a setting's value as a server's configuration has it."""
-    if isinstance(value, bool):
-        return yes if value else no
-    return str(value)
-
-
-def as_lines(settings: Mapping[str, Any]) -> str:
-    """Return a configuration file with a line `name=value` for each setting."""
-    return "".join(f"{name}={as_text(value)}\n" for name, value in settings.items())
+def majority_problem(group: str, voters: Collection[str], others: Sequence[Node]) -> str | None:
+    """Return why the nodes that a failover leaves are no majority of the named voters, if they are not."""
+    left = [node.name for node in others if node.name in voters]
+    if 2 * len(left) > len(voters):
+        return None
+    return (
+        f"{len(left)} of the {len(voters)} {group} would be left, which is no majority; "
+        f"{BRING_BACK}, or use more of them"
+    )

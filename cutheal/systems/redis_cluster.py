@@ -11,8 +11,19 @@ from typing import Any, NamedTuple
 from cutheal import REDIS, Clients, Command, ExternalProgram, HostPort, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
-from cutheal.systems.ready_made import OWN_NAME, free_port
-from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options, replication_offsets
+from cutheal.systems.ready_made import (
+    BRING_BACK,
+    OWN_NAME,
+    free_port,
+)
+from cutheal.systems.redis_server import (
+    LOCKED_OUT,
+    RedisServer,
+    add_and_wait,
+    as_options,
+    replication_offsets,
+)
+from cutheal.systems.settings import is_on
 from cutheal.systems.software import client_library
 
 SLOTS = 16_384
@@ -53,6 +64,9 @@ class RedisCluster(RedisServer):
     fewest_nodes = 2 * SHARDS
     reserved = (*RedisServer.reserved, "cluster-enabled", "cluster-announce-ip", "cluster-announce-port")
 
+    def _settings_problem(self) -> str | None:
+        return super()._settings_problem() or self._missing_replicas(self.nodes // SHARDS - 1, SHARDS)
+
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         port = free_port(6379)
         own = {"port": port, "cluster-enabled": True, "cluster-announce-ip": "{host}"}
@@ -73,7 +87,8 @@ class RedisCluster(RedisServer):
             or _disagreement(views, selves)
         )
         if missing is None:
-            _sync_replicas(selves)
+            with self._giving_up_on(LOCKED_OUT):
+                _sync_replicas(selves)
         return missing
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
@@ -87,15 +102,19 @@ class RedisCluster(RedisServer):
             if "cluster_state:ok" not in node.api.call("CLUSTER", "INFO"):
                 raise ServerError(f"{node.name} still considers the cluster down")
 
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        if is_on(self._replica_setting("cluster-replica-no-failover")):
+            return "no replica takes over while cluster-replica-no-failover is on; remove that setting"
+        replicas = _same_shard(old, others)
+        if not replicas:
+            return f"{old.name} has no replica that could take over; {BRING_BACK}"
+        voters = [node for node in others if node not in replicas and _myself(_members(node.api)).slots]
+        if 2 * len(voters) <= SHARDS:
+            return f"only {len(voters)} of the {SHARDS} primaries could vote; {BRING_BACK}"
+        return self._missing_replicas(len(replicas) - 1, SHARDS)
+
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
-        primary = _myself(_members(leader.api))
-        selves = {node: _myself(_members(node.api)) for node in others}
-        # After a failover, a node of the shard may still follow the old primary, or believe that it is that.
-        other_shards = {member.id for member in _members(leader.api) if member.slots} - {primary.id}
-        replicas = [
-            node for node, member in selves.items() if other_shards.isdisjoint((member.id, member.primary_id))
-        ]
-        return replication_offsets(leader, replicas)
+        return replication_offsets(leader, _same_shard(leader, others))
 
     def default_key(self, nodes: Sequence[Node]) -> str:
         """Return a key of the first shard that has data, because an empty one's failover shows little."""
@@ -117,6 +136,16 @@ class RedisCluster(RedisServer):
             add_and_wait(self.nodes // SHARDS - 1, primary, key, value)
 
         return Clients(connect=connect, store={"set": {**REDIS["set"], "add": add}})
+
+
+def _same_shard(leader: Node, others: Sequence[Node]) -> list[Node]:
+    """After a failover, a node of the shard may still follow the old primary, or believe that it is that."""
+    view = _members(leader.api)
+    other_shards = {member.id for member in view if member.slots} - {_myself(view).id}
+    selves = {node: _myself(_members(node.api)) for node in others}
+    return [
+        node for node, member in selves.items() if other_shards.isdisjoint((member.id, member.primary_id))
+    ]
 
 
 def _assign_slots(views: Mapping[Node, Sequence[Member]]) -> str | None:

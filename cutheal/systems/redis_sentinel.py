@@ -9,8 +9,22 @@ from typing import Any
 from cutheal import Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
-from cutheal.systems.ready_made import OWN_NAME, Functions, as_text, free_port, host_of
-from cutheal.systems.redis_server import RedisServer, add_and_wait, as_options, replication_offsets
+from cutheal.systems.ready_made import (
+    BRING_BACK,
+    OWN_NAME,
+    Functions,
+    free_port,
+    host_of,
+)
+from cutheal.systems.redis_server import (
+    LOCKED_OUT,
+    RedisServer,
+    add_and_wait,
+    arguments_of,
+    as_options,
+    replication_offsets,
+)
+from cutheal.systems.settings import as_text, comparable
 from cutheal.systems.software import client_library
 
 SERVICE = "mymaster"
@@ -23,6 +37,8 @@ SENTINEL_DEFAULTS = {
     "quorum": 2,
 }
 """With Redis's 30 s and 180 s, one split vote in a few dozen would delay a failover by six minutes."""
+
+PROMOTING_COMMANDS = ("SLAVEOF", "CONFIG", "CLIENT", "EXEC")
 
 START_SERVER = """#!/bin/sh
 # Sentinel has the servers rewrite this file, so that they keep their roles across a restart.
@@ -51,10 +67,13 @@ class RedisSentinel(RedisServer):
 
     name = "Redis Sentinel"
 
+    def _settings_problem(self) -> str | None:
+        return super()._settings_problem() or self._missing_replicas(self.nodes - 1)
+
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         servers = self._names(prefix, "redis")
         sentinels = [f"{prefix}sentinel{number}" for number in range(1, SENTINELS + 1)]
-        watching = {name: self.settings.get(name, default) for name, default in SENTINEL_DEFAULTS.items()}
+        watching = {name: self._setting(name, default) for name, default in SENTINEL_DEFAULTS.items()}
         timeout_s = _as_seconds(watching["down-after-milliseconds"])
         programs = dict.fromkeys(
             servers, self._redis(self._server(servers), leader=_is_primary, timeout_s=timeout_s)
@@ -69,7 +88,11 @@ class RedisSentinel(RedisServer):
 
     def _server(self, names: Sequence[str]) -> Command:
         port = free_port(6379)
-        settings = {name: value for name, value in self.settings.items() if name not in SENTINEL_DEFAULTS}
+        settings = {
+            name: value
+            for name, value in self.settings.items()
+            if comparable(name) not in map(comparable, SENTINEL_DEFAULTS)
+        }
         argv = [str(self.installation().server), *as_options({"port": port, **settings})]
         return Command(
             ["./start", f"replicaof {host_of(names[0])} {port}", *argv],
@@ -87,10 +110,11 @@ class RedisSentinel(RedisServer):
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         servers = [node for node in nodes if not self.serves_clients(node.name)]
-        primaries = [node for node in servers if _is_primary(node.api)]
-        if len(primaries) != 1:
-            return f"{len(primaries)} servers are primaries"
-        primaries[0].api.write(OWN_NAME, replicas=len(servers) - 1)
+        with self._giving_up_on(LOCKED_OUT):
+            primaries = [node for node in servers if _is_primary(node.api)]
+            if len(primaries) != 1:
+                return f"{len(primaries)} servers are primaries"
+            primaries[0].api.write(OWN_NAME, replicas=len(servers) - 1)
         expected = {
             "MASTERS": ["master"],
             "REPLICAS": ["slave"] * (len(servers) - 1),
@@ -116,6 +140,21 @@ class RedisSentinel(RedisServer):
             # Clients may ask any sentinel, and one that is still busy reconfiguring names the old primary.
             if f"address={leader.address}," not in sentinel.api.info("sentinel")["master0"]:
                 raise ServerError(f"{sentinel.name} does not yet send clients there")
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        sentinels = [node for node in others if self.serves_clients(node.name)]
+        replicas = [node for node in others if node not in sentinels]
+        if 2 * len(sentinels) <= SENTINELS or not replicas:
+            return f"it takes a replica, and a majority of the {SENTINELS} sentinels; {BRING_BACK}"
+        if (quorum := min(_quorum_of(node.api) for node in sentinels)) > len(sentinels):
+            remedy = BRING_BACK if quorum <= SENTINELS else f"set it to at most {SENTINELS}"
+            return f"the quorum is {quorum}, but only {len(sentinels)} sentinels can vote; {remedy}"
+        if all(node.api.info("replication").get("slave_priority") == "0" for node in replicas):
+            return "Sentinel promotes no replica whose replica-priority is 0; set a higher one"
+        renamed = arguments_of(self._setting("rename-command", ""))
+        if renamed and renamed[0].upper() in PROMOTING_COMMANDS:
+            return f"Sentinel needs {renamed[0]} to promote a replica; remove rename-command"
+        return self._missing_replicas(len(replicas) - 1)
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         return replication_offsets(leader, [node for node in others if not self.serves_clients(node.name)])
@@ -144,6 +183,11 @@ def _read_from_primary(client: Any, key: str) -> Any:
 
 def _is_primary(api: RedisCli) -> bool:
     return api.info("replication")["role"] == "master"
+
+
+def _quorum_of(sentinel: RedisCli) -> int:
+    words = sentinel.call("SENTINEL", "MASTERS").split("\n")
+    return int(words[words.index("quorum") + 1])
 
 
 def _as_seconds(milliseconds: object) -> float:

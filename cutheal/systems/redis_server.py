@@ -1,6 +1,8 @@
 """What `RedisSentinel` and `RedisCluster` have in common."""
 
+import re
 from collections.abc import Iterable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar
@@ -8,7 +10,10 @@ from typing import Any, ClassVar
 from cutheal import Command, ExternalProgram, Node, Unreplicated
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
-from cutheal.systems.ready_made import ReadyMade, as_text
+from cutheal.systems.ready_made import (
+    ReadyMade,
+)
+from cutheal.systems.settings import as_count, as_text, is_on
 from cutheal.systems.software import Installation, Software
 
 SOFTWARE = Software(
@@ -20,6 +25,13 @@ SOFTWARE = Software(
 
 DEFAULTS = {"protected-mode": "no", "repl-diskless-sync-delay": 0}
 
+ARGUMENT = re.compile(r""" "((?:[^"\\]|\\.)*)"(?!\S) | '((?:\\'|[^'])*)'(?!\S) | (\S+) """, re.VERBOSE)
+ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|(.))")
+CONTROL_CHARACTERS = dict(zip("abnrt", "\a\b\n\r\t", strict=True))
+
+LOCKED_OUT = r"\b(NOAUTH|NOPERM|OOM)\b|unknown command"
+"""The refusals that only other settings can end."""
+
 REPLICATION_WITHIN_MS = 1000
 """How long a client waits for the replicas. The server measures this, so `speed=` shortens it."""
 
@@ -30,6 +42,10 @@ class RedisServer(ReadyMade):
 
     client_errors = ("redis:RedisError", "redis.exceptions:RedisClusterException", "valkey:ValkeyError")
     rejection = r">>> .*\n.*"
+    last_words = (
+        r"(?<= # )(.*([Aa]borting|Fatal|Failed to configure|Failed opening Unix)|Can't load module).*"
+        r"|FATAL CONFIG FILE ERROR.*\n(?!Reading).*"
+    )
     needs_majority = False
     reserved: ClassVar[tuple[str, ...]] = (
         "port",
@@ -45,17 +61,57 @@ class RedisServer(ReadyMade):
     def installation(self) -> Installation:
         return SOFTWARE.find(self.bin_dir)
 
+    def _settings_problem(self) -> str | None:
+        if self.nodes > 1 and self._setting("masterauth") and not self._setting("user"):
+            return "masterauth would make the replicas send a password to a primary that has none"
+        if is_on(self._setting("protected-mode")):
+            return "protected-mode has to stay off, because the nodes connect to each other from other hosts"
+        return None
+
+    def _replica_setting(self, name: str) -> Any:
+        """Return a setting that also has an older name."""
+        return self._setting(name, self._setting(name.replace("replica", "slave")))
+
+    def _missing_replicas(self, replicas: int, shards: int = 1) -> str | None:
+        """Return why a primary with this many replicas would refuse all writes, if it would."""
+        needed = as_count(self._replica_setting("min-replicas-to-write")) or 0
+        if replicas >= needed or as_count(self._replica_setting("min-replicas-max-lag")) == 0:
+            return None
+        nodes = (needed + 2) * shards
+        return (
+            f"min-replicas-to-write is {needed}, but the primary would have {replicas} replicas; "
+            f"have {nodes} servers running, as with nodes={nodes}"
+        )
+
+    def _has_loaded(self, api: RedisCli) -> bool:
+        # Otherwise the test itself has set a password, which it may remove again.
+        restricts_access = any(map(self._setting, ("user", "aclfile", "include", "rename-command")))
+        with self._giving_up_on(LOCKED_OUT) if restricts_access else nullcontext():
+            return api.call("PING") == "PONG"
+
     def _redis(self, command: Command, **options: Any) -> ExternalProgram:
         tool = self.installation().tool("redis-cli", "valkey-cli")
-        return self._program(command, partial(RedisCli, tool), ready=_has_loaded, **options)
+        return self._program(command, partial(RedisCli, tool), ready=self._has_loaded, **options)
 
 
 def as_options(settings: Mapping[str, Any]) -> list[str]:
     """Return settings for the command line, where they override a file that the server has rewritten."""
     options = []
     for name, value in {**DEFAULTS, **settings}.items():
-        options += [f"--{name.lstrip('-')}", *(as_text(value, "yes", "no").split() or [""])]
+        options += [f"--{name.lstrip('-')}", *(arguments_of(value) or [""])]
     return options
+
+
+def arguments_of(value: object) -> list[str]:
+    """Split a value as the server splits a line of redis.conf."""
+    return [
+        ESCAPE.sub(_unescape, double) or single.replace("\\'", "'") or bare
+        for double, single, bare in ARGUMENT.findall(as_text(value, "yes", "no"))
+    ]
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    return chr(int(escape[1], 16)) if escape[1] else CONTROL_CHARACTERS.get(escape[2], escape[2])
 
 
 def add_and_wait(replicas: int, client: Any, key: str, value: int) -> None:
@@ -78,7 +134,3 @@ def replication_offsets(primary: Node, replicas: Iterable[Node]) -> dict[Node, i
         follows = seen.get("master_link_status") == "up" and seen["master_replid"] == stream["master_replid"]
         offsets[replica] = int(seen["master_repl_offset"]) if follows else -1
     return offsets
-
-
-def _has_loaded(api: RedisCli) -> bool:
-    return api.call("PING") == "PONG"

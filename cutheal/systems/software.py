@@ -12,8 +12,12 @@ from pathlib import Path
 from typing import Any
 
 from cutheal import NotInstalled, ProgramError
+from cutheal.systems.environment import environment_for, search_path
 
 Version = tuple[int, ...]
+
+SYSTEM_DIRECTORIES = ("/usr/local/sbin", "/usr/sbin")
+"""Packages put servers and their tools there, but only root has them on PATH."""
 
 VERSION_WITHIN_REAL_S = 60.0
 """A virtual machine may have to start before it prints its version."""
@@ -81,7 +85,7 @@ class Software:
         """Return PATH, and then the directories of packages, with the newest version first."""
         packaged = [path for pattern in self.directories for path in Path("/").glob(pattern.lstrip("/"))]
         packaged.sort(key=lambda path: numbers_in(str(path)), reverse=True)
-        return [*map(Path, os.get_exec_path()), *packaged]
+        return [*map(Path, os.get_exec_path()), *packaged, *map(Path, SYSTEM_DIRECTORIES)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +109,7 @@ class Installation:
 
     def path_with(self, name: str) -> str:
         """Return PATH with the directory of a tool in front, for a server that looks for it there."""
-        return os.pathsep.join([str(Path(self.tool(name)).parent), *os.get_exec_path()])
+        return search_path(str(Path(self.tool(name)).parent))
 
 
 def client_library(module: str, package: str) -> Any:
@@ -140,6 +144,7 @@ def _version_of(server: Path, *arguments: str) -> Version:
             [server, *arguments],
             stdin=subprocess.DEVNULL,
             capture_output=True,
+            env=environment_for([str(server)]),
             text=True,
             errors="replace",
             timeout=VERSION_WITHIN_REAL_S,

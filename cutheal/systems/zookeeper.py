@@ -1,5 +1,6 @@
 """ZooKeeper."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -8,7 +9,17 @@ from typing import Any
 from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, Refused
 from cutheal.systems import java
 from cutheal.systems.admin.zookeeper_wire import ZooKeeperWire
-from cutheal.systems.ready_made import OWN_NAME, Functions, ReadyMade, as_lines, free_port, host_of
+from cutheal.systems.ready_made import (
+    OWN_NAME,
+    Functions,
+    ReadyMade,
+    free_port,
+    host_of,
+    majority_problem,
+)
+from cutheal.systems.settings import (
+    as_lines,
+)
 from cutheal.systems.software import Installation, Software, client_library
 
 SOFTWARE = Software(
@@ -25,7 +36,7 @@ DEBIAN_LOGGING = "-Xbootclasspath/a:/usr/share/java/slf4j-api.jar:/usr/share/jav
 
 START = """#!/bin/sh
 mkdir -p data && echo "$1" > data/myid
-exec "$2" start-foreground {data_dir}/zoo.cfg
+exec "$2" start-foreground "$PWD/zoo.cfg"
 """
 
 RESPONSE_WITHIN_REAL_S = 2
@@ -50,6 +61,7 @@ class ZooKeeper(ReadyMade):
         r"(?<=Caused by: )java.lang.(NumberFormat|IllegalArgument)Exception.*"
         r"|(?<=\$ConfigException: )(?!Error processing).*"
     )
+    last_words = r"(?<=exiting abnormally\n)(?!.*Error processing).*"
     reserved = ("clientport", "clientportaddress", "datadir", "4lw.commands.whitelist")
 
     def installation(self) -> Installation:
@@ -62,7 +74,7 @@ class ZooKeeper(ReadyMade):
             "tickTime": 2000,  # These three have no defaults, and are those of the manual.
             "initLimit": 10,
             "syncLimit": 5,
-            "dataDir": "{data_dir}/data",
+            "dataDir": "./data",
             "clientPort": port,
             "maxClientCnxns": 0,  # All of the test's connections come from one address.
             "admin.enableServer": False,
@@ -88,12 +100,18 @@ class ZooKeeper(ReadyMade):
         return ",".join(map(str, addresses))
 
     def form(self, nodes: Sequence[Node]) -> str | None:
-        for node in nodes:
-            node.api.write()  # A follower responds when it has applied the write, and so all earlier ones.
+        with self._giving_up_on("authentication"):
+            for node in nodes:
+                node.api.write()  # A follower responds when it has applied it, and so all earlier writes.
         return None
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         leader.api.write()
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        names = {node.host: node.name for node in others}
+        hosts = re.findall(r"^server\.\d+=([^:]+):.*participant", old.api.command("conf"), re.MULTILINE)
+        return majority_problem("voting servers", [names.get(host, host) for host in hosts], others)
 
     def clients(self) -> Clients:
         client_library("kazoo.client", "kazoo")

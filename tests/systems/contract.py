@@ -3,11 +3,15 @@
 The tests of one system share a cluster, and each leaves it formed. Run them with `tox -e systems`.
 """
 
+import os
+import subprocess
 import sys
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
 from itertools import count
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, ClassVar
 
 import pytest
@@ -15,10 +19,18 @@ import pytest
 from cutheal import BadSpec, Command, ExternalProgram, LogLine, Node, NotInstalled, ProgramError, Unsupported
 from cutheal.systems import ReadyMade
 from tests.systems import applications
+from tests.systems.user_setup import variables_with_home
 
 WITHIN_REAL_S = 180
 NUMBERS = count(1)
 FIRST_NUMBER = 0
+
+IN_A_USERS_SETUP = """
+import {module} as module
+
+def test_it(cluster_factory):
+    module.{contract}().survive_a_rolling_upgrade_a_skewed_clock_and_a_power_loss(cluster_factory)
+"""
 
 
 def require(system: ReadyMade) -> ReadyMade:
@@ -52,6 +64,7 @@ class Contract:
     is_linearizable = False
     has_leader = True
     syncs_each_write = True
+    survives_two_failures = False
 
     @pytest.fixture(scope="class")
     @classmethod
@@ -65,6 +78,12 @@ class Contract:
     def client(self, cluster):
         with closing(self.application(cluster.url, cluster.addresses)) as application:
             yield application
+
+    @pytest.fixture
+    def users_variables(self, cluster, monkeypatch, tmp_path):  # noqa: ARG002 - it has to start first
+        """They are set after the start, so that the launcher does not pass them on to later tests."""
+        for name, value in variables_with_home(tmp_path).items():
+            monkeypatch.setenv(name, value)
 
     def target(self, cluster) -> Node:
         """Return the node that a failover removes."""
@@ -86,6 +105,19 @@ class Contract:
     def wait_for_numbers(self, cluster, client, *numbers: int) -> None:
         cluster.wait_until(client.numbers, {FIRST_NUMBER, *numbers}.issubset, within_s=within_s(cluster))
 
+    def assert_positions_advance(self, cluster, key: str | None = None) -> None:
+        def write_and_read_positions():
+            leader = cluster.wait_leader(within_s=within_s(cluster), key=key)
+            others = [node for node in cluster["db"].nodes if node is not leader]
+            self.system.write(leader, others, key)
+            return sorted(self.system.log_positions(leader, others, key).values())
+
+        before = cluster.wait_until(write_and_read_positions, bool, within_s=within_s(cluster))
+        assert len(before) == self.system.nodes
+        cluster.wait_until(
+            write_and_read_positions, lambda now: now[0] > before[-1], within_s=within_s(cluster)
+        )
+
     def test_an_application_can_write_as_soon_as_it_starts(self, cluster, client):
         assert all(node.name.startswith("db-") for node in cluster["db"].nodes)
         assert cluster["db"].url == cluster.url
@@ -99,6 +131,7 @@ class Contract:
             with pytest.raises(Unsupported, match="no leader"):
                 call()
 
+    @pytest.mark.usefixtures("users_variables")
     def test_no_acknowledged_write_is_lost_in_a_failover_by_a_partition(self, cluster):
         with cluster.check("set", within_s=within_s(cluster)) as clients:
             wait_for_writes(cluster, clients)
@@ -125,12 +158,15 @@ class Contract:
                 old.restart()
         cluster.wait_ready(within_s=within_s(cluster))
 
-    def test_a_wiped_node_joins_again(self, cluster, client):
+    def test_a_failover_too_many_is_refused_and_a_wiped_node_joins_again(self, cluster, client):
         number = self.store(cluster, client)
         cluster.wait_ready(within_s=within_s(cluster))
         if helpers := [node for node in cluster["db"].nodes if node.name.endswith(("sentinel1", "etcd1"))]:
             helpers[0].restart(wipe=True)
-        old, _ = self.fail_over(cluster)
+        old, new = self.fail_over(cluster)
+        if not self.survives_two_failures:
+            with pytest.raises(Unsupported, match="restart"):
+                cluster.fail_over(None if self.has_leader else new)
         (old.data_dir / "trace").touch()
         old.restart(wipe=True)
         assert not (old.data_dir / "trace").exists()
@@ -171,7 +207,21 @@ class Contract:
                 node.pause()
 
     @pytest.mark.usefixtures("beside_a_paused_twin")
-    def test_it_survives_a_rolling_upgrade_a_skewed_clock_and_a_power_loss(self, cluster_factory):
+    def test_it_survives_an_upgrade_and_a_power_loss_in_a_users_setup(self, tmp_path):
+        """Nodes inherit the environment in which pytest has started, so this takes another pytest."""
+        source = IN_A_USERS_SETUP.format(module=type(self).__module__, contract=type(self).__name__)
+        (tmp_path / "test_inner.py").write_text(source)
+        path = os.pathsep.join(entry for entry in os.get_exec_path() if not entry.endswith("/sbin"))
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+        options = ["-o", f"pythonpath='{Path(__file__).parents[2]}'", "-o", "markers=slow\nsystems"]
+        with TemporaryDirectory(prefix="with spaces ") as temporary:
+            Path(temporary).chmod(0o711)  # Under root, some servers run as another user.
+            setup = inherited | variables_with_home(tmp_path) | {"PATH": path, "TMPDIR": temporary}
+            argv = [sys.executable, "-m", "pytest", *options]
+            ran = subprocess.run(argv, cwd=tmp_path, env=setup, capture_output=True, text=True, check=False)
+        assert (ran.returncode, "1 passed" in ran.stdout) == (0, True), ran.stdout + ran.stderr
+
+    def survive_a_rolling_upgrade_a_skewed_clock_and_a_power_loss(self, cluster_factory):
         cluster = cluster_factory(program=require(self.system), speed=self.speed, disk=True)
         name, value = self.setting
         new = replace(self.system, settings={**self.system.settings, name: value})

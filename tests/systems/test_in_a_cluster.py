@@ -1,12 +1,14 @@
 """What a test can do with any whole system. These use the ones that start fastest."""
 
 import json
+import os
 import socket
 import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+import psutil
 import pytest
 
 from cutheal import (
@@ -66,6 +68,14 @@ def test_a_call_that_could_mean_several_systems_is_refused(two_systems, call):
     with pytest.raises(Unsupported, match=r"db.*cache"):
         call(two_systems)
     assert not any(node.disturbed for node in two_systems.nodes)
+
+
+def test_only_the_application_inherits_the_environment(two_systems):
+    def variables(name):
+        return psutil.Process(two_systems[name].pid).environ()
+
+    assert variables("app")["HOME"] == os.environ["HOME"] != variables("db-etcd1")["HOME"]
+    assert "PYTEST_CURRENT_TEST" not in variables("db-etcd1")
 
 
 def test_a_key_selects_a_system(two_systems):
@@ -143,6 +153,8 @@ def test_without_a_key_the_leader_is_that_of_the_only_stream_that_the_test_has_c
     with pytest.raises(Unsupported, match="invoices, orders"):
         cluster.fail_over()
     assert cluster.wait_leader(within_s=120, key="invoices") is invoices
+    with pytest.raises(Unsupported, match="num_replicas=1"):
+        cluster.fail_over(key="invoices")
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal import ApiError
+from cutheal import ApiError, Unsupported
 from cutheal.systems import RabbitMQ, rabbitmq
 from tests.systems import applications
 from tests.systems.contract import Contract, require, within_s
@@ -26,6 +26,21 @@ class TestRabbitMQ(Contract):
 
     def read_setting(node):
         return node.api.request("GET", "cluster-name")["name"]
+
+    @pytest.mark.parametrize(
+        ("queue", "arguments", "cause"),
+        [
+            ("plain", {}, "classic"),
+            ("single", {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}, "size of 1"),
+        ],
+    )
+    def test_a_queue_without_a_replica_cannot_fail_over(self, cluster, queue, arguments, cause):
+        api, body = cluster["db-rabbit1"].api, {"durable": True, "arguments": arguments}
+        cluster.wait_until(
+            lambda: api.request("PUT", f"queues/%2F/{queue}", body), None, within_s=within_s(cluster)
+        )
+        with pytest.raises(Unsupported, match=cause):
+            cluster.fail_over(key=queue)
 
 
 def test_before_3_11_only_the_feature_flags_of_the_server_itself_are_enabled(cluster_factory):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import ProgramError
-from cutheal.systems import Etcd, Postgres, RedisSentinel
+from cutheal.systems import Etcd, Nats, Postgres, RedisSentinel
 from tests.systems import test_etcd, test_postgres, test_redis
 from tests.systems.contract import require, wait_for_writes
 
@@ -14,6 +14,14 @@ pytestmark = [pytest.mark.slow, pytest.mark.systems]
 
 SERVERS = Path("/opt/cutheal-servers")
 NEWER, VALKEY, ETCD = SERVERS / "newer" / "bin", SERVERS / "valkey" / "bin", SERVERS / "etcd"
+
+MUTE_AT_FIRST = """#!/bin/sh
+if [ "$(basename "$PWD")" = nats2 ] && mkdir started; then
+    sed -i '/^"cluster"/a permissions: {export: {deny: "$NRG.>"}}' nats.conf
+fi
+exec SERVER "$@"
+"""
+"""The race cannot be forced, but a server that may not send Raft's messages has the same symptom."""
 
 
 class TestNewerRedisSentinel(test_redis.TestRedisSentinel):
@@ -26,6 +34,7 @@ class TestValkeyCluster(test_redis.TestRedisCluster):
 
 class TestNewerPostgres(test_postgres.TestPostgres):
     system = Postgres(nodes=3, bin_dir=NEWER)
+    survives_two_failures = True
 
 
 class TestNewerEtcd(test_etcd.TestEtcd):
@@ -60,3 +69,11 @@ def test_an_upgrade_to_another_major_version_of_postgres_is_refused_at_once(clus
     with pytest.raises(ProgramError, match="replicate"):
         cluster["pg2"].restart(program=require(Postgres(bin_dir=NEWER)))
     assert not cluster["pg2"].disturbed
+
+
+def test_a_nats_server_that_sends_no_raft_messages_is_started_again(cluster_factory, tmp_path):
+    server = require(Nats(bin_dir=SERVERS / "nats")).installation().server
+    (tmp_path / "nats-server").write_text(MUTE_AT_FIRST.replace("SERVER", str(server)))
+    (tmp_path / "nats-server").chmod(0o755)
+    cluster = cluster_factory(program=Nats(bin_dir=tmp_path), speed=5)
+    assert "cutheal restarts nats2" in cluster["nats2"].log.path.read_text()

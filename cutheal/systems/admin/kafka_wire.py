@@ -1,23 +1,48 @@
-"""A client for three requests of Kafka, whose own tools take seconds to start."""
+"""A client for a few requests of Kafka, whose own tools take seconds to start."""
 
-import struct
-from collections.abc import Callable, Mapping
-from io import BytesIO
-from typing import Any, NamedTuple, TypeVar
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from cutheal import NodePlan
 from cutheal.systems.admin.errors import ServerError
-from cutheal.systems.admin.transport import connection, receive, send
+from cutheal.systems.admin.fields import (
+    Reader,
+    array,
+    exchange,
+    fields,
+    int8,
+    int16,
+    int32,
+    int64,
+    sized,
+    string,
+)
+from cutheal.systems.admin.transport import connection
 
-T = TypeVar("T")
+# These versions are in every release from 2.4 to 4.
+PRODUCE = fields(api_key=int16(0), api_version=int16(7))
+LIST_OFFSETS = fields(api_key=int16(2), api_version=int16(1))
+METADATA = fields(api_key=int16(3), api_version=int16(7))
+CREATE_TOPICS = fields(api_key=int16(19), api_version=int16(4))
+DESCRIBE_CONFIGS = fields(api_key=int16(32), api_version=int16(2))
 
-PRODUCE, METADATA, CREATE_TOPICS = (0, 7), (3, 7), (19, 4)
-"""The key and the version of each request. These versions are in every release from 2.4 to 4."""
-
-ALL_REPLICAS = -1
-TOPIC_ALREADY_EXISTS = 36
+ALL_REPLICAS = ALL_TOPICS = LATEST = ABSENT = -1
+DEBUGGING_REPLICA = -2
+"""Followers respond to this sender too, and include the records that are not yet committed."""
+TOPIC_RESOURCE = 2
 WITHIN_MS = 5000
 CRC32C_POLYNOMIAL = 0x82F63B78
+
+TOPIC_ALREADY_EXISTS = 36
+ERROR_NAMES = {
+    3: "UNKNOWN_TOPIC_OR_PARTITION",
+    6: "NOT_LEADER_OR_FOLLOWER",
+    7: "REQUEST_TIMED_OUT",
+    10: "MESSAGE_TOO_LARGE",
+    19: "NOT_ENOUGH_REPLICAS",
+    32: "INVALID_TIMESTAMP",
+    87: "INVALID_RECORD",
+}
 
 
 class Partition(NamedTuple):
@@ -35,22 +60,6 @@ class Metadata(NamedTuple):
     topics: dict[str, dict[int, Partition]]
 
 
-class Reader(BytesIO):
-    """The fields of a response."""
-
-    def numbers(self, layout: str) -> tuple[Any, ...]:
-        """Read some numbers, in the notation of `struct`."""
-        return struct.unpack(f">{layout}", self.read(struct.calcsize(f">{layout}")))
-
-    def text(self) -> str:
-        """Read a string, which is empty if it is null."""
-        return self.read(max(0, self.numbers("h")[0])).decode()
-
-    def array(self, read_element: Callable[[], T]) -> list[T]:
-        """Read an array."""
-        return [read_element() for _ in range(self.numbers("i")[0])]
-
-
 class KafkaWire:
     """The `node.api` of `Kafka`.
 
@@ -65,71 +74,123 @@ class KafkaWire:
 
     def metadata(self) -> Metadata:
         """Return the brokers and all topics."""
-        response = self._request(METADATA, struct.pack(">i?", -1, False))
+        request = fields(topics=int32(ALL_TOPICS), allow_auto_topic_creation=int8(False))
+        response = self._request(METADATA, request)
 
         def broker() -> tuple[str, int]:
-            (number,), host, (port,), _rack = (
-                response.numbers("i"),
-                response.text(),
-                response.numbers("i"),
-                response.text(),
-            )
+            number, host, port = response.int32(), response.string(), response.int32()
+            _rack = response.string()
             return f"{host}:{port}", number
 
         def partition() -> tuple[int, Partition]:
-            _error, number, leader, _epoch = response.numbers("hiii")
-            replicas, in_sync, _offline = (response.array(lambda: response.numbers("i")[0]) for _ in range(3))
+            _error, number = response.int16(), response.int32()
+            leader, _leader_epoch = response.int32(), response.int32()
+            replicas, in_sync, _offline = (response.array(response.int32) for _ in range(3))
             return number, Partition(leader, replicas, in_sync)
 
         def topic() -> tuple[str, dict[int, Partition]]:
-            _error, name, _is_internal = response.numbers("h"), response.text(), response.numbers("?")
+            _error, name, _is_internal = response.int16(), response.string(), response.int8()
             return name, dict(response.array(partition))
 
-        _throttle, brokers = response.numbers("i"), dict(response.array(broker))
-        _cluster, _controller = response.text(), response.numbers("i")
+        _throttle_ms, brokers = response.int32(), dict(response.array(broker))
+        _cluster_id, _controller_id = response.string(), response.int32()
         return Metadata(brokers, dict(response.array(topic)))
 
     def create_topic(self, name: str, replicas: int, settings: Mapping[str, object] | None = None) -> None:
         """Create a topic with one partition, unless it exists."""
-        pairs = [_text(key) + _text(str(value)) for key, value in (settings or {}).items()]
-        topic = _text(name) + struct.pack(">ihii", 1, replicas, 0, len(pairs)) + b"".join(pairs)
-        response = self._request(
-            CREATE_TOPICS, struct.pack(">i", 1) + topic + struct.pack(">i?", WITHIN_MS, False)
+        configs = [
+            fields(name=string(key), value=string(str(value))) for key, value in (settings or {}).items()
+        ]
+        topic = fields(
+            name=string(name),
+            num_partitions=int32(1),
+            replication_factor=int16(replicas),
+            assignments=array(),
+            configs=array(*configs),
         )
-        _counts, _name, (error,), message = (
-            response.numbers("ii"),
-            response.text(),
-            response.numbers("h"),
-            response.text(),
-        )
-        if error not in (0, TOPIC_ALREADY_EXISTS):
-            raise ServerError(f"{self.address}: {message or f'error {error}'}")
+        request = fields(topics=array(topic), timeout_ms=int32(WITHIN_MS), validate_only=int8(False))
+        response = self._request(CREATE_TOPICS, request)
+        _throttle_ms, _topic_count, _name = response.int32(), response.int32(), response.string()
+        error, message = response.int16(), response.string()
+        if error != TOPIC_ALREADY_EXISTS:
+            self._check(error, message)
+
+    def topic_setting(self, topic: str, name: str) -> str:
+        """Return the value that a setting has for a topic, which may be the broker's default."""
+        resource = fields(type=int8(TOPIC_RESOURCE), name=string(topic), keys=array(string(name)))
+        request = fields(resources=array(resource), include_synonyms=int8(False))
+        response = self._request(DESCRIBE_CONFIGS, request)
+        _throttle_ms, _result_count = response.int32(), response.int32()
+        self._check(error=response.int16(), message=response.string())
+        _type, _topic, config_count = response.int8(), response.string(), response.int32()
+        if not config_count:
+            raise ServerError(f"{self.address}: a topic has no setting {name}")
+        _name, value = response.string(), response.string()
+        return value
 
     def produce(self, topic: str) -> None:
         """Append an empty record to the first partition of a topic, and wait until its replicas have it."""
-        record = bytes([12, 0, 0, 0, 1, 0, 0])  # Its length, no key, an empty value, and no headers.
-        checked = struct.pack(">hiqqqhii", 0, 0, -1, -1, -1, -1, -1, 1) + record
-        content = struct.pack(">ibI", -1, 2, _crc32c(checked)) + checked
-        batch = struct.pack(">qi", 0, len(content)) + content
-        header = struct.pack(">hhii", -1, ALL_REPLICAS, WITHIN_MS, 1) + _text(topic)
-        response = self._request(PRODUCE, header + struct.pack(">iii", 1, 0, len(batch)) + batch)
-        _count, _name, (_partitions, _number, error) = (
-            response.numbers("i"),
-            response.text(),
-            response.numbers("iih"),
+        partition = fields(index=int32(0), records=sized(_batch_of_one_empty_record()))
+        request = fields(
+            transactional_id=string(None),
+            acks=int16(ALL_REPLICAS),
+            timeout_ms=int32(WITHIN_MS),
+            topic_data=array(fields(name=string(topic), partition_data=array(partition))),
         )
-        if error:
-            raise ServerError(f"{self.address}: the write failed with the error {error}")
+        self._check_only_partition(self._request(PRODUCE, request))
 
-    def _request(self, kind: tuple[int, int], body: bytes) -> Reader:
-        request = struct.pack(">hhi", *kind, 1) + _text("cutheal") + body
+    def end_offset(self, topic: str, number: int) -> int:
+        """Return the offset at which this broker's own replica of a partition ends."""
+        partition = fields(index=int32(number), timestamp=int64(LATEST))
+        topics = array(fields(name=string(topic), partitions=array(partition)))
+        response = self._request(LIST_OFFSETS, fields(replica_id=int32(DEBUGGING_REPLICA), topics=topics))
+        self._check_only_partition(response)
+        _timestamp, offset = response.int64(), response.int64()
+        return offset
+
+    def _check_only_partition(self, response: Reader) -> None:
+        _topic_count, _name = response.int32(), response.string()
+        _partition_count, _index = response.int32(), response.int32()
+        self._check(error=response.int16())
+
+    def _request(self, api: bytes, body: bytes) -> Reader:
+        header = fields(api=api, correlation_id=int32(1), client_id=string("cutheal"))
         with connection(self._node.host, self._node.port) as stream:
-            send(stream, struct.pack(">i", len(request)) + request)
-            return Reader(receive(stream, int.from_bytes(receive(stream, 4)))[4:])
+            response = exchange(stream, header + body)
+        _correlation_id = response.int32()
+        return response
+
+    def _check(self, error: int, message: str = "") -> None:
+        if error:
+            raise ServerError(f"{self.address}: {message or ERROR_NAMES.get(error, f'error {error}')}")
 
 
-def _text(text: str) -> bytes:
-    return struct.pack(">h", len(text.encode())) + text.encode()
+def _batch_of_one_empty_record() -> bytes:
+    record = fields(
+        attributes=int8(0),
+        timestamp_delta=_varint(0),
+        offset_delta=_varint(0),
+        key_length=_varint(ABSENT),
+        value_length=_varint(0),
+        header_count=_varint(0),
+    )
+    checked = fields(
+        attributes=int16(0),
+        last_offset_delta=int32(0),
+        base_timestamp=int64(ABSENT),
+        max_timestamp=int64(ABSENT),
+        producer_id=int64(ABSENT),
+        producer_epoch=int16(ABSENT),
+        base_sequence=int32(ABSENT),
+        records=array(_varint(len(record)) + record),
+    )
+    header = fields(partition_leader_epoch=int32(ABSENT), magic=int8(2), crc=_crc32c(checked).to_bytes(4))
+    return fields(base_offset=int64(0), batch=sized(header + checked))
+
+
+def _varint(number: int) -> bytes:
+    """Encode a number from -64 to 63, which takes one byte in the zigzag encoding."""
+    return int8(2 * number if number >= 0 else -2 * number - 1)
 
 
 def _crc32c(data: bytes) -> int:

@@ -53,6 +53,10 @@ class NatsWire:
             kind, *fields = line.split()
             if kind == "PING":
                 send(stream, b"PONG\r\n")
+            elif kind == "INFO" and json.loads(line.removeprefix(kind)).get("tls_required"):
+                raise ServerError(
+                    f"{self._node.address}: the server requires TLS, which cutheal does not use"
+                )
             elif kind == "-ERR":
                 raise ServerError(f"{self._node.address}: {line.strip()}")
             elif kind in ("MSG", "HMSG"):

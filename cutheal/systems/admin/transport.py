@@ -9,6 +9,7 @@ from pathlib import Path
 
 from cutheal import Unreachable
 from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.environment import environment_for
 
 TIMEOUT_REAL_S = 3.0
 """A server that is cut off may never respond. Waits repeat the request, so this can be short."""
@@ -22,7 +23,8 @@ def run_tool(argv: Sequence[str], address: str, stdin: str = "") -> str:
             argv,
             input=stdin,
             capture_output=True,
-            text=True,
+            env=environment_for(argv[:1]),
+            encoding="utf-8",
             errors="replace",
             timeout=TIMEOUT_REAL_S,
             check=False,

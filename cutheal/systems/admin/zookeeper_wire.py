@@ -1,15 +1,27 @@
 """A client for ZooKeeper, whose own tool takes seconds to start."""
 
-import struct
-from io import BufferedRWPair
-
 from cutheal import NodePlan
 from cutheal.systems.admin.errors import ServerError
-from cutheal.systems.admin.transport import connection, receive, send
+from cutheal.systems.admin.fields import exchange, fields, int32, int64, sized
+from cutheal.systems.admin.transport import connection, send
 
 SESSION_TIMEOUT_MS = 40_000
 SET_DATA, CLOSE_SESSION = 5, -11
 ANY_VERSION = -1
+PASSWORD_BYTES = 16
+AUTHENTICATION_REQUIRED = -124
+
+NEW_SESSION = fields(
+    protocol_version=int32(0),
+    last_zxid_seen=int64(0),
+    timeout=int32(SESSION_TIMEOUT_MS),
+    session_id=int64(0),
+    password=sized(bytes(PASSWORD_BYTES)),
+)
+CLEAR_ROOT = fields(
+    xid=int32(1), type=int32(SET_DATA), path=sized(b"/"), data=sized(b""), version=int32(ANY_VERSION)
+)
+END_SESSION = fields(xid=int32(2), type=int32(CLOSE_SESSION))
 
 
 class ZooKeeperWire:
@@ -31,14 +43,11 @@ class ZooKeeperWire:
     def write(self) -> None:
         """Set the data of the root node to nothing, which a majority has to commit."""
         with connection(self._node.host, self._node.port) as stream:
-            _exchange(stream, struct.pack(">iqiqi16s", 0, 0, SESSION_TIMEOUT_MS, 0, 16, b""))
-            response = _exchange(stream, struct.pack(">iii1sii", 1, SET_DATA, 1, b"/", 0, ANY_VERSION))
-            _exchange(stream, struct.pack(">ii", 2, CLOSE_SESSION))
-        _request, _transaction, error = struct.unpack_from(">iqi", response)
+            exchange(stream, NEW_SESSION)
+            response = exchange(stream, CLEAR_ROOT)
+            _xid, _zxid, error = response.int32(), response.int64(), response.int32()
+            if error == AUTHENTICATION_REQUIRED:
+                raise ServerError(f"{self._node.address}: the server requires authentication")
+            exchange(stream, END_SESSION)
         if error:
             raise ServerError(f"{self._node.address}: the write failed with the error {error}")
-
-
-def _exchange(stream: BufferedRWPair, request: bytes) -> bytes:
-    send(stream, struct.pack(">i", len(request)) + request)
-    return receive(stream, int.from_bytes(receive(stream, 4)))
