@@ -13,3 +13,7 @@ class SweepInterrupted(CuthealError):
 
 class OutOfTime(CuthealError):
     """A run was ended because the time budget has been exceeded."""
+
+
+class NoSecondAttempt(CuthealError):
+    """An operation cannot be made again after its partial write. The message is the reason."""

@@ -247,7 +247,7 @@ class SweepFinding(msgspec.Struct, frozen=True):
         cause: The frame that has to change, if it is known.
         earlier_keys: The keys under which an earlier release may have reported the same bug.
         missing_write: For a lost or partial write, the label of the first write that did not take effect.
-        exemption: The entry of `cutheal_sweep_exempt` that exempts that write.
+        exemption: The entries of `cutheal_sweep_exempt` that exempt that write.
         second_attempt: For a partial write, what repeating the operation does.
 
     """
@@ -270,7 +270,7 @@ class SweepFinding(msgspec.Struct, frozen=True):
 
 
 class FindingGroup(msgspec.Struct, frozen=True):
-    """Findings that call for one decision: they lack the same write, or have the same line as their cause.
+    """Findings that call for one decision: they lack one write or transaction, or one line causes them.
 
     Attributes:
         key: Identifies the cause. It survives unrelated edits.

@@ -1,5 +1,6 @@
 """Says of each write of a control whether it is checked, exempt or unchecked."""
 
+import re
 from typing import NamedTuple
 
 from cutheal.harness.network.protocols.commands import KEY_PROTOCOLS, SQL_PROTOCOLS, WireProtocol
@@ -14,6 +15,7 @@ from cutheal.harness.sweep.workers.messages import BODY
 CHANGES_NOTHING = "it changes nothing that cutheal can read in the tests that send it"
 _NO_CALL = "no call of the test waits for it"
 _OVERLAP = "the test makes several requests at the same time"
+_EXPIRY_VERB = re.compile(r"H?(P?EXPIRE(AT)?|PERSIST|GETEX)|TOUCH|GATS?")
 _UNREADABLE_PROTOCOLS = {
     WireProtocol.TLS: "encrypted requests",
     WireProtocol.UNKNOWN: "requests in an unknown protocol",
@@ -36,24 +38,27 @@ def exemption_of(run: Run, request: SentRequest, exemptions: Exemptions) -> str 
     return reasons[0] if reasons and all(reasons) else None
 
 
-def account_for(control: Run, request: SentRequest, exemptions: Exemptions) -> Account:
-    """Say whether a check would notice if a request of a watched control had no effect."""
+def account_for(
+    control: Run, request: SentRequest, exemptions: Exemptions, *, is_unnoticed: bool = False
+) -> Account:
+    """Say whether a check would notice the loss of a control's request. With `is_unnoticed`, none has."""
     if reason := exemption_of(control, request, exemptions):
         return Account(WriteStatus.EXEMPT, reason)
     execution = execution_with(control, request, exemptions)
     if execution is None:
         return Account(WriteStatus.UNCHECKED, _NO_CALL if request.operation.number == BODY else _OVERLAP)
     writes = [write for write in execution.applied_writes if write.request is request]
-    if any(_is_visible(write, execution) for write in writes):
+    if writes and all(_EXPIRY_VERB.fullmatch(write.command.verb) for write in writes):
+        return Account(WriteStatus.UNCHECKED, "cutheal does not compare when keys expire")
+    if not is_unnoticed and any(_is_visible(write, execution) for write in writes):
         return Account(WriteStatus.CHECKED)
-    changed = {change.table for reading in execution.readings for change in reading.changes}
-    if any(write.table and write.table in changed and exemptions.tables for write in writes):
+    changes = (change for reading in execution.readings for change in reading.changes)
+    exempt_tables = {change.table for change in changes if exemptions.names_change(change)}
+    if any(write.table in exempt_tables for write in writes):
         return Account(WriteStatus.EXEMPT, BY_PROJECT)  # It changes only columns that are exempt.
-    if (protocol := request.record.protocol) in _UNREADABLE_PROTOCOLS and request.is_accepted:
-        return Account(
-            WriteStatus.UNCHECKED, f"cutheal cannot tell what {_UNREADABLE_PROTOCOLS[protocol]} change"
-        )
-    return Account(WriteStatus.UNCHECKED, CHANGES_NOTHING)
+    unreadable = _UNREADABLE_PROTOCOLS.get(request.record.protocol) if request.is_accepted else None
+    reason = f"cutheal cannot tell what {unreadable} change" if unreadable else CHANGES_NOTHING
+    return Account(WriteStatus.UNCHECKED, reason)
 
 
 def _is_visible(write: Write, execution: Execution) -> bool:

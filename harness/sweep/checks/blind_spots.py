@@ -2,9 +2,9 @@
 
 import re
 
-from cutheal.harness.network.protocols.commands import WireProtocol
+from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, WireProtocol
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
-from cutheal.harness.sweep.recording.site_finder import OPAQUE_TURNS_MAX
+from cutheal.harness.sweep.recording.site_finder import TURNS_MAX
 from cutheal.harness.sweep.results import EFFECT_CHECKS, STATUS_CHECKS, BlindSpot, FindingKind
 from cutheal.harness.sweep.workers.messages import BODY
 
@@ -17,8 +17,10 @@ _RETRY_CHECKS = (FindingKind.UNSAFE_RETRY,)
 _NO_CALLER = BlindSpot(
     _RETRY_CHECKS, "its requests have no call site, so only the first of each kind got a fault"
 )
+_LONG_LOOP = BlindSpot(EFFECT_CHECKS + STATUS_CHECKS, f"one line of the test makes over {TURNS_MAX} calls")
+UNREPEATED = BlindSpot(EFFECT_CHECKS + STATUS_CHECKS, "one of its tests did not repeat its requests")
 _SHARED_SITE = BlindSpot(
-    _RETRY_CHECKS, f"many requests share one call site, and only the first {OPAQUE_TURNS_MAX} got a fault"
+    _RETRY_CHECKS, f"many requests share one call site, and only the first {TURNS_MAX} got a fault"
 )
 
 
@@ -31,8 +33,8 @@ def blind_spots(run: Run, number: int) -> set[BlindSpot]:
     if number != BODY and operation.response is None:
         spots.add(BlindSpot(STATUS_CHECKS, "the test makes several requests at the same time"))
     own = [request for request in operation.requests if request.site and request.operation is operation]
-    if any(request.is_skipped for request in own):
-        spots.add(_SHARED_SITE)
+    for protocol in {request.record.protocol for request in own if request.is_skipped}:
+        spots.add(_SHARED_SITE if protocol in OPAQUE_PROTOCOLS else _LONG_LOOP)
     if any(not request.stack for request in own):
         spots.add(_NO_CALLER)
     if any(map(_is_https, own)):

@@ -31,8 +31,9 @@ def check_run(run: Run, controls: Sequence[Run], exemptions: Exemptions) -> list
         recovery.ended_background_work(run, controls),
     ]
     if check := effect_check(run, controls, exemptions):
-        suspects += [responses.wrong_status(check), responses.fails_open(check)]
-        suspects.append(responses.error_as_success(check) or check.suspect())
+        opened, lost = responses.fails_open(check), responses.error_as_success(check) or check.suspect()
+        changed = None if opened or lost else responses.changed_outcome(check)
+        suspects += [responses.wrong_status(check), opened, lost, changed]
     excused = {
         FindingKind.PARTIAL_WRITE: run.fault is SweepFault.REFUSE,  # Nothing can be undone during an outage.
         FindingKind.DUPLICATE_WRITE: altered is not None,

@@ -11,10 +11,11 @@ from functools import cached_property
 
 from cutheal.harness.network.protocols.commands import KEY_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.checks.executions import Execution, effects_of, is_message
-from cutheal.harness.sweep.checks.outcomes import Outcome, describe_difference, outcome_of
+from cutheal.harness.sweep.checks.outcomes import Outcome, describe_change, outcome_of
 from cutheal.harness.sweep.checks.suspects import Suspect, enclosing_frame, lost_write_cause
 from cutheal.harness.sweep.effects.changes import Action, Effect, Store
 from cutheal.harness.sweep.effects.comparison import Comparison, compare, select
+from cutheal.harness.sweep.effects.exemptions import narrowest_entry
 from cutheal.harness.sweep.effects.phrases import describe, describe_part
 from cutheal.harness.sweep.effects.statements import Write
 from cutheal.harness.sweep.recording.runs import SentRequest
@@ -83,6 +84,19 @@ class EffectCheck:
         writes = [write for write in self._lacking_writes if write.table in tables] or self._lacking_writes
         return sorted(writes, key=lambda write: write.table in begun)
 
+    @property
+    def change(self) -> str:
+        """How the response differs from the controls', in words."""
+        return describe_change(self.execution, self.controls)
+
+    @property
+    def is_loss_unnoticed(self) -> bool:
+        """Whether writes are lacking, and the servers still seem to hold what they usually do."""
+        is_new = any(change.is_countable for change in self.comparison.novel)
+        return bool(self._lacking_writes) and not (
+            self.comparison.missing or self.comparison.excess or is_new
+        )
+
     def suspect(self) -> Suspect | None:
         """Apply the rule."""
         if not self.missing:
@@ -91,7 +105,11 @@ class EffectCheck:
             return self._lost_write(self.missing, self._doubt_about_loss())
         if done := self._done():
             return self._partial_write(done)
-        return self._unclear_response() if self.outcome is Outcome.UNCLEAR else None
+        response = self.execution.response
+        if response is None or (self.outcome is Outcome.FAILURE and response.status >= 400):
+            return None
+        doubt = f"the response has {self.change}, which may report the error"
+        return self._lost_write(self.missing, doubt, "and not as usual")
 
     def _lost_write(self, missing: Effect, doubt: str | None, said: str = "as usual") -> Suspect:
         execution = self.execution
@@ -101,13 +119,6 @@ class EffectCheck:
             did = "raised an error"
         explanation = (f"{execution.name} {did} {said}, but {describe(missing, has_happened=False)}", fault)
         return replace(self._suspect(FindingKind.LOST_WRITE, explanation, doubt), cause=cause)
-
-    def _unclear_response(self) -> Suspect:
-        assert self.execution.response is not None
-        usual = [control.response for control in self.controls if control.response]
-        words = describe_difference(self.execution.response, usual)
-        doubt = f"the response has {words}, which may report the error"
-        return self._lost_write(self.missing, doubt, "and other words than usual")
 
     def _other_values(self) -> Suspect | None:
         if not self.comparison.missing or self.comparison.excess or self._has_sent_the_same:
@@ -162,10 +173,13 @@ class EffectCheck:
         else:
             did = "raised an error" if execution.has_failed else "returned another value than usual"
         explanation = (f"{execution.name} {did} after a part of its work", describe_part(done, self.missing))
-        is_sql_only = all(change.store is Store.SQL for change in self.comparison.usual)
         suspect = self._suspect(FindingKind.PARTIAL_WRITE, explanation, self._doubt_about_part(done))
         writes = [write.request for write in control.applied_writes]
-        return replace(suspect, cause=enclosing_frame(writes) if writes else None, is_sql_only=is_sql_only)
+        servers = {write.record.connection.server for write in writes}
+        is_sql_only = len(servers) == 1 and all(change.store is Store.SQL for change in self.comparison.usual)
+        cause = enclosing_frame(writes) if writes else None
+        writer = f"{cause.frame.function}() in {cause.frame.path}" if cause else execution.name
+        return replace(suspect, cause=cause, writer=writer, is_sql_only=is_sql_only)
 
     def _doubt_about_part(self, done: Effect) -> str | None:
         has_sql = all(any(change.store is Store.SQL for change in part) for part in (done, self.missing))
@@ -182,13 +196,15 @@ class EffectCheck:
         )
 
     def _suspect(self, kind: FindingKind, explanation: tuple[str, ...], doubt: str | None) -> Suspect:
+        write = next(iter(self._missing_writes), None)
         return Suspect(
             kind,
             self.execution.run,
             explanation,
             control=self.controls[-1].operation,
             doubt=doubt,
-            missing_write=next(iter(self._missing_writes), None),
+            missing_write=write,
+            exemption=narrowest_entry(write, self.comparison.missing) if write else None,
         )
 
 

@@ -21,7 +21,6 @@ from cutheal.harness.sweep.effects.exemptions import (
     store_of,
 )
 from cutheal.harness.sweep.effects.statements import Ledger, Write, ledger_of, writes_of
-from cutheal.harness.sweep.recording.call_sites import Owner, position_of_call
 from cutheal.harness.sweep.recording.runs import Operation, Reading, Run, SentRequest
 from cutheal.harness.sweep.workers.messages import BODY, CallResult, Phase, Response
 
@@ -47,13 +46,7 @@ class Execution:
     @property
     def name(self) -> str:
         """Its route, the function that was called, or the test."""
-        if self.call is None:
-            return self.operation.endpoint or self.run.test
-        stack = self.requests[0].stack
-        inside = stack[: (position_of_call(stack) or 0) + 1]
-        # A class-based view is called through a function of the framework, whose name says nothing.
-        own = [location for location in inside if location.owner is Owner.PROJECT]
-        return f"{(own or inside)[-1].frame.function}()"
+        return self.call.name if self.call else self.operation.endpoint or self.run.test
 
     @property
     def response(self) -> Response | None:

@@ -50,6 +50,20 @@ def compare_responses(response: Response, usual: Sequence[Response]) -> Outcome:
     return Outcome.UNCLEAR if _new_words(response, usual) else Outcome.SUCCESS
 
 
+def describe_change(execution: Execution, controls: Sequence[Execution]) -> str:
+    """Say how a response differs from the controls', as in `status 200 instead of status 302 to /home`."""
+    response, usual = execution.response, [control.response for control in controls if control.response]
+    if response and usual and compare_responses(response, usual) is Outcome.UNCLEAR:
+        return describe_difference(response, usual)
+    return f"{_describe_status(response)} instead of {_describe_status(controls[-1].response)}"
+
+
+def _describe_status(response: Response | None) -> str:
+    if response is None:
+        return "a plain value"
+    return f"status {response.status}" + (f" to {response.location}" if response.location else "")
+
+
 def describe_difference(response: Response, usual: Sequence[Response]) -> str:
     """Quote what is new in a response. Anything but plain words and small numbers may be a secret."""
     plain, *usual_plain = (replace(item, text=_TAG.sub(b" ", item.text)) for item in (response, *usual))

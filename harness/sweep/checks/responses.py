@@ -42,7 +42,7 @@ def may_be_refusal(execution: Execution) -> bool:
 def wrong_status(check: EffectCheck) -> Suspect | None:
     """A view blamed its caller for the failure of a server, so nothing will retry or raise an alert."""
     response, usual = check.execution.response, check.controls[-1].response
-    if response is None or usual is None or response.status == usual.status:
+    if response is None or (response.status == usual.status if usual else check.controls[-1].has_failed):
         return None
     if not 400 <= response.status < 500 or response.status in RETRYABLE_CLIENT_ERRORS:
         return None
@@ -51,6 +51,8 @@ def wrong_status(check: EffectCheck) -> Suspect | None:
         check,
         "a 4xx status tells the caller that its request was wrong; a server's failure calls for a 5xx status",
     )
+    if usual is None:
+        return replace(suspect, doubt="it usually returns no response, so it may not be a view")
     if suspect.cause is None and (library := responsible_library(check.faulted)):
         doubt = f"only {library.frame.path.partition('/')[0]} can change this"
         return replace(suspect, cause=library, doubt=doubt)
@@ -76,6 +78,22 @@ def fails_open(check: EffectCheck) -> Suspect | None:
     )
 
 
+def changed_outcome(check: EffectCheck) -> Suspect | None:
+    """A view responded otherwise than usual, and not with an error. Only its author knows what that means."""
+    execution, control = check.execution, check.controls[-1]
+    has_error = execution.response.status >= 400 if execution.response else execution.has_failed
+    if control.response is None or has_error or check.outcome is Outcome.SUCCESS:
+        return None
+    # A refusal can store something too, such as a failed login.
+    has_skipped_check = check.outcome is Outcome.FAILURE and not check.faulted.may_change_data
+    if not (may_be_refusal(control) or has_skipped_check):
+        return None
+    explanation = (f"{describe_fault(execution.run)}, and {execution.name} did not respond as usual",)
+    doubt = f"the response has {check.change}, which may accept a refused request or report the error"
+    cause = catching_frame(check.faulted)
+    return Suspect(FindingKind.FAILS_OPEN, execution.run, explanation, cause=cause, doubt=doubt)
+
+
 def _new_writes(check: EffectCheck) -> str:
     """Describe what the view has stored and the controls have not, other than in an error handler."""
     tables = {
@@ -91,9 +109,9 @@ def _new_writes(check: EffectCheck) -> str:
 def _status_suspect(kind: FindingKind, check: EffectCheck, consequence: str) -> Suspect:
     execution, control = check.execution, check.controls[-1]
     assert execution.response is not None
-    assert control.response is not None
-    status, usual_status = execution.response.status, control.response.status
-    responded = f"responded with {status}" + (f" instead of {usual_status}" if status != usual_status else "")
+    responded = f"responded with {execution.response.status}"
+    if control.response and control.response.status != execution.response.status:
+        responded += f" instead of {control.response.status}"
     explanation = (f"{describe_fault(execution.run)}, and {execution.name} {responded}", consequence)
     return Suspect(
         kind, execution.run, explanation, cause=catching_frame(check.faulted), control=control.operation

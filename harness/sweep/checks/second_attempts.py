@@ -13,13 +13,13 @@ from cutheal.harness.sweep.results import SecondAttempt
 
 
 class Harm(NamedTuple):
-    """What a second attempt has done, and a sentence about it."""
+    """What a second attempt has done, a sentence about it, and whether random values could explain it."""
 
     kind: SecondAttempt
     sentence: str
+    may_be_chance: bool = False
 
 
-NOT_MADE = Harm(SecondAttempt.NOT_MADE, "cutheal could not make a second attempt, so the harm is not known")
 MADE_UP_LATER = Harm(
     SecondAttempt.COMPLETES, "the missing row is created on first use, and a second attempt creates it"
 )
@@ -29,30 +29,32 @@ def harm_of(both: EffectCheck) -> Harm:
     """Judge an operation that consists of the attempt with the fault and a second one."""
     execution, usual = both.execution, both.comparison.usual
     effect, *controls = map(_net, effects_of([execution, *both.controls]))
+    varying = {
+        change._replace(value_digest=0)
+        for control in controls
+        for change in (control - controls[0]) + (controls[0] - control)
+    }
+
+    def harm(kind: SecondAttempt, sentence: str, evidence: Effect) -> Harm:
+        may_be_chance = all(change.column or change in varying for change in evidence)
+        return Harm(kind, f"a second attempt {sentence}", may_be_chance)
+
+    if both.outcome is Outcome.FAILURE and execution.response:
+        return Harm(SecondAttempt.FAILS, f"a second attempt is refused: it responds with {both.change}")
+    if both.outcome is Outcome.FAILURE and execution.call and execution.has_failed:
+        return Harm(SecondAttempt.FAILS, f"a second attempt raises {execution.call.exception}")
     missing = _net(usual) - effect
-    if both.outcome is Outcome.FAILURE and (execution.response or execution.has_failed):
-        if execution.response is None and execution.call is not None:
-            return Harm(SecondAttempt.FAILS, f"a second attempt raises {execution.call.exception}")
-        status, usual_status = (
-            item.response and item.response.status for item in (execution, both.controls[-1])
-        )
-        how = "another redirect" if status == usual_status else f"{status} instead of {usual_status}"
-        return Harm(SecondAttempt.FAILS, f"a second attempt is refused: it responds with {how}")
     if lost := select(missing, lambda change: change.is_countable):
-        return Harm(
-            SecondAttempt.FAILS,
-            f"a second attempt does not complete the work: {describe(lost, has_happened=False)}",
-        )
+        sentence = f"does not complete the work: {describe(lost, has_happened=False)}"
+        return harm(SecondAttempt.FAILS, sentence, lost)
     if surplus := _surplus(effect, controls, both):
-        return Harm(
-            SecondAttempt.LEAVES_DUPLICATES,
-            f"a second attempt succeeds, but beyond the usual effect, {describe(surplus)}",
-        )
-    if values := select(missing, lambda change: change.action is Action.STORE):
+        sentence = f"succeeds, but beyond the usual effect, {describe(surplus)}"
+        return harm(SecondAttempt.LEAVES_DUPLICATES, sentence, surplus)
+    # A column that differs between the controls has no usual values, even if they share some by chance.
+    steady = select(missing, lambda change: change._replace(value_digest=0) not in varying)
+    if values := select(steady, lambda change: change.action is Action.STORE):
         tables = ", ".join(sorted({change.target for change in values}))
-        return Harm(
-            SecondAttempt.FAILS, f"a second attempt succeeds, but stores other values than usual in {tables}"
-        )
+        return harm(SecondAttempt.FAILS, f"succeeds, but stores other values than usual in {tables}", values)
     return Harm(
         SecondAttempt.COMPLETES, "a second attempt completes the work, and leaves nothing else behind"
     )

@@ -1,8 +1,7 @@
 """A finding that has not been confirmed yet, and the frames that can be its cause."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
 
 import msgspec
 
@@ -11,13 +10,13 @@ from cutheal.harness.sweep.effects.statements import Write
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
 from cutheal.harness.sweep.recording.call_sites import (
     DATA_LAYERS,
-    DJANGO_LAYER,
     Location,
     Owner,
+    callers_that_see_error,
     own_layer,
     project_callers,
 )
-from cutheal.harness.sweep.recording.error_handlers import Guard, guards_at
+from cutheal.harness.sweep.recording.error_handlers import guards_at
 from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind, SecondAttempt
 from cutheal.harness.sweep.workers.messages import Phase
@@ -48,6 +47,8 @@ class Suspect:
         cause: The frame that has to change, if it is known.
         control: The same operation without the fault, if the check has used it.
         missing_write: For a lost or partial write, the control's first write that did not take effect.
+        exemption: The narrowest entries that exempt that write.
+        writer: For a partial write, the function or else the operation that makes all of the writes.
         doubt: Why it may be no bug of the project, which makes it a note.
         second_attempt: For a partial write, what repeating the operation has done.
         needs_second_run: Whether the bug shows only when the test runs again after the fault.
@@ -64,6 +65,8 @@ class Suspect:
     cause: Location | None = None
     control: Operation | None = None
     missing_write: Write | None = None
+    exemption: str | None = None
+    writer: str | None = None
     doubt: str | None = None
     second_attempt: SecondAttempt | None = None
     needs_second_run: bool = False
@@ -123,21 +126,13 @@ def enclosing_frame(requests: Sequence[SentRequest]) -> Location | None:
     )
 
 
-def handlers_of(request: SentRequest) -> Iterator[tuple[Location, Guard]]:
-    """Yield the project's handlers that may keep the request's error from its caller, innermost first."""
-    reached = takewhile(lambda location: location.frame.function != DJANGO_LAYER, request.stack)
-    for caller in project_callers(list(reached)):
+def catching_frame(request: SentRequest) -> Location | None:
+    """Return the project's innermost handler that may keep the request's error from its caller."""
+    for caller in callers_that_see_error(request.stack):
         for guard in guards_at(caller.filename, caller.frame.line):
             if guard.handler_line is not None:
-                yield (
-                    replace(caller, frame=msgspec.structs.replace(caller.frame, line=guard.handler_line)),
-                    guard,
-                )
-
-
-def catching_frame(request: SentRequest) -> Location | None:
-    """Return the innermost of those handlers."""
-    return next((location for location, _guard in handlers_of(request)), None)
+                return replace(caller, frame=msgspec.structs.replace(caller.frame, line=guard.handler_line))
+    return None
 
 
 def responsible_library(request: SentRequest) -> Location | None:

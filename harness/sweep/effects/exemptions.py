@@ -1,5 +1,6 @@
 """The writes that may be lost, because a framework or the project says so."""
 
+import linecache
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -7,9 +8,9 @@ from itertools import takewhile
 from typing import Self
 
 from cutheal.harness.network.protocols.commands import KEY_PROTOCOLS, WireProtocol
-from cutheal.harness.sweep.effects.changes import Change
+from cutheal.harness.sweep.effects.changes import Change, Effect
 from cutheal.harness.sweep.effects.statements import Write
-from cutheal.harness.sweep.recording.call_sites import Owner, without_query_wrappers
+from cutheal.harness.sweep.recording.call_sites import Owner, project_callers, without_query_wrappers
 from cutheal.harness.sweep.recording.runs import SentRequest
 
 SETTING = "cutheal_sweep_exempt"
@@ -41,6 +42,7 @@ _STORES = {
 _ENTRY = re.compile(r"(table|key|route)\s+(\S.*)", re.IGNORECASE)
 _ROUTE = re.compile(r"([a-z]+|\*)\s+([/*].*)", re.IGNORECASE)
 _KEY_PREFIX = re.compile(rb"[A-Za-z_]{1,24}:")
+_LITERAL_WORD = re.compile(r"""(?<=[:"'])[A-Za-z_.-]{1,24}(?=[:"'])""")
 _SCHEMA = re.compile(r"(?<= )\w+\.")
 
 
@@ -123,7 +125,7 @@ def store_of(request: SentRequest) -> str | None:
 
 
 def entry_for(write: Write) -> str | None:
-    """Return the entry that exempts a write. Of a key, it shows only a prefix that is a plain word."""
+    """Return the entry for a write's whole table, route or prefix. The keys of findings contain it."""
     protocol, command = write.request.record.protocol, write.command
     if protocol is WireProtocol.HTTP:
         return f"route {command.label}"
@@ -134,3 +136,24 @@ def entry_for(write: Write) -> str | None:
     ):
         return f"key {prefix[0].decode()}*"
     return f"table {write.table}" if write.table else None
+
+
+def narrowest_entry(write: Write, missing: Effect) -> str | None:
+    """Return the entries that exempt what is missing of a write, and as little else as possible."""
+    if write.request.record.protocol in KEY_PROTOCOLS and write.command.arguments:
+        pattern = _key_pattern(write)
+        return f"key {pattern}" if pattern.strip("*:") else None
+    columns = {change.column.lower() for change in missing if write.table and change.table == write.table}
+    if columns and all(columns):  # A missing row has no column.
+        return ", ".join(f"table {write.table}.{column}" for column in sorted(columns))
+    return entry_for(write)
+
+
+def _key_pattern(write: Write) -> str:
+    """Keep a key's prefix and the words that the code spells out. The rest is data, and may be a secret."""
+    files = {caller.filename for caller in project_callers(write.request.stack)}
+    words = {word for file in files for word in _LITERAL_WORD.findall("".join(linecache.getlines(file)))}
+    key = write.command.arguments[0]
+    if prefix := _KEY_PREFIX.match(key):
+        words.add(prefix[0].decode().removesuffix(":"))
+    return ":".join(part if part in words else "*" for part in key.decode(errors="replace").split(":"))

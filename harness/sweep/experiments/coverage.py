@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.checks.accounting import Account, account_for
-from cutheal.harness.sweep.checks.blind_spots import blind_spots
+from cutheal.harness.sweep.checks.blind_spots import UNREPEATED, blind_spots
+from cutheal.harness.sweep.checks.comparisons import effect_check
 from cutheal.harness.sweep.checks.executions import execution_with
 from cutheal.harness.sweep.checks.retries import find_resend
 from cutheal.harness.sweep.effects.exemptions import Exemptions
@@ -41,7 +42,7 @@ class _SiteState:
     status: SiteStatus = SiteStatus.OUT_OF_TIME
     faults: dict[SweepFault, None] = field(default_factory=dict)
     attempted: set[Candidate] = field(default_factory=set)
-    failures: int = 0
+    failed: set[Candidate] = field(default_factory=set)
     settled: set[str] = field(default_factory=set)
     account: Account | None = None
 
@@ -57,7 +58,7 @@ class Coverage:
     def is_needed(self, trial: Trial) -> bool:
         """Return whether a trial may show something that no earlier one has."""
         state, candidate = self._states[trial.planned], trial.candidate
-        is_given_up = state.failures >= FAILED_TRIALS_MAX and state.status is not SiteStatus.TRIED
+        is_given_up = len(state.failed) >= FAILED_TRIALS_MAX and state.status is not SiteStatus.TRIED
         return not (is_given_up or candidate in state.attempted or candidate.situation in state.settled)
 
     def trials_with(self, status: SiteStatus) -> list[Trial]:
@@ -70,24 +71,33 @@ class Coverage:
         """Note that a test did not pass, or that a fault did not fire in it."""
         state = self._states[trial.planned]
         state.attempted.add(trial.candidate)
-        state.failures += 1
+        state.failed.add(trial.candidate)
         if state.status in (SiteStatus.OUT_OF_TIME, SiteStatus.NOT_REPEATABLE):
             state.status, state.chosen = status, trial.candidate
 
     def add_success(
-        self, trial: Trial, faults: Sequence[SweepFault], lost_request: Run, control: Run, *, has_note: bool
+        self,
+        trial: Trial,
+        faults: Sequence[SweepFault],
+        lost: Run,
+        controls: Sequence[Run],
+        *,
+        has_note: bool,
     ) -> None:
         """Note that the faults have fired. With other data, what is only a note here may be a finding."""
-        state, candidate = self._states[trial.planned], trial.candidate
+        state, candidate, control = self._states[trial.planned], trial.candidate, controls[-1]
         if state.status is not SiteStatus.TRIED:
             state.status, state.chosen = SiteStatus.TRIED, candidate
         state.attempted.add(candidate)
+        state.failed.discard(candidate)
         state.faults |= dict.fromkeys(faults)
         self._blind_spots[candidate.occasion.name] |= blind_spots(control, candidate.occasion.number)
         request = control.first_with(candidate.fault_key)
+        check = effect_check(lost, controls, self._exemptions)
+        is_unnoticed = check is not None and check.is_loss_unnoticed
         if request and trial.planned.exemptions and not _is_checked(state.account):
-            state.account = account_for(control, request, self._exemptions)
-        if not has_note and self._is_typical(candidate, lost_request, control):
+            state.account = account_for(control, request, self._exemptions, is_unnoticed=is_unnoticed)
+        if not (has_note or is_unnoticed) and self._is_typical(candidate, lost, control):
             state.settled.add(candidate.situation)
 
     def _is_typical(self, candidate: Candidate, run: Run, control: Run) -> bool:
@@ -102,7 +112,7 @@ class Coverage:
         execution, usual = (
             execution_with(*pair, self._exemptions) for pair in ((run, faulted), (control, request))
         )
-        if execution is None or usual is None or not execution.has_failed or candidate.may_branch:
+        if execution is None or usual is None or not execution.has_failed or request.is_handled:
             return False
         writes = usual.applied_writes if candidate.follows_write else writes_of(request)
         accounts = (account_for(control, write.request, self._exemptions) for write in writes)
@@ -139,16 +149,20 @@ class Coverage:
 
     def operations(self) -> tuple[OperationResult, ...]:
         """Return how well each operation has been checked."""
-        untried: Counter[str] = Counter(dict.fromkeys(self._blind_spots, 0))
+        untried: Counter[str] = Counter()
+        spots = self._blind_spots.copy()
         for planned, state in self._states.items():
             is_open = state.status is not SiteStatus.TRIED or self._untried_tests(planned) > 0
             untried[state.chosen.occasion.name] += is_open
+            for candidate in () if is_open else state.failed:
+                if candidate.situation not in state.settled:
+                    spots[candidate.occasion.name] = spots[candidate.occasion.name] | {UNREPEATED}
         unchecked = Counter(
             write.operation for write in self.writes() if write.status is WriteStatus.UNCHECKED
         )
         return tuple(
-            OperationResult(name, untried[name], tuple(sorted(self._blind_spots[name])), unchecked[name])
-            for name in sorted(untried)
+            OperationResult(name, untried[name], tuple(sorted(spots[name])), unchecked[name])
+            for name in sorted({*untried, *spots})
         )
 
 

@@ -166,7 +166,7 @@ class FaultPhase:
             if result and not result.needs_assertions and all(map(self.findings.is_known, result.suspects)):
                 has_note = any(suspect.is_note for suspect in result.suspects)
                 self.coverage.add_success(
-                    trial, result.faults, result.lost_request, result.control, has_note=has_note
+                    trial, result.faults, result.lost_request, result.controls, has_note=has_note
                 )
             elif self._has_time() and self.coverage.is_needed(trial):
                 self._try_with(worker, trial, result.suspects if result else ())
@@ -228,8 +228,8 @@ class FaultPhase:
             self.coverage.add_failure(trial, SiteStatus.NOT_REACHED)
             return
         has_note = any(suspect.is_note for suspect in outcome.confirmed) or outcome.has_known_note
-        control = experiments.controls[-1]
-        self.coverage.add_success(trial, outcome.faults, outcome.lost_request, control, has_note=has_note)
+        controls = experiments.controls
+        self.coverage.add_success(trial, outcome.faults, outcome.lost_request, controls, has_note=has_note)
 
     def _try_further_faults(
         self, planned: PlannedSite, experiments: SiteExperiments, suspects: Sequence[Suspect]

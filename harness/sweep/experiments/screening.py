@@ -41,7 +41,7 @@ class Screened:
     faults: tuple[SweepFault, ...]
     suspects: list[Suspect]
     lost_request: Run
-    control: Run
+    controls: list[Run]
     needs_assertions: bool
 
 
@@ -78,13 +78,14 @@ def _inject(forks: ForkedOperation, key: str, kind: SweepFault) -> Run:
 def _judge(resets: Evidence, responses: Evidence, controls: list[Run], exemptions: Exemptions) -> Screened:
     faults = tuple(run.fault for run in resets.runs + responses.runs if run.fault)
     suspects = resets.all_suspects(controls, exemptions)
-    suspects += unexplained(responses.all_suspects(controls, exemptions), {item.kind for item in suspects})
+    found = {suspect.kind for suspect in suspects if not suspect.is_note}
+    suspects += unexplained(responses.all_suspects(controls, exemptions), found)
     lost_request = resets.runs[0]
     assert lost_request.faulted is not None
     needs_assertions = len(resets.runs) > 1 and lost_request.faulted.operation.number != BODY
     if needs_assertions and (check := effect_check(lost_request, controls, exemptions)):
-        needs_assertions = check.outcome is not Outcome.FAILURE and not suspects
-    return Screened(faults, suspects, lost_request, controls[-1], needs_assertions)
+        needs_assertions = check.outcome is not Outcome.FAILURE and not found
+    return Screened(faults, suspects, lost_request, controls, needs_assertions)
 
 
 def _is_same(controls: Sequence[Run], number: int, exemptions: Exemptions) -> bool:

@@ -9,8 +9,7 @@ import msgspec
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.checks.suspects import Suspect
-from cutheal.harness.sweep.effects.exemptions import entry_for
-from cutheal.harness.sweep.findings.keys import earlier_keys, family_of, finding_key, missing_write_of
+from cutheal.harness.sweep.findings.keys import earlier_keys, family_of, finding_key
 from cutheal.harness.sweep.recording.call_sites import (
     Owner,
     Project,
@@ -56,7 +55,7 @@ ReproduceCommand = Callable[[str, Sequence[str]], str]
 
 @dataclass(frozen=True)
 class CausedFinding:
-    """A finding, with the key and the frame of its cause. `Suspect` describes the flags."""
+    """A finding, with the key and the frame of its cause. `Suspect` describes the rest."""
 
     finding: SweepFinding
     cause_key: str
@@ -64,6 +63,7 @@ class CausedFinding:
     is_note: bool = False
     is_sql_only: bool = False
     summary: str | None = None
+    writer: str | None = None
 
 
 @dataclass(frozen=True)
@@ -91,7 +91,7 @@ class FindingWriter:
             site=site,
             fault=fault,
             test=run.test,
-            explanation=(*suspect.explanation, *filter(None, [suspect.doubt])),
+            explanation=(*suspect.explanation, *filter(None, [suspect.doubt, _fix_for(suspect)])),
             reproduce=self.reproduce(run.test, options),
             mark=_mark(suspect),
             failure=describe_failure(run, self.project),
@@ -99,12 +99,14 @@ class FindingWriter:
             cause=suspect.cause.frame if suspect.cause else None,
             earlier_keys=tuple(sorted(earlier_keys(suspect))),
             missing_write=write.label if write else None,
-            exemption=entry_for(write) if write else None,
+            exemption=suspect.exemption,
             second_attempt=suspect.second_attempt,
         )
         cause, place, summary = _cause_of(suspect, site)
         cause_key = stable_key("cause", family_of(suspect.kind), place)
-        return CausedFinding(finding, cause_key, cause, suspect.is_note, suspect.is_sql_only, summary)
+        return CausedFinding(
+            finding, cause_key, cause, suspect.is_note, suspect.is_sql_only, summary, suspect.writer
+        )
 
     def advice(self, kind: AdviceKind, run: Run, fault_key: str, library: str) -> Advice:
         """Describe a weakness of the client in a library."""
@@ -141,10 +143,16 @@ def _cause_of(suspect: Suspect, site: CallSite) -> tuple[Frame | None, str, str 
         cause = _sender(suspect.run) or cause
         return cause, f"{site.server.protocol} {cause.path if cause else ''}", None
     if family is FindingKind.PARTIAL_WRITE:
-        return cause, missing_write_of(suspect) or str(site.endpoint or cause), None
+        write = suspect.missing_write
+        return cause, f"{write.label} {suspect.exemption}" if write else str(suspect.writer), None
     if suspect.cause is None and family is FindingKind.WRONG_STATUS and suspect.faulted.phase is Phase.VIEW:
         return cause, "error handler", _SHARED_ERROR_HANDLER
     return cause, f"{cause.path}::{cause.function}" if cause else site.key, None
+
+
+def _fix_for(suspect: Suspect) -> str | None:
+    needs_transaction = suspect.is_sql_only and not suspect.is_note
+    return f"fix: make the writes of {suspect.writer} in one transaction" if needs_transaction else None
 
 
 def _sender(run: Run) -> Frame | None:

@@ -1,11 +1,13 @@
 """Groups findings by the decision that they call for, and puts the worst first."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.findings.descriptions import CausedFinding, FindingWriter
 from cutheal.harness.sweep.findings.keys import family_of, finding_key
+from cutheal.harness.sweep.recording.call_sites import stable_key
 from cutheal.harness.sweep.results import CallSite, FindingGroup, FindingKind, SecondAttempt, SweepFinding
 
 _KIND_RANKS = {kind: rank for rank, kind in enumerate(FindingKind)}
@@ -56,7 +58,15 @@ class FindingList:
         return {finding.site.endpoint for finding in partial if finding.site.endpoint}
 
 
+def _joined_by_writer(findings: list[CausedFinding]) -> Iterator[CausedFinding]:
+    """A function that can lose several writes needs one transaction, and not a decision about each."""
+    for caused in findings:
+        causes = {other.cause_key for other in findings if caused.writer and other.writer == caused.writer}
+        yield replace(caused, cause_key=stable_key("cause", caused.writer)) if len(causes) > 1 else caused
+
+
 def _group(findings: Iterable[CausedFinding]) -> tuple[FindingGroup, ...]:
+    findings = _joined_by_writer(list(findings))
     by_cause: dict[str, list[CausedFinding]] = defaultdict(list)
     # A child process has no stack. It most likely runs the code that sends the same request elsewhere.
     cause_of_request: dict[tuple[FindingKind, str], str] = {}

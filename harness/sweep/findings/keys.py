@@ -6,7 +6,7 @@ from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.effects.exemptions import entry_for
 from cutheal.harness.sweep.recording.call_sites import project_callers, stable_key
 from cutheal.harness.sweep.results import FindingKind
-from cutheal.harness.sweep.workers.messages import BODY, Phase
+from cutheal.harness.sweep.workers.messages import BODY
 
 _KEY_KINDS = {FindingKind.DUPLICATE_WRITE: FindingKind.UNSAFE_RETRY}
 """Whether a test notices a duplicate depends on the test. It is the same bug, and keeps the same key."""
@@ -60,13 +60,12 @@ def _scope_of(suspect: Suspect, function: str) -> tuple[object, ...]:
     """Return the endpoint or the place within which the findings of one kind are one bug."""
     faulted = suspect.faulted
     is_in_body = faulted.operation.number == BODY
-    is_in_middleware = faulted.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
     if is_in_body and suspect.kind is FindingKind.LOST_WRITE and suspect.run.fault not in ERROR_STATUSES:
         return (function or faulted.place_key,)  # One handler swallows them all.
-    if is_in_middleware and faulted.site and faulted.site.frames:
+    if faulted.is_in_middleware and faulted.site and faulted.site.frames:
         sender = next((caller.frame for caller in project_callers(faulted.stack)), faulted.site.frames[0])
         return sender.path, sender.function
-    if is_in_body or is_in_middleware or suspect.needs_second_run:
+    if is_in_body or faulted.is_in_middleware or suspect.needs_second_run:
         return (faulted.place_key,)
     return faulted.operation.endpoint, function
 

@@ -1,13 +1,12 @@
 """Learns what each call from the body of a test into the project returns or raises, and what it changes.
 
 The result is what a response is to a web application: the only sign of whether the call claims to have
-succeeded. A thread is traced only from a call's first request until the call ends.
+succeeded. A thread is usually traced only from a call's first request until the call ends.
 """
 
 import asyncio
 import bdb
 import dis
-import inspect
 import sys
 import threading
 import time
@@ -17,11 +16,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
-from types import CellType, FrameType, FunctionType
+from types import FrameType
 from typing import Any
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.sweep.effects.return_values import features_of
+from cutheal.harness.sweep.errors import NoSecondAttempt
+from cutheal.harness.sweep.in_process.arguments import arguments_of, name_of, same_call
 from cutheal.harness.sweep.in_process.databases import Databases
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.in_process.responses import is_instance, response_of_view, response_to_exception
@@ -29,13 +30,11 @@ from cutheal.harness.sweep.interception.journal_writer import CallId
 from cutheal.harness.sweep.recording.call_sites import is_called_by_test, position_of_call, statement_of_test
 from cutheal.harness.sweep.recording.runs import SAFE_METHODS
 from cutheal.harness.sweep.workers import messages
-from cutheal.harness.sweep.workers.messages import BODY
 
 READ_CALLS_MAX = 2
 """The tables are read for this many calls of a test's loop. For later calls, statements are the evidence."""
 
 _SUSPENDING_OPERATIONS = ("YIELD_VALUE", "RESUME")
-_SUSPENDABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 @dataclass
@@ -52,6 +51,7 @@ class _Call:
 
     id: int
     number: int
+    name: str
     request: object
     is_read: bool = False
     again: Callable[[], object] | None = None
@@ -75,6 +75,7 @@ class CallResults:
         self._databases = databases
         self._between_attempts = between_attempts
         self._unfinished: set[int] = set()
+        self._repetitions: dict[FrameType, Callable[[], object]] = {}
         self._numbers = count()
         self._calls_by_statement: Counter[object] = Counter()
 
@@ -83,17 +84,18 @@ class CallResults:
         """Follow the calls of one body. A tracer such as coverage's is suspended, but not a debugger."""
         self._numbers, self._calls_by_statement = count(), Counter()
         other, other_of_threads = sys.gettrace(), threading.gettrace()
-        suspends = self._reporter.command.watch is not None and not isinstance(
-            getattr(other, "__self__", None), bdb.Bdb
-        )
+        suspends = not isinstance(getattr(other, "__self__", None), bdb.Bdb)
         if suspends:
-            sys.settrace(None)
-            threading.settrace(None)
+            tracer = self._on_call if self._reporter.command.repeat else None
+            sys.settrace(tracer)
+            threading.settrace(tracer)
         try:
             yield
         finally:
             self._unfinished.clear()
-            self._on_call()  # Other threads end their tracing with their next call.
+            self._repetitions.clear()
+            if sys.gettrace() == self._on_call:  # Other threads end their tracing with their next call.
+                sys.settrace(None)
             if suspends and sys.gettrace() is None:
                 sys.settrace(other)
                 threading.settrace(other_of_threads)
@@ -116,24 +118,33 @@ class CallResults:
         frame = frames[position]
         if not isinstance(frame.f_trace, CallId) or frame.f_trace.on_event is not None:
             return
-        arguments = _arguments_of(frame)
+        args, kwargs = arguments_of(frame)
         requests = (
-            value for value in arguments[0] if is_instance(value, "django.http.request", "HttpRequest")
+            value
+            for value in (*args, *kwargs.values())
+            if is_instance(value, "django.http.request", "HttpRequest")
         )
-        call = _Call(int(frame.f_trace), next(self._numbers), next(requests, None))
+        call = _Call(int(frame.f_trace), next(self._numbers), name_of(frame), next(requests, None))
         frame.f_trace.on_event = partial(self._on_event, call)
-        if reporter.command.repeat == messages.Repeat(BODY, call.number):
-            call.again = _same_call(frame, *arguments)
-        statement = tuple(statement_of_test(stack))
+        if reporter.command.repeat and reporter.command.repeat.call == call.number:
+            call.again = self._repetitions.get(frame)
+        statement = statement_of_test(stack)
         self._calls_by_statement[statement] += 1
         if is_called_by_test(stack) and self._calls_by_statement[statement] <= READ_CALLS_MAX:
             call.is_read = self._databases.report_call(0)
         self._unfinished.add(call.id)
         sys.settrace(self._on_call)
 
-    def _on_call(self, *_event: object) -> None:
-        if not self._unfinished and sys.gettrace() == self._on_call:
+    def _on_call(self, frame: FrameType, *_event: object) -> None:
+        """By its first request, a call may have changed its arguments, so they are copied as it begins."""
+        repeat = self._reporter.command.repeat
+        if repeat is None and not self._unfinished:
             sys.settrace(None)
+        elif repeat is not None and repeat.function == frame.f_code.co_qualname:
+            try:
+                self._repetitions[frame] = same_call(frame)
+            except NoSecondAttempt as error:
+                self._reporter.note(messages.Repeated(obstacle=str(error)))
 
     def _on_event(self, call: _Call, frame: FrameType, event: str, value: Any) -> None:
         """Tracing reports a return also if a frame raises or is suspended. Its instruction tells which."""
@@ -160,6 +171,7 @@ def _result_of(call: _Call, value: object, error: BaseException | None) -> messa
     return messages.CallResult(
         call.id,
         call.number,
+        call.name,
         monotonic_ns(),
         features_of(value if error is None else ("raised", exception)),
         exception,
@@ -172,28 +184,6 @@ def _result_of(call: _Call, value: object, error: BaseException | None) -> messa
 def _has_atomic_requests() -> bool:
     databases = sys.modules["django.conf"].settings.DATABASES
     return any(database.get("ATOMIC_REQUESTS") for database in databases.values())
-
-
-def _arguments_of(frame: FrameType) -> tuple[list[object], dict[str, object]]:
-    """Return the values that a function's parameters have now, which are usually those of its call."""
-    names, variadic, keywords, values = inspect.getargvalues(frame)
-    positional, named = names[: frame.f_code.co_argcount], names[frame.f_code.co_argcount :]
-    extra, extra_keywords = values.get(variadic or ""), values.get(keywords or "")
-    return (
-        [*map(values.get, positional), *(extra if type(extra) is tuple else ())],
-        {name: values.get(name) for name in named} | (extra_keywords if type(extra_keywords) is dict else {}),
-    )
-
-
-def _same_call(
-    frame: FrameType, args: list[object], kwargs: dict[str, object]
-) -> Callable[[], object] | None:
-    """A tracer cannot wait for a coroutine, so that gets no second attempt."""
-    code = frame.f_code
-    if code.co_flags & _SUSPENDABLE:
-        return None
-    closure = tuple(CellType(frame.f_locals.get(name)) for name in code.co_freevars)
-    return partial(FunctionType(code, frame.f_globals, closure=closure), *args, **kwargs)
 
 
 def _outcome_of(call: Callable[[], object]) -> tuple[object, BaseException | None]:

@@ -68,7 +68,7 @@ class Operations:
         self._reporter = reporter
         self._databases = databases
         self._django = django
-        self._call_results = CallResults(reporter, databases, self._end_attempt_of_call)
+        self._call_results = CallResults(reporter, databases, lambda: run_blocking(self._end_attempt()))
         self._background = BackgroundWork(reporter)
         observe(self._call_results.follow, self._background.add_task)
         self._body_resources = ExitStack()
@@ -169,12 +169,9 @@ class Operations:
         for phase in (Phase.AFTER_VIEW, Phase.BEFORE_VIEW) if request.has_views else (Phase.VIEW,):
             await self.change_phase(phase)
 
-    def _end_attempt_of_call(self) -> None:
-        """After a web request, the framework ends the sessions itself."""
-        roll_back_broken_sessions()
-        run_blocking(self._end_attempt())
-
     async def _end_attempt(self) -> None:
+        """No framework ends the sessions after a direct call, or while a test keeps Flask's context open."""
+        roll_back_broken_sessions()
         await self._databases.abandon_transactions()
         self._django.close_broken_connections()
         self._reporter.epoch += 1

@@ -8,11 +8,11 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from inspect import iscoroutinefunction
-from io import BytesIO
-from types import ModuleType
+from inspect import getsource, iscoroutinefunction, signature
+from types import MethodType, ModuleType
 from typing import Any
 
+from cutheal.harness.sweep.in_process.arguments import copy_of_django_request
 from cutheal.harness.sweep.in_process.calling import Method, as_awaitable, hook, run_blocking
 from cutheal.harness.sweep.in_process.operations import CURRENT_REQUEST, Operations
 from cutheal.harness.sweep.in_process.responses import django_flashes
@@ -21,23 +21,25 @@ from cutheal.harness.sweep.workers.messages import Phase
 
 __tracebackhide__ = True
 
+_VIEW_HOOKS = ("process_view", "process_exception", "process_template_response")
+
 Around = Callable[..., Any]
 """A coroutine function that gets a call in the form of `Perform`, followed by the call's arguments."""
 
 
 def _around(owner: object, name: str, around: Around) -> None:
     """Put a hook on a method, whether it is a coroutine function or not."""
+    hook(owner, name, partial(_wrapped_in, around))
 
-    def wrap(original: Method) -> Method:
-        async def call_async(*args: Any, **kwargs: Any) -> Any:
-            return await around(partial(original, *args, **kwargs), *args)
 
-        def call(*args: Any, **kwargs: Any) -> Any:
-            return run_blocking(around(as_awaitable(original, *args, **kwargs), *args))
+def _wrapped_in(around: Around, original: Method) -> Method:
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        return await around(partial(original, *args, **kwargs), *args)
 
-        return call_async if iscoroutinefunction(original) else call
+    def call(*args: Any, **kwargs: Any) -> Any:
+        return run_blocking(around(as_awaitable(original, *args, **kwargs), *args))
 
-    hook(owner, name, wrap)
+    return call_async if iscoroutinefunction(original) else call
 
 
 class FrameworkHooks:
@@ -65,12 +67,12 @@ class FrameworkHooks:
         finally:
             await self._operations.change_phase(Phase.AFTER_VIEW)
 
-    async def _run_background_task(self, perform: Method, *_args: object) -> Any:
+    async def _run_in_phase(self, phase: Phase, perform: Method, *_args: object) -> Any:
         request = CURRENT_REQUEST.get()
-        if request is None or request.phase is Phase.BACKGROUND:
+        if request is None or request.phase is phase:
             return await perform()
         earlier_phase = request.phase
-        await self._operations.change_phase(Phase.BACKGROUND)
+        await self._operations.change_phase(phase)
         try:
             return await perform()
         finally:
@@ -82,6 +84,16 @@ class FrameworkHooks:
         _around(module.BaseHandler, "get_response_async", partial(self._get_django_response, can_fork=False))
         _around(module.BaseHandler, "_get_response", self._run_view)
         _around(module.BaseHandler, "_get_response_async", self._run_view)
+        hook(module.BaseHandler, "adapt_method_mode", self._wrap_middleware_loading)
+
+    def _wrap_middleware_loading(self, original: Method) -> Method:
+        def adapt(handler: object, is_async: bool, method: Method, *args: Any, **kwargs: Any) -> Any:
+            if isinstance(method, MethodType) and _is_view_hook(method):
+                in_phase = _wrapped_in(partial(self._run_in_phase, Phase.VIEW_HOOK), method.__func__)
+                method = MethodType(in_phase, method.__self__)
+            return original(handler, is_async, method, *args, **kwargs)
+
+        return adapt
 
     async def _get_django_response(
         self, perform: Method, handler: Any, request: Any, *, can_fork: bool
@@ -93,10 +105,8 @@ class FrameworkHooks:
         token = CURRENT_REQUEST.set(operation)
         try:
             if self._operations.has_two_attempts(operation):
-                base, twin = (
-                    sys.modules["django.core.handlers.base"].BaseHandler,
-                    _copy_of_django_request(request),
-                )
+                base = sys.modules["django.core.handlers.base"].BaseHandler
+                twin = copy_of_django_request(request)
                 attempt = (
                     as_awaitable(base.get_response, handler, twin)
                     if can_fork
@@ -161,19 +171,18 @@ class FrameworkHooks:
 
     def hook_background_tasks(self, module: ModuleType) -> None:
         """Hook the tasks that Starlette and Litestar run after the response."""
-        _around(module.BackgroundTask, "__call__", self._run_background_task)
-        _around(module.BackgroundTasks, "__call__", self._run_background_task)
+        _around(module.BackgroundTask, "__call__", partial(self._run_in_phase, Phase.BACKGROUND))
+        _around(module.BackgroundTasks, "__call__", partial(self._run_in_phase, Phase.BACKGROUND))
 
 
-def _copy_of_django_request(request: Any) -> Any:
-    """The test client has set attributes that a new request would lack. No middleware has seen it yet."""
-    body = request._stream.read()  # noqa: SLF001 - `body` would enforce a limit, and change how uploads are read
-    twin: Any = object.__new__(type(request))  # In Django 4.2.0, `copy` removes attributes of both.
-    vars(twin).update(vars(request))
-    for each in (request, twin):
-        vars(each)["_stream"] = BytesIO(body)
-    twin.META = dict(request.META)
-    return twin
+def _is_view_hook(method: MethodType) -> bool:
+    """Django's own hooks write nothing. One that calls the view itself has to count as the view."""
+    if method.__name__ not in _VIEW_HOOKS or method.__module__.startswith("django."):
+        return False
+    with suppress(OSError, IndexError):
+        view_parameter = list(signature(method).parameters)[1]
+        return not re.search(rf"(?<![\w.]){view_parameter}\(", getsource(method))
+    return True
 
 
 def _django_route(path: str) -> str:

@@ -181,7 +181,8 @@ def describe_note(notes: Sequence[SweepFinding]) -> str:
 
 def others_heading(group: FindingGroup, others: Sequence[SweepFinding]) -> str:
     """Introduce the findings that follow a group's example, and say what they have in common."""
-    if group.kind is FindingKind.PARTIAL_WRITE and (write := group.findings[0].missing_write):
+    write, *other_writes = {finding.missing_write for finding in group.findings}
+    if group.kind is FindingKind.PARTIAL_WRITE and write and not other_writes:
         return f"{_count_more(others)} without {write}"
     cause = f" ({group.cause})" if group.cause and not group.summary else ""
     return f"{_count_more(others)} with the same cause{cause}"

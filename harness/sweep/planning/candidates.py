@@ -11,8 +11,12 @@ import msgspec
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.checks.executions import Execution
 from cutheal.harness.sweep.checks.responses import may_be_refusal
-from cutheal.harness.sweep.checks.suspects import handlers_of
-from cutheal.harness.sweep.recording.call_sites import SITE_KEY_LENGTH, stable_key, statement_of_test
+from cutheal.harness.sweep.recording.call_sites import (
+    SITE_KEY_LENGTH,
+    position_of_call,
+    project_callers,
+    stable_key,
+)
 from cutheal.harness.sweep.recording.runs import SentRequest
 from cutheal.harness.sweep.results import CallSite
 from cutheal.harness.sweep.workers.messages import BODY, Watch
@@ -62,63 +66,76 @@ class Candidate:
     Attributes:
         is_futile: Whether the request is a write that fails or changes nothing even without a fault, as in a
             test of error handling. Such a write cannot be seen to be lost or repeated.
-        situation: Identifies the writes before and after the request, and the handlers around it. If an error
-            is passed on, it leaves the same behind in all candidates that have the same situation.
-        may_branch: Whether a handler of the project may pass the error on in one test and not in another.
+        position: Its number among the candidates of the occasion.
+        situation: Identifies what the test has called, the writes before and after the request, and the
+            blocks around it. An error that is passed on does the same in all candidates with one situation.
         follows_write: Whether a failure here can leave a part of the operation's work behind.
 
     """
 
     is_futile: bool
     occasion: Occasion
+    position: int
     fault_key: str
     site: CallSite = field(compare=False)
     urgency: Urgency = field(compare=False)
     situation: str = field(compare=False)
-    may_branch: bool = field(compare=False)
     follows_write: bool = field(compare=False)
 
 
 def candidates_in(
     execution: Execution, requests: Sequence[SentRequest]
 ) -> Iterator[tuple[SentRequest, Candidate]]:
-    """Yield each request that can get a fault, with the candidate of the first one from its call site."""
+    """Yield each request that can get a fault, with the candidate of the first one that has its fault key."""
     occasion, operation = _occasion_of(execution), execution.operation
     # What a fault does to a request that is refused is another question, with a site of its own.
     refusal = operation.response.status if operation.response and may_be_refusal(execution) else None
     candidates: dict[str, Candidate] = {}
     for sequence in _by_call(requests):
-        writes = [(item.place_key, _is_futile(item)) for item in sequence if item.may_change_data]
+        writes = [_write_identity(item) for item in sequence if item.may_change_data]
         all_writes, earlier, has_written = stable_key(*writes), 0, False
         for request in sequence:
             assert request.site is not None
             assert request.fault_key is not None
             key = request.site.key
             key = key if refusal is None else stable_key(key, refusal, length=SITE_KEY_LENGTH)
-            if key not in candidates:
+            if request.fault_key not in candidates:
                 follows_write = has_written and earlier < len(writes)
-                candidates[key] = Candidate(
+                candidates[request.fault_key] = Candidate(
                     _is_futile(request),
                     occasion,
+                    len(candidates),
                     request.fault_key,
                     site=msgspec.structs.replace(request.site, key=key, endpoint=operation.endpoint),
                     urgency=_urgency(request, has_written=has_written),
-                    situation=stable_key(request.guards, *[all_writes, earlier] * follows_write),
-                    may_branch=not all(guard.has_one_outcome for _, guard in handlers_of(request)),
+                    situation=stable_key(
+                        _callee(request), request.guards, *[all_writes, earlier] * follows_write
+                    ),
                     follows_write=follows_write,
                 )
             earlier += request.may_change_data
             has_written |= request.effect > CommandEffect.READ
-            yield request, candidates[key]
+            yield request, candidates[request.fault_key]
 
 
 def _by_call(requests: Sequence[SentRequest]) -> list[list[SentRequest]]:
     """Each direct call of a test has its own effect."""
     calls = defaultdict(list)
     for request in requests:
-        caller = statement_of_test(request.stack) if request.operation.number == BODY else []
-        calls[tuple(location.frame for location in caller)].append(request)
+        calls[request.call_id if request.operation.number == BODY else 0].append(request)
     return list(calls.values())
+
+
+def _callee(request: SentRequest) -> str:
+    """Name the route or the function that a test has called. A view has a status, unlike its helper."""
+    if request.operation.endpoint or (position := position_of_call(request.stack)) is None:
+        return request.operation.endpoint or ""
+    return f"{request.stack[position].frame.path}::{request.stack[position].frame.function}"
+
+
+def _write_identity(request: SentRequest) -> str:
+    callers = (caller.identity for caller in project_callers(request.stack))
+    return stable_key(request.place_key, _is_futile(request), *callers)
 
 
 def _is_futile(request: SentRequest) -> bool:
@@ -152,5 +169,5 @@ def _urgency(request: SentRequest, *, has_written: bool) -> Urgency:
     if request.effect > CommandEffect.READ or (request.is_commit and has_written):
         is_of_route = request.operation.number != BODY and not request.operation.has_safe_method
         return Urgency.WRITE_OF_ROUTE if is_of_route else Urgency.OTHER_WRITE
-    is_doubtful = has_written or any(handlers_of(request))
+    is_doubtful = has_written or request.is_handled
     return Urgency.DOUBTFUL_READ if is_doubtful else Urgency.OTHER_READ

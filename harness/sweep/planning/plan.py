@@ -145,8 +145,8 @@ class Plan:
                 self._sites[key] = PlannedSite(client, request.is_in_process, request.has_socket)
             planned = self._sites[key]
             planned.requests += 1
-            if key not in seen:
-                seen.add(key)
+            if candidate.fault_key not in seen:
+                seen.add(candidate.fault_key)
                 planned.candidates.append(candidate)
                 if request.effect > CommandEffect.READ:
                     planned.exemptions.add(exemption_of(run, request, self._exemptions))
@@ -212,7 +212,7 @@ def _prepares_or_inspects(request: SentRequest) -> bool:
     if request.operation.number != BODY:
         return False
     test_frames = sum(location.owner is Owner.TESTS for location in request.stack)
-    return test_frames > 1 or (test_frames == 1 and not request.may_change_data)
+    return test_frames > 1 or (test_frames == 1 and not (request.may_change_data or request.is_handled))
 
 
 def _has_view_transaction(execution: Execution) -> bool:

@@ -234,6 +234,11 @@ def project_callers(stack: Sequence[Location]) -> list[Location]:
     return callers
 
 
+def callers_that_see_error(stack: Sequence[Location]) -> list[Location]:
+    """Return those of the project's callers that the error of a request can reach."""
+    return project_callers(list(takewhile(lambda location: location.frame.function != DJANGO_LAYER, stack)))
+
+
 def own_layer(stack: Sequence[Location]) -> list[Location]:
     """Return the frames of the view or the middleware that has sent a request. Others only passed it on."""
     frames = without_query_wrappers(stack)
@@ -266,9 +271,9 @@ def is_called_by_test(stack: Sequence[Location]) -> bool:
     return any(location.owner is Owner.TESTS for location in stack)
 
 
-def statement_of_test(stack: Sequence[Location]) -> list[Location]:
+def statement_of_test(stack: Sequence[Location]) -> tuple[Location, ...]:
     """Return the frames of the tests. They are equal for the requests of one direct call."""
-    return [location for location in stack if location.owner is Owner.TESTS]
+    return tuple(location for location in stack if location.owner is Owner.TESTS)
 
 
 def is_background_stack(stack: Sequence[Location]) -> bool:

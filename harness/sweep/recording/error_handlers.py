@@ -8,6 +8,8 @@ from functools import cache
 from itertools import count
 from typing import NamedTuple
 
+from cutheal.harness.sweep.recording.call_sites import Location
+
 _UNRELATED_EXCEPTION = re.compile(
     r"(Key|Value|Type|Attribute|Index|Import|Integrity|Validation|Decode|Assertion|Cancelled)Error$"
     r"|DoesNotExist$|Found(Error)?$|Returned$|Denied$|StopIteration$|Http404$|HTTPException$"
@@ -21,20 +23,26 @@ class Guard(NamedTuple):
     Attributes:
         position: Its number among the blocks of its function, which survives edits elsewhere.
         handler_line: The line that may catch a server's error and not pass it on, if there is one.
-        has_one_outcome: Whether that handler ends the function in the same way, whatever the data is.
+        has_branch: Whether it has a handler with a condition, even one that ends by passing the error on.
         is_suppress: Whether it is a `suppress` block, for any kind of error.
 
     """
 
     position: int
     handler_line: int | None
-    has_one_outcome: bool = False
+    has_branch: bool = False
     is_suppress: bool = False
 
 
 def guards_at(filename: str, line: int) -> tuple[Guard, ...]:
     """Return the blocks around a line within its function, innermost first."""
     return _guards_by_line(filename).get(line, ())
+
+
+def may_handle_error(location: Location) -> bool:
+    """Return whether a frame may do anything with a server's error other than pass it on."""
+    guards = guards_at(location.filename, location.frame.line)
+    return any(guard.handler_line or guard.has_branch for guard in guards)
 
 
 def is_in_handler(filename: str, line: int) -> bool:
@@ -92,12 +100,9 @@ def _guard(position: int, node: ast.stmt) -> Guard:
         return Guard(position, node.lineno if is_handler else None, is_suppress=bool(suppressed))
     handlers: list[ast.ExceptHandler] = vars(node)["handlers"]
     handler = next(filter(_may_keep_error, handlers), None)
-    if handler is None:
-        return Guard(position, None)
-    has_branch = any(isinstance(part, ast.If | ast.IfExp | ast.Match) for part in ast.walk(handler))
-    return Guard(
-        position, handler.lineno, not has_branch and isinstance(handler.body[-1], ast.Return | ast.Raise)
-    )
+    parts = (part for clause in handlers for part in ast.walk(clause))
+    has_branch = any(isinstance(part, ast.If | ast.IfExp | ast.Match) for part in parts)
+    return Guard(position, handler.lineno if handler else None, has_branch)
 
 
 def _may_keep_error(handler: ast.ExceptHandler) -> bool:

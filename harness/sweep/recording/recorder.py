@@ -135,7 +135,8 @@ class Recorder:
                 if last := next(sent, None):
                     last.precedes_rollback = True
             case messages.Repeated():
-                run.has_second_attempt = True
+                run.has_second_attempt |= event.obstacle is None
+                run.obstacle = event.obstacle
             case messages.TransactionHidden():
                 run.has_hidden_transaction = True
                 run.has_deferred_hook |= event.has_deferred_hook

@@ -106,7 +106,8 @@ class SentRequest:
         place_key: Identifies the code that sent it, whichever operation has called that.
         fault_key: The start of the ID of a fault at this site in this operation of the test.
         guards: Identifies the project's `try` and `with` blocks that its error would pass.
-        is_skipped: Whether it is in a protocol that cannot be read, and too many before it look the same.
+        is_handled: Whether one of those may do anything other than pass the error on.
+        is_skipped: Whether it gets no fault, because too many before it look the same.
         claimed_key: If it has set a Redis key that did not exist, as a lock does, the state of that key.
         precedes_rollback: Whether its transaction was rolled back next, by a call that is not a request.
         earlier_keys: The fault keys that it had in earlier releases, where its stack does not tell them.
@@ -125,6 +126,7 @@ class SentRequest:
     place_key: str | None = None
     fault_key: str | None = None
     guards: str = ""
+    is_handled: bool = False
     is_skipped: bool = False
     claimed_key: KeyState | None = None
     precedes_rollback: bool = False
@@ -141,6 +143,11 @@ class SentRequest:
     def is_in_background(self) -> bool:
         """Whether a thread or a task of the project has sent it, outside of a web request."""
         return self.operation.number == BODY and is_background_stack(self.stack)
+
+    @property
+    def is_in_middleware(self) -> bool:
+        """Whether a layer that all routes share has sent it."""
+        return self.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
 
     def may_be_repeated_by(self, other: "SentRequest") -> bool:
         """Return whether another request of the project has the same label or comes from the same place."""
@@ -210,6 +217,7 @@ class Run:
         has_deferred_hook: Whether an `on_commit` hook did not run because of that.
         has_visible_transaction: Whether the body saw that transaction, and so could get no SQL faults.
         has_second_attempt: Whether `RunTest.repeat` could be carried out.
+        obstacle: Why it could not, if the worker knows.
         missing_hooks: As in `RunFinished`.
 
     """
@@ -236,6 +244,7 @@ class Run:
     has_deferred_hook: bool = False
     has_visible_transaction: bool = False
     has_second_attempt: bool = False
+    obstacle: str | None = None
     missing_hooks: tuple[str, ...] = ()
     body_real_s: float = 0.0
     total_real_s: float = 0.0

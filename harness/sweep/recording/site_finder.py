@@ -1,4 +1,4 @@
-"""Decides which requests of a run share a call site, and so get one fault between them.
+"""Decides which requests of a run share a call site, and which of those share a fault.
 
 The same line of a shared helper can be handled well by one endpoint and badly by another, so a site in a view
 belongs to its endpoint. To make up for that, SQL reads whose errors take the same path are one site.
@@ -10,8 +10,9 @@ Each of its first few round trips is therefore a site of its own.
 """
 
 from collections import Counter, defaultdict
-from dataclasses import dataclass, field
-from itertools import takewhile
+from dataclasses import dataclass
+from itertools import dropwhile, takewhile
+from typing import Literal, NamedTuple
 
 from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, SQL_PROTOCOLS, CommandEffect
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
@@ -20,6 +21,7 @@ from cutheal.harness.sweep.recording.call_sites import (
     Location,
     Owner,
     call_site,
+    callers_that_see_error,
     is_preparation,
     is_sent_by_test,
     project_callers,
@@ -27,7 +29,7 @@ from cutheal.harness.sweep.recording.call_sites import (
     stable_key,
     statement_of_test,
 )
-from cutheal.harness.sweep.recording.error_handlers import guards_at
+from cutheal.harness.sweep.recording.error_handlers import guards_at, may_handle_error
 from cutheal.harness.sweep.recording.runs import Operation, SentRequest
 from cutheal.harness.sweep.results import CallSite
 from cutheal.harness.sweep.workers.messages import BODY, Phase
@@ -35,8 +37,8 @@ from cutheal.harness.sweep.workers.messages import BODY, Phase
 NO_GUARDS = stable_key()
 """`SentRequest.guards`, if the project has none."""
 
-OPAQUE_TURNS_MAX = 8
-"""How many requests that look the same get a site each."""
+TURNS_MAX = 8
+"""How many round trips that look the same, or calls from one line of a test, get a fault each."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +49,7 @@ class _Origin:
         callers: Identifies all of the project's frames.
         guards: Identifies the `try` and `with` blocks around them.
         senders: Identifies the functions inside of the innermost one.
+        handler_callers: Identifies the frames that go on after the innermost handler, if there is one.
         is_deep: Whether the project has more frames than identify the site.
 
     """
@@ -56,16 +59,86 @@ class _Origin:
     guards: str
     entry_point: str
     senders: str
+    handler_callers: str | None
     is_deep: bool
 
+    @property
+    def place(self) -> str:
+        return f"{self.site.key} {self.callers}"
 
-@dataclass
+
+class _Identity(NamedTuple):
+    """What tells a site from others, with None for what does not. Stored keys depend on this order."""
+
+    kind: Literal["read"] | None = None
+    endpoint: str | None = None
+    callers: str | None = None
+    place: str | None = None
+    phase: Phase | None = None
+    entry_point: str | None = None
+    guards: str | None = None
+    follows_write: bool | None = None
+    earlier_writes: int | None = None
+    is_repeated: bool | None = None
+    look: str | None = None
+    turn: int | None = None
+    functions: tuple[bytes, ...] = ()
+
+    def key(self, protocol: str) -> str:
+        parts = [part for part in self[:-1] if part is not None]
+        return stable_key(protocol, *parts, *self.functions, length=SITE_KEY_LENGTH)
+
+
+class _Visit(NamedTuple):
+    """One way in which an operation reaches a site. A fault in one does not tell what it does in another."""
+
+    statement: tuple[Location, ...]
+    call_number: int
+    earlier_writes: int
+    handler_callers: str | None
+
+
 class _Progress:
     """How far an operation has got. `writes` has the places that have sent one, each with its last caller."""
 
-    writes: dict[str, object] = field(default_factory=dict)
-    has_uncommitted_write: bool = False
-    turns: Counter[tuple[object, ...]] = field(default_factory=Counter)
+    def __init__(self) -> None:
+        self.writes: dict[str, tuple[Location, ...]] = {}
+        self.turns: Counter[str] = Counter()
+        self._has_uncommitted_write = False
+        self._sql_writes_by_call: dict[int, set[str]] = defaultdict(set)
+        self._call_numbers: dict[tuple[Location, ...], dict[int, int]] = defaultdict(dict)
+        self._visit_numbers: dict[str, dict[_Visit, int]] = defaultdict(dict)
+
+    def is_write(self, request: SentRequest) -> bool:
+        is_sql_commit = request.is_commit and request.record.protocol in SQL_PROTOCOLS
+        return self._has_uncommitted_write if is_sql_commit else request.may_change_data
+
+    def add_visit(self, request: SentRequest, origin: _Origin, site_key: str) -> int:
+        """Note how a request reaches its site, and return the number of that visit, from 0."""
+        if request.is_in_background or request.record.protocol in OPAQUE_PROTOCOLS:
+            return 0
+        visit = _Visit((), 0, 0, origin.handler_callers)
+        if request.operation.number == BODY:
+            statement = statement_of_test(request.stack)
+            calls = self._call_numbers[statement]
+            call_number = calls.setdefault(request.call_id, len(calls) + 1)
+            request.is_skipped = call_number > TURNS_MAX and request.is_handled
+            earlier_writes = len(self._sql_writes_by_call[request.call_id])
+            visit = _Visit(statement, min(call_number, TURNS_MAX), earlier_writes, origin.handler_callers)
+        visits = self._visit_numbers[site_key]
+        return visits.setdefault(visit, len(visits))
+
+    def advance(self, request: SentRequest, origin: _Origin) -> None:
+        """Count a request that has been given its site."""
+        if request.record.protocol in OPAQUE_PROTOCOLS:
+            look = _look_of(request, origin)
+            self.turns[look] += 1
+            request.is_skipped = self.turns[look] > TURNS_MAX
+        elif self.is_write(request) and not request.is_in_middleware:
+            self.writes[origin.place] = statement_of_test(request.stack)
+            if request.record.protocol in SQL_PROTOCOLS:
+                self._has_uncommitted_write = not request.is_commit
+                self._sql_writes_by_call[request.call_id].add(origin.place)
 
 
 class SiteFinder:
@@ -88,82 +161,66 @@ class SiteFinder:
             self._origins[key] = _origin_of(request)
         if (origin := self._origins[key]) is None:
             return
-        base = origin.site
+        request.is_handled = origin.handler_callers is not None
+        base, progress, visit = origin.site, self._progress[operation], 0
         if record.label == CONNECT_LABEL:  # The protocol is not known before the first connection.
             site_key = stable_key(CONNECT_LABEL, origin.callers, length=SITE_KEY_LENGTH)
-        elif parts := self._identity(request, origin):
-            site_key = stable_key(base.server.protocol, *parts, length=SITE_KEY_LENGTH)
         else:
-            site_key = base.key
-        if request.begins_transaction:  # A site is named after its query, and its fault hits that.
-            request.earlier_keys += (_fault_key(site_key, operation),)
-            site_key = stable_key(site_key, record.label, length=SITE_KEY_LENGTH)
+            identity = _identity_of(request, origin, progress)
+            site_key = identity.key(base.server.protocol) if identity else base.key
+            if request.begins_transaction:  # A site is named after its query, and its fault hits that.
+                request.earlier_keys += (_fault_key(site_key, operation),)
+                site_key = stable_key(site_key, record.label, length=SITE_KEY_LENGTH)
+            visit = progress.add_visit(request, origin, site_key)
+            progress.advance(request, origin)
         request.site = CallSite(site_key, base.server, base.label, base.frames, operation.endpoint)
         request.place_key, request.guards = base.key, origin.guards
-        request.fault_key = _fault_key(site_key, operation)
-
-    def _identity(self, request: SentRequest, origin: _Origin) -> tuple[object, ...]:
-        """Return what identifies a request's site, or nothing if that is only the place of its call."""
-        record, operation = request.record, request.operation
-        is_in_body = operation.number == BODY
-        is_in_middleware = not is_in_body and request.phase in (Phase.BEFORE_VIEW, Phase.AFTER_VIEW)
-        if record.protocol in OPAQUE_PROTOCOLS:
-            in_view = () if is_in_body or is_in_middleware else (operation.endpoint, origin.callers)
-            return *in_view, *self._turn(request, origin)
-        if is_in_middleware:
-            return ()
-        progress = self._progress[operation]
-        is_sql = record.protocol in SQL_PROTOCOLS
-        is_write = progress.has_uncommitted_write if request.is_commit and is_sql else request.may_change_data
-        if is_sql:
-            progress.has_uncommitted_write = not request.is_commit and (
-                progress.has_uncommitted_write or is_write
-            )
-        if is_sql and not is_write and origin.entry_point and is_in_body:
-            return "read", origin.entry_point, origin.guards, bool(progress.writes), *request.called_functions
-        if is_sql and not is_write and not is_in_body:
-            return (
-                "read",
-                operation.endpoint,
-                request.phase,
-                origin.guards,
-                len(progress.writes),
-                *request.called_functions,
-            )
-        return self._identity_by_place(request, origin, is_write=is_write)
-
-    def _identity_by_place(
-        self, request: SentRequest, origin: _Origin, *, is_write: bool
-    ) -> tuple[object, ...]:
-        operation, progress = request.operation, self._progress[request.operation]
-        is_in_body = operation.number == BODY
-        place, caller = f"{origin.site.key} {origin.callers}", statement_of_test(request.stack)
-        # A fault at the first write of a loop leaves nothing behind, and one at the second does.
-        is_repeated = (
-            is_write and place in progress.writes and (not is_in_body or progress.writes[place] == caller)
-        )
-        if is_write:
-            progress.writes[place] = caller
-        if request.is_in_background:
-            return origin.site.key, "background"
-        if not is_in_body:
-            return operation.endpoint, place, is_repeated
-        is_repeated &= request.record.protocol in SQL_PROTOCOLS
-        is_shared = origin.is_deep or is_repeated
-        return (origin.site.key, origin.entry_point, origin.guards, is_repeated) if is_shared else ()
-
-    def _turn(self, request: SentRequest, origin: _Origin) -> tuple[object, ...]:
-        first_words = [command.arguments for command in request.record.commands[:1]]
-        look = origin.site.key, origin.senders, str(first_words)
-        turns = self._progress[request.operation].turns
-        turns[look] += 1
-        request.is_skipped = turns[look] > OPAQUE_TURNS_MAX
-        return *look, min(turns[look], OPAQUE_TURNS_MAX)
+        request.fault_key = _fault_key(site_key, operation, visit)
 
 
-def _fault_key(site_key: str, operation: Operation) -> str:
-    is_in_body = operation.number == BODY
-    return site_key if is_in_body else stable_key(site_key, operation.number, length=SITE_KEY_LENGTH)
+def _identity_of(request: SentRequest, origin: _Origin, progress: _Progress) -> _Identity | None:
+    """Return what identifies a request's site, or None if that is only the place of its call."""
+    endpoint = None if request.is_in_middleware else request.operation.endpoint
+    if request.record.protocol in OPAQUE_PROTOCOLS:
+        look = _look_of(request, origin)
+        identity = _Identity(look=look, turn=min(progress.turns[look] + 1, TURNS_MAX))
+        return identity._replace(endpoint=endpoint, callers=origin.callers) if endpoint else identity
+    if request.is_in_middleware:
+        return None
+    if request.record.protocol in SQL_PROTOCOLS and not progress.is_write(request):
+        read = _Identity("read", endpoint, guards=origin.guards, functions=request.called_functions)
+        if endpoint:
+            phase = Phase.VIEW if request.phase is Phase.VIEW_HOOK else request.phase
+            return read._replace(phase=phase, earlier_writes=len(progress.writes))
+        if origin.entry_point:
+            return read._replace(entry_point=origin.entry_point, follows_write=bool(progress.writes))
+    return _identity_by_place(request, origin, progress)
+
+
+def _identity_by_place(request: SentRequest, origin: _Origin, progress: _Progress) -> _Identity | None:
+    """A fault at the first write of a loop leaves nothing behind, and one at the second does."""
+    last_caller = progress.writes.get(origin.place) if progress.is_write(request) else None
+    if request.is_in_background:
+        return _Identity(place=origin.site.key, phase=Phase.BACKGROUND)
+    if endpoint := request.operation.endpoint:
+        return _Identity(endpoint=endpoint, place=origin.place, is_repeated=last_caller is not None)
+    is_repeated = request.record.protocol in SQL_PROTOCOLS and last_caller == statement_of_test(request.stack)
+    if not (origin.is_deep or is_repeated):
+        return None
+    return _Identity(
+        place=origin.site.key, entry_point=origin.entry_point, guards=origin.guards, is_repeated=is_repeated
+    )
+
+
+def _look_of(request: SentRequest, origin: _Origin) -> str:
+    """Return all that can be seen of a request in a protocol that cannot be read."""
+    first_words = [command.arguments for command in request.record.commands[:1]]
+    return f"{origin.site.key}\0{origin.senders}\0{first_words}"
+
+
+def _fault_key(site_key: str, operation: Operation, visit: int = 0) -> str:
+    key = stable_key(site_key, "visit", visit, length=SITE_KEY_LENGTH) if visit else site_key
+    return key if operation.number == BODY else stable_key(key, operation.number, length=SITE_KEY_LENGTH)
 
 
 def _origin_of(request: SentRequest) -> _Origin | None:
@@ -177,20 +234,18 @@ def _origin_of(request: SentRequest) -> _Origin | None:
     site = call_site(server_of(record.protocol, record.connection.server), record.label, stack)
     callers = project_callers(stack)
     inner = takewhile(lambda location: location.owner not in (Owner.PROJECT, Owner.TESTS), stack)
+    handling = list(dropwhile(lambda caller: not may_handle_error(caller), callers_that_see_error(stack)))
     return _Origin(
         site,
         callers=stable_key(*(caller.identity for caller in callers)),
-        guards=stable_key(*map(_guard_identity, filter(_is_guarded, callers))),
+        guards=stable_key(*filter(None, map(_guard_identity, callers))),
         entry_point=f"{callers[-1].frame.path}::{callers[-1].frame.function}" if callers else "",
         senders=stable_key(*(location.frame.function for location in inner)),
+        handler_callers=stable_key(*(caller.identity for caller in handling[1:])) if handling else None,
         is_deep=len(callers) > len(site.frames),
     )
 
 
-def _is_guarded(location: Location) -> bool:
-    return bool(guards_at(location.filename, location.frame.line))
-
-
-def _guard_identity(location: Location) -> str:
-    frame = location.frame
-    return f"{frame.path}::{frame.function}::{guards_at(location.filename, frame.line)[0].position}"
+def _guard_identity(location: Location) -> str | None:
+    frame, guards = location.frame, guards_at(location.filename, location.frame.line)
+    return f"{frame.path}::{frame.function}::{guards[0].position}" if guards else None

@@ -96,6 +96,8 @@ class Phase(StrEnum):
 
     BEFORE_VIEW = "before view"
     VIEW = "view"
+    VIEW_HOOK = "view hook"
+    """A method of a middleware that Django calls next to the view, such as `process_view`."""
     AFTER_VIEW = "after view"
     BACKGROUND = "background"
 
@@ -136,7 +138,9 @@ class RequestFinished(msgspec.Struct, frozen=True, tag=True):
 
 
 class Repeated(msgspec.Struct, frozen=True, tag=True):
-    """The second attempt that `RunTest.repeat` has asked for begins."""
+    """The second attempt that `RunTest.repeat` has asked for begins, unless there is an obstacle."""
+
+    obstacle: str | None = None
 
 
 class TablesRead(msgspec.Struct, frozen=True, tag=True):
@@ -210,6 +214,7 @@ class CallResult(msgspec.Struct, frozen=True, tag=True):
     Attributes:
         call_id: The ID of its frame, as in `Request.call_ids`.
         number: Its position among the calls of the test that have sent requests.
+        name: The function or the view, as findings name it.
         features: Digests that describe the returned value, or the class of the exception.
         exception: The name of that class, if it has raised.
         response: What a client would get, if it is a view.
@@ -220,6 +225,7 @@ class CallResult(msgspec.Struct, frozen=True, tag=True):
 
     call_id: int
     number: int
+    name: str
     time_ns: int
     features: frozenset[int]
     exception: str | None = None
@@ -325,6 +331,7 @@ class Repeat(msgspec.Struct, frozen=True):
 
     operation: int
     call: int | None = None
+    function: str | None = None
 
 
 class RunTest(msgspec.Struct, frozen=True, tag=True):
@@ -336,7 +343,7 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
         resets_servers: Whether to call the project's reset hook first, because the last process could not.
         is_reported: Whether the user sees this run. It then returns reports, and may enter the debugger.
         has_fault: Whether a fault is armed. The reset hook then runs last.
-        watch: The operations whose effect is needed. Invocations are then numbered too.
+        watch: The operations whose effect is needed.
         fork_at: The number of the operation before which to send `ForkPoint`.
         keeps_fixtures: Whether to keep the fixtures of the test's class and module for its next run.
         uses_sockets: Whether to leave connections to servers to the proxy, even in a test's transaction.

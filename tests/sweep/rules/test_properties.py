@@ -1,7 +1,7 @@
-"""Two properties of a sweep, on applications that are generated from a seed."""
+"""Properties of a sweep, on applications that are generated from a seed."""
 
 import random
-from itertools import combinations
+from itertools import combinations, product
 from typing import NamedTuple
 
 import pytest
@@ -47,6 +47,37 @@ def client(rows):
 def test_route(client, method, path):
     assert client.open(path, method=method).status_code < 500
 """
+
+GUARDED_HEAD = """
+from database import execute
+from flask import Flask, Response, abort, redirect
+
+app = Flask(__name__)
+"""
+GUARDED_VIEW = """
+def is_banned_{n}(name):
+    try:
+        return bool(execute(f"SELECT * FROM bans WHERE name = '{{name}}'"))
+    except Exception:
+        {handler}
+
+@app.post("/{n}/<name>")
+def view_{n}(name):
+    return {refusal} if is_banned_{n}(name) else {acceptance}
+"""
+GUARDED_TESTS = """
+import database, pytest
+from shop.own import *
+
+@pytest.fixture(autouse=True)
+def bans():
+    database.reset("bans")
+    database.add("bans", "'refused'")
+"""
+HANDLERS = ("return False", "abort(404)", "return False if name == 'refused' else abort(500)")
+REFUSALS = ("Response('no', 403)", "Response('no')", "redirect('/login')")
+ACCEPTANCES = ("Response('yes')", "redirect('/home')")
+CALLS = ("is_banned_{n}({name!r})", "view_{n}({name!r})", "app.test_client().post('/{n}/{name}')")
 
 
 class Application(NamedTuple):
@@ -110,3 +141,39 @@ def test_the_findings_for_a_set_of_tests_include_those_for_each_subset(applicati
     assert any(keys.values())
     for smaller, larger in combinations(keys, 2):
         assert not set(smaller) < set(larger) or keys[smaller] <= keys[larger], (smaller, larger)
+
+
+def generate_tests(rng: random.Random, calls: list[str]) -> list[str]:
+    """Spread calls over the bodies of two tests in any order, on separate lines or on one."""
+    calls, cut = rng.sample(calls, len(calls)), rng.randrange(len(calls))
+    return [rng.choice(["\n    ", ", "]).join(part) for part in (calls[:cut], calls[cut:]) if part]
+
+
+def reported_for(project: SampleProject, bodies: list[str]) -> set[tuple[str, str, str]]:
+    tests = "".join(f"\ndef test_{number}():\n    {body}\n" for number, body in enumerate(bodies))
+    project.write("own_checks.py", GUARDED_TESTS + tests)
+    report = project.sweep("own_checks.py").report
+    assert report["is_complete"]
+    return {
+        (section, finding["cause"]["function"], finding["key"])
+        for section in ("groups", "notes")
+        for group in report[section]
+        for finding in group["findings"]
+    }
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_a_changed_refusal_is_reported_whichever_other_calls_the_tests_make(tmp_path, seed):
+    rng, project = random.Random(seed), project_in(tmp_path)
+    source, alone, among_others = GUARDED_HEAD, [], []
+    for n, (handler, refusal, acceptance) in enumerate(product(HANDLERS, REFUSALS, ACCEPTANCES)):
+        source += GUARDED_VIEW.format(n=n, handler=handler, refusal=refusal, acceptance=acceptance)
+        refused = rng.choice(CALLS[1:]).format(n=n, name="refused")
+        others = [call.format(n=n, name=name) for call in CALLS for name in ("allowed", "refused")]
+        others.remove(refused)
+        alone.append(refused)
+        among_others += generate_tests(rng, [refused, *rng.sample(others, 3)])
+    project.write("shop/own.py", source)
+    reported = reported_for(project, alone)
+    assert {function for _, function, _ in reported} == {f"is_banned_{n}" for n in range(len(alone))}
+    assert reported <= reported_for(project, among_others)
