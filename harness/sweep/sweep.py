@@ -19,10 +19,7 @@ from cutheal.harness.sweep.output.terminal import print_line
 from cutheal.harness.sweep.planning.plan import Plan, PlannedSite
 from cutheal.harness.sweep.planning.reference import explain_no_sites, run_reference
 from cutheal.harness.sweep.recording.call_sites import Project, server_of
-from cutheal.harness.sweep.results import (
-    ServerTraffic,
-    SweepResult,
-)
+from cutheal.harness.sweep.results import ServerTraffic, SweepResult
 from cutheal.harness.sweep.settings import SweepSettings
 from cutheal.harness.sweep.workers.worker_pool import WorkerPool
 from cutheal.harness.sweep.workers.worker_process import Worker, WorkerSettings
@@ -56,7 +53,7 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
         is_deep=settings.is_deep,
         is_interrupted=is_interrupted,
         tests=plan.tests,
-        usable_tests=len(plan.timings),
+        usable_tests=len(plan.commands),
         excluded_tests=tuple(plan.excluded),
         servers=_traffic(plan, sites, servers),
         sites=faults.coverage.sites(),

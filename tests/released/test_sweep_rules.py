@@ -1,6 +1,6 @@
-"""What the sweep of release 0.9 wrote and printed still works, although its rules have been replaced.
+"""What the sweeps of releases 0.9 and 0.10 wrote and printed still works, although the rules have changed.
 
-`sweeps/` has the accepted file and the JSON report that the release wrote for two applications of
+`sweeps/` has the accepted file and the JSON report that a release wrote for applications of
 `tests/sweep/rules`, with `--cutheal-sweep-accept --cutheal-sweep-json=report.json`. Only `root` and the white
 space have been changed.
 """
@@ -19,14 +19,15 @@ for library in ("flask", "sqlalchemy", "pytest_django"):
     pytest.importorskip(library)
 pytestmark = [pytest.mark.slow, pytest.mark.takes_long]
 
-RECORDED = Path(__file__).parent / "sweeps/2d074c59"
-OPTIONS = {"hotel": (), "garden": WITH_DJANGO}
-FALSE_ALARMS = ("french", "compressed", "visit", "cached")
+RECORDED = Path(__file__).parent / "sweeps"
+RELEASES = {"hotel": "2d074c59", "garden": "2d074c59", "club": "8251a5ab"}
+OPTIONS = {"hotel": (), "garden": WITH_DJANGO, "club": WITH_DJANGO}
+FALSE_ALARMS = ("french", "compressed", "visit", "visited", "cached")
 """These routes are correct. A mark for one of them no longer fails."""
 
 
 def released_sweep(suite: str) -> PytestRun:
-    return PytestRun(0, "", json.loads((RECORDED / suite / "report.json").read_text()))
+    return PytestRun(0, "", json.loads((RECORDED / RELEASES[suite] / suite / "report.json").read_text()))
 
 
 def true_findings(suite: str) -> list[dict]:
@@ -36,7 +37,7 @@ def true_findings(suite: str) -> list[dict]:
 @pytest.mark.parametrize("suite", OPTIONS)
 def test_accepted_findings_stay_accepted_and_the_report_keeps_its_fields(tmp_path, suite):
     project = project_in(tmp_path)
-    shutil.copy(RECORDED / suite / "cutheal-accepted.toml", project.path)
+    shutil.copy(RECORDED / RELEASES[suite] / suite / "cutheal-accepted.toml", project.path)
     run = project.sweep(*OPTIONS[suite], f"{suite}_checks.py")
     reported = [item for group in run.report["groups"] + run.report["notes"] for item in group["findings"]]
     accepted = {(name_of(item), item["kind"]) for item in reported if not item["is_new"]}
@@ -57,7 +58,8 @@ def test_released_fault_ids_still_show_their_bugs(tmp_path, suite):
 
 @pytest.mark.parametrize("suite", OPTIONS)
 def test_released_marks_still_show_their_bugs(tmp_path, suite):
-    project, findings = project_in(tmp_path), true_findings(suite)
+    project = project_in(tmp_path)
+    findings = {finding["test"]: finding for finding in true_findings(suite)}.values()  # A test has one mark.
     for finding in findings:
         definition = f"def {finding['test'].partition('::')[2].partition('[')[0]}("
         project.edit(f"{suite}_checks.py", definition, f"{finding['mark']}\n{definition}")

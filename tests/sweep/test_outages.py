@@ -242,7 +242,7 @@ def test_a_call_that_writes_two_tables_needs_a_transaction(sql_shop: SampleProje
     )
     run = sql_shop.sweep("checks/own_checks.py")
     assert by_function(run) == {"buggy_order": ("partial_write", "lose_request")}
-    _, effect, _ = run.findings[0]["explanation"]
+    _, effect, _harm, _fix = run.findings[0]["explanation"]
     assert [word for word in effect.replace(",", "").split() if word.startswith("order")] == [
         "orders",
         "order_lines",

@@ -6,7 +6,7 @@ from cutheal.harness.network.protocols.commands import OPAQUE_PROTOCOLS, WirePro
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.recording.site_finder import TURNS_MAX
 from cutheal.harness.sweep.results import EFFECT_CHECKS, STATUS_CHECKS, BlindSpot, FindingKind
-from cutheal.harness.sweep.workers.messages import BODY
+from cutheal.harness.sweep.workers.messages import BODY, Circumstance
 
 _MOCKED_SLEEP = BlindSpot((FindingKind.RETRY_STORM, FindingKind.EARLY_RETRY), "the test mocks sleep()")
 _HTTPS = BlindSpot(
@@ -39,9 +39,9 @@ def blind_spots(run: Run, number: int) -> set[BlindSpot]:
         spots.add(_NO_CALLER)
     if any(map(_is_https, own)):
         spots.add(_HTTPS)
-    if run.has_mocked_sleep:
+    if Circumstance.MOCKED_SLEEP in run.circumstances:
         spots.add(_MOCKED_SLEEP)
-    if run.has_deferred_hook:
+    if Circumstance.DEFERRED_HOOK in run.circumstances:
         spots.add(
             BlindSpot(EFFECT_CHECKS, "the test fails if its on_commit hooks run, so they were left out")
         )

@@ -11,6 +11,7 @@ from cutheal.harness.sweep.interception.error_responses import RETRY_AFTER_S
 from cutheal.harness.sweep.recording.call_sites import Location, project_callers
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.results import FindingKind
+from cutheal.harness.sweep.workers.messages import Circumstance
 
 STORM_ATTEMPTS_MIN = 20
 """A few immediate retries do no harm."""
@@ -31,7 +32,7 @@ class _Loop(NamedTuple):
 
 def retry_storms(run: Run, control: Run) -> list[Suspect]:
     """Some code kept connecting without a pause."""
-    if run.fault is not SweepFault.REFUSE or run.has_mocked_sleep:
+    if run.fault is not SweepFault.REFUSE or Circumstance.MOCKED_SLEEP in run.circumstances:
         return []
     by_place = defaultdict(list)
     for attempt in run.connects:
@@ -93,7 +94,11 @@ def _requests_from_line(attempt: SentRequest, control: Run) -> int:
 def early_retry(run: Run, control: Run) -> Suspect | None:
     """The client repeated a request while the time in `Retry-After` had not passed."""
     faulted = run.faulted
-    if faulted is None or run.fault is not SweepFault.RESPOND_429 or run.has_mocked_sleep:
+    if (
+        faulted is None
+        or run.fault is not SweepFault.RESPOND_429
+        or Circumstance.MOCKED_SLEEP in run.circumstances
+    ):
         return None
     repeat = find_resend(run, control)
     if repeat is None or repeat.record.is_delivered:  # It gets through only if it has waited.

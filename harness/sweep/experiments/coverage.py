@@ -19,6 +19,7 @@ from cutheal.harness.sweep.effects.exemptions import Exemptions
 from cutheal.harness.sweep.effects.statements import writes_of
 from cutheal.harness.sweep.planning.candidates import Candidate
 from cutheal.harness.sweep.planning.plan import PlannedSite, Trial
+from cutheal.harness.sweep.recording.call_sites import Owner, position_of_call
 from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.results import (
     WHY_NOT_TRIED,
@@ -114,6 +115,8 @@ class Coverage:
         )
         if execution is None or usual is None or not execution.has_failed or request.is_handled:
             return False
+        if usual.call and request.stack[position_of_call(request.stack) or 0].owner is Owner.LIBRARY:
+            return False  # Class-based views that treat an error differently can have the same stack.
         writes = usual.applied_writes if candidate.follows_write else writes_of(request)
         accounts = (account_for(control, write.request, self._exemptions) for write in writes)
         return all(account.status is not WriteStatus.UNCHECKED for account in accounts)

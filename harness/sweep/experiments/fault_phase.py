@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TypeVar
 
+from msgspec.structs import replace
 from rich.console import Console
 
 from cutheal.clock import monotonic
@@ -15,12 +16,7 @@ from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.errors import OutOfTime
 from cutheal.harness.sweep.experiments.client_experiments import ClientExperiments
 from cutheal.harness.sweep.experiments.coverage import Coverage
-from cutheal.harness.sweep.experiments.repetition import (
-    ForkedOperation,
-    NotRepeatable,
-    RepeatedTest,
-    RunHistory,
-)
+from cutheal.harness.sweep.experiments.repetition import NotRepeatable, RepeatedTest, RunHistory
 from cutheal.harness.sweep.experiments.screening import Screened, screen
 from cutheal.harness.sweep.experiments.site_experiments import SiteExperiments
 from cutheal.harness.sweep.findings.descriptions import FindingWriter
@@ -32,7 +28,7 @@ from cutheal.harness.sweep.results import Advice, SiteStatus
 from cutheal.harness.sweep.settings import SweepSettings
 from cutheal.harness.sweep.workers.progress import Advance, show_progress
 from cutheal.harness.sweep.workers.worker_pool import WorkerPool
-from cutheal.harness.sweep.workers.worker_process import ForkFailed, RunOptions, Worker
+from cutheal.harness.sweep.workers.worker_process import ForkFailed, Worker
 
 Task = TypeVar("Task")
 
@@ -112,7 +108,7 @@ class FaultPhase:
                 self._deadline = ends_at
                 self._share(self._untried_clients(), self._try_client)
             others = list(filter(self.coverage.is_needed, others))
-            self._try_all(others, lambda steps=1: advance(steps * others_share / len(others)))
+            self._try_all(others, lambda steps: advance(steps * others_share / len(others)))
             self._share(self.coverage.trials_with(SiteStatus.NOT_REACHED), self._try_first_use)
 
     def untried_clients(self) -> tuple[str, ...]:
@@ -170,7 +166,7 @@ class FaultPhase:
                 )
             elif self._has_time() and self.coverage.is_needed(trial):
                 self._try_with(worker, trial, result.suspects if result else ())
-            advance()
+            advance(1)
 
     def _fork_points(self, occasion: Occasion) -> list[int]:
         if self._settings.is_deep or occasion in self._unforkable:  # Recovery shows only in a whole process.
@@ -180,17 +176,22 @@ class FaultPhase:
         ]
 
     def _screen(self, worker: Worker, occasion: Occasion, trials: Sequence[Trial]) -> dict[Trial, Screened]:
-        history, options = self.histories[worker], self._options(occasion, keeps_fixtures=True)
+        history = self.histories[worker]
+        command = replace(self._plan.commands[occasion.test], watch=occasion.watch, keeps_fixtures=True)
         history.is_clean = False
         for number in self._fork_points(occasion):
             screened = {}
             with (
                 suppress(ForkFailed),
                 self._pool.exclusively(self._pool.workers[0].tests[occasion.test]),
-                worker.paused_before(occasion.test, number, options) as run_in_fork,
+                worker.paused_before(replace(command, fork_at=number)) as run_in_fork,
             ):
-                forks = ForkedOperation(run_in_fork, history)
-                screened = screen(forks, trials, self._settings.exemptions, self._has_time)
+                screened = screen(
+                    lambda selector: history.count(run_in_fork(selector)),
+                    trials,
+                    self._settings.exemptions,
+                    self._has_time,
+                )
             self._fork_balance[bool(number)] += 1 if screened else -1
             if screened:
                 return screened
@@ -227,9 +228,10 @@ class FaultPhase:
         if outcome.lost_request is None or outcome.has_unfired_fault:
             self.coverage.add_failure(trial, SiteStatus.NOT_REACHED)
             return
-        has_note = any(suspect.is_note for suspect in outcome.confirmed) or outcome.has_known_note
         controls = experiments.controls
-        self.coverage.add_success(trial, outcome.faults, outcome.lost_request, controls, has_note=has_note)
+        self.coverage.add_success(
+            trial, outcome.faults, outcome.lost_request, controls, has_note=outcome.has_note
+        )
 
     def _try_further_faults(
         self, planned: PlannedSite, experiments: SiteExperiments, suspects: Sequence[Suspect]
@@ -280,28 +282,19 @@ class FaultPhase:
                         untried = []
         self._tried_clients.add(client)
 
-    def _options(self, occasion: Occasion, *, keeps_fixtures: bool) -> RunOptions:
-        usual = self._plan.timings[occasion.test]
-        return RunOptions(
-            usual=usual,
-            watch=occasion.watch,
-            keeps_fixtures=keeps_fixtures,
-            defers_commit_hooks=usual.defers_commit_hooks,
-        )
-
     @contextmanager
     def _experiments(
         self, worker: Worker, trial: Trial, *, keeps_fixtures: bool, needs_new_process: bool = False
     ) -> Iterator[ClientExperiments]:
         candidate = trial.candidate
         occasion, is_deep = candidate.occasion, self._settings.is_deep
-        options = self._options(occasion, keeps_fixtures=keeps_fixtures and not is_deep)
+        command = replace(
+            self._plan.commands[occasion.test],
+            watch=occasion.watch,
+            keeps_fixtures=keeps_fixtures and not is_deep,
+        )
         test = RepeatedTest(
-            worker,
-            self.histories[worker],
-            occasion,
-            options,
-            needs_new_process=needs_new_process,
+            worker, self.histories[worker], occasion, command, needs_new_process=needs_new_process
         )
         experiments = ClientExperiments(
             candidate, test, self._settings.exemptions, self.findings.is_known, is_deep=is_deep

@@ -5,6 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from msgspec import structs
+
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.checks import recovery
 from cutheal.harness.sweep.checks.comparisons import check_run, needs_second_control
@@ -13,8 +15,8 @@ from cutheal.harness.sweep.effects.exemptions import Exemptions
 from cutheal.harness.sweep.experiments.repetition import keeps_failing, repeat_fault
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
-from cutheal.harness.sweep.workers.messages import BODY, Watch
-from cutheal.harness.sweep.workers.worker_process import RunOptions, Worker
+from cutheal.harness.sweep.workers.messages import BODY, Circumstance, RunTest, Watch
+from cutheal.harness.sweep.workers.worker_process import Worker
 
 
 @dataclass(frozen=True)
@@ -49,15 +51,15 @@ def run_pinned(worker: Worker, test: str, pinned: PinnedFault) -> PinnedOutcome:
     """Run a test with its fault, and check the run as a sweep would."""
     selector = pinned.selector
     if selector.kind is SweepFault.DEAD_CONNECTION:  # A first run fills the pool.
-        matches = selector.matches_in(worker.run(test))
+        matches = selector.matches_in(worker.run(RunTest(test)))
         selector = replace(selector, server=matches[0].record.connection.server if matches else None)
-    run, options = _run_with_fault(worker, test, selector)
+    run, command = _run_with_fault(worker, test, selector)
     outcome = PinnedOutcome(run)
     if run.faulted is None:
         return outcome
-    run_again = partial(worker.run, test, None, replace(options, is_reported=False))
+    run_again = partial(worker.run, structs.replace(command, is_reported=False))
     if pinned.checks_recovery and worker.is_running:
-        with_fault = partial(worker.run, test, selector, replace(options, is_reported=False))
+        with_fault = partial(run_again, selector)
         outcome.suspects += filter(None, [_check_recovery(run, with_fault, run_again)])
     if _needs_controls(run):
         outcome.suspects += _compare_with_controls(worker, run, run_again, pinned)
@@ -92,21 +94,27 @@ def _needs_controls(run: Run) -> bool:
     return has_written or len(run.connects) > 1 or (call is not None and call.exception is None)
 
 
-def _run_with_fault(worker: Worker, test: str, selector: FaultSelector) -> tuple[Run, RunOptions]:
-    options = RunOptions(is_reported=True, watch=Watch())
-    run = worker.run(test, selector, options)
-    if run.has_failed and run.has_hidden_transaction and worker.run(test).has_failed:
-        options = replace(options, defers_commit_hooks=True)  # The test may rely on its hooks not running.
-        run = worker.run(test, selector, options)
+def _run_with_fault(worker: Worker, test: str, selector: FaultSelector) -> tuple[Run, RunTest]:
+    command = RunTest(test, is_reported=True, watch=Watch())
+    run = worker.run(command, selector)
+    if (
+        run.has_failed
+        and Circumstance.HIDDEN_TRANSACTION in run.circumstances
+        and worker.run(RunTest(test)).has_failed
+    ):
+        command = structs.replace(
+            command, defers_commit_hooks=True
+        )  # The test may rely on its hooks not running.
+        run = worker.run(command, selector)
     if run.faulted is None and run.has_passed and selector.site_key and not run.closed_connections:
         # The sweep saw this call site in a process that had run the test before.
-        run = worker.run(test, selector, options)
+        run = worker.run(command, selector)
     if run.faulted is None and any(request.is_in_process and request.has_socket for request in run.requests):
         # The fault may name a savepoint of the test's transaction, which only the socket shows.
-        on_sockets = replace(options, uses_sockets=True)
-        if (second_run := worker.run(test, selector, on_sockets)).faulted is not None:
+        on_sockets = structs.replace(command, uses_sockets=True)
+        if (second_run := worker.run(on_sockets, selector)).faulted is not None:
             return second_run, on_sockets
-    return run, options
+    return run, command
 
 
 def _compare_with_controls(

@@ -1,8 +1,10 @@
 """Runs one test again and again, and makes sure that no run fails because of an earlier fault."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
+
+from msgspec.structs import replace
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
@@ -11,8 +13,8 @@ from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.planning.candidates import Occasion
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
-from cutheal.harness.sweep.workers.messages import Repeat
-from cutheal.harness.sweep.workers.worker_process import RunInFork, RunOptions, Worker
+from cutheal.harness.sweep.workers.messages import Repeat, RunTest
+from cutheal.harness.sweep.workers.worker_process import Worker
 
 RECOVERY_REAL_S = 3.0
 """How long a client may take to recover, for example because its pool backs off before it reconnects."""
@@ -54,6 +56,12 @@ class RunHistory:
     is_clean: bool = False
     has_only_one_file: bool = False
 
+    def count(self, run: Run) -> Run:
+        """Count a run, and return it."""
+        self.fault_runs += run.fault is not None
+        self.control_runs += run.fault is None
+        return run
+
 
 class RepeatedTest:
     """A test on a worker. With `needs_new_process`, each run is the first one in its process."""
@@ -63,14 +71,14 @@ class RepeatedTest:
         worker: Worker,
         history: RunHistory,
         occasion: Occasion,
-        options: RunOptions,
+        command: RunTest,
         *,
         needs_new_process: bool,
     ) -> None:
         self._worker = worker
         self._history = history
         self._occasion = occasion
-        self._options = options
+        self._command = command
         self._test = occasion.test
         self._needs_new_process = needs_new_process
         self._has_passed = False
@@ -127,7 +135,7 @@ class RepeatedTest:
     def _run_without_fault(self) -> Run:
         """If the test fails with the fixtures that were kept, it gets new ones from now on."""
         run, needs_new_fixtures = self._run(None), self._history.needs_new_fixtures
-        if run.has_passed or not self._options.keeps_fixtures or self._test in needs_new_fixtures:
+        if run.has_passed or not self._command.keeps_fixtures or self._test in needs_new_fixtures:
             return run
         needs_new_fixtures.add(self._test)
         return self._run(None)
@@ -144,15 +152,11 @@ class RepeatedTest:
         self._history.single_use.add(self._test)
         return first_run
 
-    def with_fault(self, selector: FaultSelector, repeat: Repeat | None = None) -> Run:
-        """Run the test with a fault. If the last run did not pass, a control run comes first."""
+    def run(self, selector: FaultSelector | None, repeat: Repeat | None = None) -> Run:
+        """Run the test with a fault or a second attempt. After a failed run, a control comes first."""
         if not (self._has_passed or self.is_single_use):
             self.add_control()
         return self._run(selector, repeat)
-
-    def twice(self, repeat: Repeat) -> Run:
-        """Run the test without a fault, but make one of its operations twice."""
-        return self._run(None, repeat)
 
     def run_again(self) -> Run:
         """Run the test without a fault in the state that the last run has left. A pass is a control."""
@@ -197,33 +201,12 @@ class RepeatedTest:
         elif history.has_only_one_file:
             worker.start()
         history.has_only_one_file = self.is_single_use
-        keeps_fixtures = self._options.keeps_fixtures and self._test not in history.needs_new_fixtures
-        run = worker.run(
-            self._test, selector, replace(self._options, keeps_fixtures=keeps_fixtures, repeat=repeat)
-        )
-        history.fault_runs += selector is not None
-        history.control_runs += selector is None
+        keeps_fixtures = self._command.keeps_fixtures and self._test not in history.needs_new_fixtures
+        run = worker.run(replace(self._command, keeps_fixtures=keeps_fixtures, repeat=repeat), selector)
+        history.count(run)
         history.is_clean = False
         self._has_passed = run.has_passed and (selector is None or not run.failures)
         return run
-
-
-class ForkedOperation:
-    """One operation of a paused test, which each run repeats in a fork. Nothing outlasts a run."""
-
-    def __init__(self, run_in_fork: RunInFork, history: RunHistory) -> None:
-        self._run_in_fork = run_in_fork
-        self._history = history
-
-    def control(self) -> Run:
-        """Run the operation without a fault."""
-        self._history.control_runs += 1
-        return self._run_in_fork(None)
-
-    def with_fault(self, selector: FaultSelector) -> Run:
-        """Run the operation with a fault."""
-        self._history.fault_runs += 1
-        return self._run_in_fork(selector)
 
 
 def repeat_fault(run_with_fault: Callable[[], Run], deadline: float) -> tuple[list[Run], Run]:

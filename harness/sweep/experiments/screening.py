@@ -21,11 +21,11 @@ from cutheal.harness.sweep.experiments.evidence import (
     is_http,
     unexplained,
 )
-from cutheal.harness.sweep.experiments.repetition import ForkedOperation
 from cutheal.harness.sweep.planning.plan import Trial
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.workers.messages import BODY
+from cutheal.harness.sweep.workers.worker_process import RunInFork
 
 
 @dataclass(frozen=True)
@@ -46,16 +46,16 @@ class Screened:
 
 
 def screen(
-    forks: ForkedOperation, trials: Sequence[Trial], exemptions: Exemptions, has_time: Callable[[], bool]
+    run_in_fork: RunInFork, trials: Sequence[Trial], exemptions: Exemptions, has_time: Callable[[], bool]
 ) -> dict[Trial, Screened]:
     """Return what the faults do at each site that a fork reaches, or nothing if forks affect each other."""
-    first_control = forks.control()
+    first_control = run_in_fork(None)
     evidence = {}
     for trial in trials:
         key = trial.candidate.fault_key
         if not first_control.has_passed or first_control.first_with(key) is None or not has_time():
             continue
-        inject = partial(_inject, forks, key)
+        inject = partial(_inject, run_in_fork, key)
         resets = inject_resets(inject, lambda _run: [])
         responses = inject_error_responses(inject) if is_http(trial.candidate) else Evidence()
         is_forkable = all(
@@ -65,14 +65,14 @@ def screen(
             evidence[trial] = resets, responses
     if not evidence:
         return {}
-    controls = [first_control, forks.control()]
+    controls = [first_control, run_in_fork(None)]
     if not _is_same(controls, trials[0].candidate.occasion.number, exemptions):
         return {}
     return {trial: _judge(*pair, controls, exemptions) for trial, pair in evidence.items()}
 
 
-def _inject(forks: ForkedOperation, key: str, kind: SweepFault) -> Run:
-    return forks.with_fault(FaultSelector(kind=kind, site_key=key))
+def _inject(run_in_fork: RunInFork, key: str, kind: SweepFault) -> Run:
+    return run_in_fork(FaultSelector(kind=kind, site_key=key))
 
 
 def _judge(resets: Evidence, responses: Evidence, controls: list[Run], exemptions: Exemptions) -> Screened:

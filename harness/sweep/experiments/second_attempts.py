@@ -44,8 +44,8 @@ def _measure(suspect: Suspect, test: RepeatedTest, exemptions: Exemptions) -> Ha
     if call := first.execution.call:
         called = suspect.faulted.stack[position_of_call(suspect.faulted.stack) or 0]
         repeat = Repeat(repeat.operation, call.number, called.frame.function)
-    for _ in range(ROUNDS_MAX):
-        run = test.with_fault(FaultSelector(kind=fault, site_key=suspect.faulted.fault_key), repeat)
+    while True:
+        run = test.run(FaultSelector(kind=fault, site_key=suspect.faulted.fault_key), repeat)
         controls.append(test.control())
         both = effect_check(run, controls, exemptions)
         if both is None or not run.has_second_attempt:
@@ -54,10 +54,10 @@ def _measure(suspect: Suspect, test: RepeatedTest, exemptions: Exemptions) -> Ha
         if both.execution.has_failed and not any(request.record.reply for request in later):
             raise NoSecondAttempt("the first left a connection or an argument unusable")
         harm = harm_of(both)
-        if not harm.may_be_chance:
+        if not harm.may_be_chance or len(controls) > ROUNDS_MAX:
             break
     lacks_only_rows = all(change.action is Action.INSERT for change in first.missing if change.is_countable)
     if harm.kind is not SecondAttempt.LEAVES_DUPLICATES or not lacks_only_rows:
         return harm
-    twice = counterpart_in(test.twice(repeat), both.execution, both.faulted)
+    twice = counterpart_in(test.run(None, repeat), both.execution, both.faulted)
     return MADE_UP_LATER if twice and is_made_up_later(first, both.execution, twice) else harm

@@ -37,7 +37,7 @@ class SiteOutcome:
         faults: The faults that fired.
         lost_request: The run in which the request was lost. The site counts as tried if there is one, and
             no later fault has failed to fire.
-        has_known_note: Whether it has shown a note that another call site has confirmed.
+        has_note: Whether it has shown a note, even one that is known from another call site.
         advice: The confirmed advice, with the run that shows it.
         waits_forever: Whether the client never gave up on a silent connection.
 
@@ -46,7 +46,7 @@ class SiteOutcome:
     faults: list[SweepFault] = field(default_factory=list)
     lost_request: Run | None = None
     has_unfired_fault: bool = False
-    has_known_note: bool = False
+    has_note: bool = False
     confirmed: list[Suspect] = field(default_factory=list)
     unconfirmed: list[Suspect] = field(default_factory=list)
     advice: dict[AdviceKind, Run] = field(default_factory=dict)
@@ -149,11 +149,11 @@ class SiteExperiments:
             self.outcome.unconfirmed += suspects
             raise
         self._seen_kinds |= {suspect.kind for suspect in checked if not suspect.is_note}
-        self.outcome.has_known_note |= any(suspect.is_note for suspect in checked)
         self.outcome.unconfirmed += [suspect for suspect in suspects if suspect not in standing]
         self.outcome.confirmed += [
             with_second_attempt(suspect, self._test, self._exemptions) for suspect in standing
         ]
+        self.outcome.has_note |= any(suspect.is_note for suspect in (*checked, *self.outcome.confirmed))
 
     def _checked(self, evidence: Evidence) -> list[Suspect]:
         """What an earlier control makes look wrong may only be what varies from run to run."""
@@ -215,7 +215,7 @@ class SiteExperiments:
         awaits_timeout: bool = True,
     ) -> Run:
         key = fault_key or self._candidate.fault_key
-        run = self._test.with_fault(
+        run = self._test.run(
             FaultSelector(kind=kind, site_key=key, server=server, awaits_timeout=awaits_timeout)
         )
         if (run.faulted or run.closed_connections) and kind not in self.outcome.faults:

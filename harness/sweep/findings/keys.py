@@ -38,9 +38,9 @@ def finding_key(suspect: Suspect) -> str:
     """Return a key that two suspects share if they are in one endpoint, and one change fixes both."""
     function = f"{suspect.cause.frame.path}::{suspect.cause.frame.function}" if suspect.cause else ""
     if suspect.kind is FindingKind.PARTIAL_WRITE:
-        return stable_key(
-            suspect.kind, suspect.faulted.operation.endpoint, function, missing_write_of(suspect)
-        )
+        endpoint = suspect.faulted.operation.endpoint
+        place = function if function or endpoint else suspect.writer
+        return stable_key(suspect.kind, endpoint, place, missing_write_of(suspect))
     return _key_with(suspect, function)
 
 
@@ -71,11 +71,13 @@ def _scope_of(suspect: Suspect, function: str) -> tuple[object, ...]:
 
 
 def earlier_keys(suspect: Suspect) -> set[str]:
-    """Return the keys under which releases 0.8 and 0.9 may have reported the same bug."""
+    """Return the keys under which releases 0.8 to 0.10 may have reported the same bug."""
     functions = released_causes(
         suspect.faulted, suspect.cause, is_partial=suspect.kind is FindingKind.PARTIAL_WRITE
     )
     keys = {_key_with(suspect, function) for function in functions} | _keys_of_call_sites(suspect)
+    if suspect.writer and suspect.cause is None:  # Release 0.10 did not tell a library's views apart.
+        keys.add(stable_key(suspect.kind, suspect.faulted.operation.endpoint, "", missing_write_of(suspect)))
     return keys - {finding_key(suspect)}
 
 

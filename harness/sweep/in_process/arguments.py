@@ -3,6 +3,7 @@
 import inspect
 from collections.abc import Callable, Iterator
 from copy import copy
+from dataclasses import fields, is_dataclass
 from functools import partial
 from io import BytesIO, StringIO
 from types import CellType, FrameType, FunctionType
@@ -57,6 +58,11 @@ def _copy_of(value: Any, depth: int) -> Any:
         return kind(_copy_of(item, depth - 1) for item in value)
     if kind is dict and depth:
         return {name: _copy_of(item, depth - 1) for name, item in value.items()}
+    if is_dataclass(kind) and depth and not hasattr(kind, "__mapper__"):  # SQLAlchemy tracks its objects.
+        twin = copy(value)
+        for field in fields(kind):
+            object.__setattr__(twin, field.name, _copy_of(getattr(value, field.name, None), depth - 1))
+        return twin
     if kind in (set, bytearray, BytesIO, StringIO) or kind.__module__ == "collections":
         return copy(value)
     if is_instance(value, "django.http.request", "HttpRequest") and "_stream" in vars(value):

@@ -2,13 +2,12 @@
 
 import ast
 import inspect
-import sys
 import textwrap
 import threading
 import traceback
 from dataclasses import dataclass
 from functools import cache
-from types import CodeType, FrameType
+from types import CodeType
 from typing import Any
 
 from cutheal.clock import monotonic
@@ -146,12 +145,7 @@ class BackgroundWork:
 
 
 def _files_on_stack() -> tuple[str, ...]:
-    files = []
-    frame: FrameType | None = sys._getframe(1)  # noqa: SLF001
-    while frame is not None:
-        files.append(frame.f_code.co_filename)
-        frame = frame.f_back
-    return tuple(files)
+    return tuple(frame.f_code.co_filename for frame, _line in traceback.walk_stack(inspect.currentframe()))
 
 
 @cache

@@ -104,7 +104,7 @@ class CallResults:
         """Trace the call that is sending a request from this stack."""
         reporter = self._reporter
         if reporter.is_in_body and _is_sleep_mocked():
-            reporter.note(messages.SleepMocked())
+            reporter.note(messages.Circumstance.MOCKED_SLEEP)
         if (
             not reporter.is_watching_body
             or reporter.is_in_request

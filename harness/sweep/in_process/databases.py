@@ -37,9 +37,9 @@ class Source(ABC):
     is_test_connection = False
     is_released = False
 
-    def __init__(self, protocol: WireProtocol, identity: Hashable | None = None) -> None:
+    def __init__(self, protocol: WireProtocol) -> None:
         self.protocol = protocol
-        self._identity = identity
+        self._identity: Hashable | None = None
 
     @property
     def is_readable(self) -> bool:  # noqa: D102 - see the class

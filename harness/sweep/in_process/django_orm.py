@@ -193,7 +193,7 @@ class DjangoHooks:
                 if self._reporter.is_in_request or not command.defers_commit_hooks:
                     stack.enter_context(self._hiding(database))
                 else:
-                    self._reporter.note(messages.TransactionVisible())
+                    self._reporter.note(messages.Circumstance.VISIBLE_TRANSACTION)
             yield
 
     @contextmanager
@@ -223,7 +223,7 @@ class DjangoHooks:
         attributes = vars(database)
         saved = {name: attributes[name] for name in replaced if name in attributes}
         attributes.update(replaced)
-        self._reporter.note(messages.TransactionHidden())
+        self._reporter.note(messages.Circumstance.HIDDEN_TRANSACTION)
         try:
             yield
         finally:
@@ -237,7 +237,7 @@ class DjangoHooks:
         """Queue a hook behind the test's transaction, where `captureOnCommitCallbacks` expects it."""
         has_robust_hooks = sys.modules["django"].VERSION >= (4, 2)
         hooks.append((savepoints, function, robust) if has_robust_hooks else (savepoints, function))
-        self._reporter.note(messages.TransactionHidden(has_deferred_hook=True))
+        self._reporter.note(messages.Circumstance.DEFERRED_HOOK)
 
 
 @contextmanager

@@ -203,4 +203,4 @@ class Reporter:
         scope = messages.BODY_SCOPE if self._is_in_body else messages.FIXTURE_SCOPE
         if hidden := list(+self._hidden):
             scope = " ".join([messages.HIDDEN_SCOPE, *hidden])
-        set_scope(scope, stacks=self._is_in_body, call_ids=True)
+        set_scope(scope, stacks=self._is_in_body)

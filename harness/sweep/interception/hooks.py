@@ -79,17 +79,16 @@ def install_hooks() -> None:
             _set_method(owner, name, wraps(original)(wrap(journal, original)))
 
 
-def set_scope(scope: str, *, stacks: bool = True, call_ids: bool = False) -> None:
+def set_scope(scope: str, *, stacks: bool = True) -> None:
     """Set `Request.scope` for all that the filtered processes send from now on.
 
     Args:
         scope: Any text, such as a test's ID and phase.
         stacks: Whether to capture stacks. Turning them off makes requests cheaper.
-        call_ids: Whether to fill `Request.call_ids` too.
     """
     journal = _journal()
     if journal is not None:
-        journal.wants_stacks, journal.wants_call_ids = stacks, call_ids
+        journal.wants_stacks = stacks
         journal.append(journal_format.SCOPE, size=stacks, payload=scope.encode(errors="surrogatepass"))
 
 

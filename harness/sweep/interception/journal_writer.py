@@ -102,7 +102,6 @@ class JournalWriter:
         self.task_origins: WeakKeyDictionary[Any, CapturedStack] = WeakKeyDictionary()
         self.thread_origin = local()
         self.wants_stacks = True
-        self.wants_call_ids = False
         self.on_frames: Callable[[list[FrameType]], None] = lambda _frames: None
         self.on_task: Callable[[Any], None] = lambda _task: None
         self.announce_process()
@@ -153,8 +152,6 @@ class JournalWriter:
                 key += (id(code), frame.f_lasti)
             frame = None if id(frame) == outermost else frame.f_back or next(suspended, None)
         stack = self._stacks.get(tuple(key)) or self._define(tuple(key), frames, origin)
-        if not self.wants_call_ids:
-            return stack
         call_ids = (*map(self._call_id, frames), *(origin.call_ids or [0] * len(origin.frames)))
         self.on_frames(frames)
         return stack._replace(call_ids=call_ids[:FRAMES_MAX])

@@ -85,7 +85,7 @@ class Request:
     Attributes:
         scope: The last value that the test process had passed to `hooks.set_scope`.
         stack: Empty if stacks were off, or the sender is not a Python process with the hooks.
-        call_ids: If requested, a number for each frame of `stack`, which is equal in two requests if and only
+        call_ids: A number for each frame of `stack`, which is equal in two requests if and only
             if the frame is the same invocation. It is 0, or the tuple is empty, where that is not known.
         label: The distinct labels of the commands, such as "MULTI+INCRBY+EXEC" or "INSERT orders".
         commands: The first 100 commands. `effect` and `digest` cover all of them.
@@ -135,9 +135,8 @@ class BlockedWait:
         system_call: "recv", "poll", "select" or "epoll".
         timeout_s: None if the call has no timeout. For "epoll", this is the event loop's next timer. Some
             clients, such as psycopg, wait forever in short slices, so a timeout does not prove a deadline.
-        has_keepalive: TCP keepalive is on, so the kernel would notice a dead host eventually.
+
     """
 
     system_call: str
     timeout_s: float | None
-    has_keepalive: bool

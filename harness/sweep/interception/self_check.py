@@ -6,9 +6,8 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from cutheal.harness.sweep.interception.destinations import ServerPolicy
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
-from cutheal.harness.sweep.interception.supervisor import Supervisor
+from cutheal.harness.sweep.interception.interceptor import Interceptor
 
 TIMEOUT_S = 60.0
 
@@ -30,36 +29,34 @@ def check_interception() -> None:
     """
     if sys.platform != "linux":
         raise InterceptionUnavailable(f"the sweep needs Linux, and this is {sys.platform}; use a container")
-    supervisor = Supervisor(ServerPolicy(), keeps_previews=False, late_reply_s=0)
     try:
-        cause = _find_problem(supervisor)
+        with Interceptor() as interceptor:
+            cause = _find_problem(interceptor)
     except (OSError, subprocess.TimeoutExpired) as error:
         cause = f"the self-check failed: {error}"
-    finally:
-        supervisor.close()
     if cause is not None:
         raise InterceptionUnavailable(f"cannot intercept connections: {cause}")
 
 
-def _find_problem(supervisor: Supervisor) -> str | None:
-    proxy = supervisor.proxy
+def _find_problem(interceptor: Interceptor) -> str | None:
+    proxy = interceptor.proxy
     with socket.create_server(("127.0.0.1", 0)) as server:
         command = [sys.executable, "-I", "-S", "-c", _CLIENT, str(server.getsockname()[1])]
-        options = {"stdin": subprocess.DEVNULL, "stderr": subprocess.PIPE, "text": True}
-        with supervisor.start(command, None, options) as client:
+        with interceptor.start(
+            command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+        ) as client:
             try:
                 _, error_output = client.communicate(timeout=TIMEOUT_S)
             finally:
                 client.kill()
-        supervisor.call(proxy.drain)
-    if proxy.state.requests:
-        return None
+        if interceptor.take_requests():
+            return None
     if client.returncode:
         last_line = error_output.strip().rpartition("\n")[2]
         return f"a test connection on loopback failed: {last_line or client.returncode}"
     if isinstance(proxy.last_failure, PermissionError):
         return _permission_advice()
-    reasons = [record.bypass_reason for record in proxy.redirector.servers.values()]
+    reasons = [record.bypass_reason for record in interceptor.servers()]
     cause = proxy.last_failure or next(iter(reasons), "the filter reported no call")
     return f"a test connection was not redirected: {cause}"
 

@@ -8,7 +8,6 @@ from cutheal.harness.machine.kernel.seccomp import Notification
 from cutheal.harness.sweep.interception.threads import read_memory
 
 _TIMEVAL = struct.Struct("qq")
-_INT_BYTES = 4
 
 
 @dataclass(slots=True)
@@ -19,13 +18,12 @@ class SocketOptions:
     """
 
     receive_timeout_s: float | None
-    has_keepalive: bool
 
     @classmethod
     def of(cls, sock: socket.socket) -> "SocketOptions":
         """Read the options of a socket."""
         timeout = sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, _TIMEVAL.size)
-        return cls(_seconds(timeout), bool(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)))
+        return cls(_seconds(timeout))
 
     def update(self, call: Notification) -> None:
         """Apply a setsockopt() at the level SOL_SOCKET."""
@@ -33,8 +31,6 @@ class SocketOptions:
         option, value_address, value_bytes = call.int_argument(2), call.arguments[3], call.int_argument(4)
         if option == socket.SO_RCVTIMEO and value_bytes >= _TIMEVAL.size:
             self.receive_timeout_s = _seconds(read_memory(call.thread_id, value_address, _TIMEVAL.size))
-        elif option == socket.SO_KEEPALIVE and value_bytes >= _INT_BYTES:
-            self.has_keepalive = any(read_memory(call.thread_id, value_address, _INT_BYTES))
 
 
 def _seconds(timeval: bytes) -> float | None:

@@ -52,7 +52,7 @@ def _wait_of_thread(thread: Path, inode: int, options: SocketOptions) -> Blocked
     else:
         timeout_s = _timeout_s(name, thread_id, arguments[_TIMEOUT_ARGUMENTS[kind]])
     is_unchanged = (thread / "syscall").read_text() == state
-    return BlockedWait(kind, timeout_s, options.has_keepalive) if is_unchanged else None
+    return BlockedWait(kind, timeout_s) if is_unchanged else None
 
 
 def _awaited_inodes(kind: str, thread_id: int, arguments: list[int]) -> list[int]:

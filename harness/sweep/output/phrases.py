@@ -170,7 +170,7 @@ def describe_briefly(findings: Sequence[SweepFinding]) -> str:
     """Describe a group in one line: what its example lacks, and how many more routes it has."""
     example, *others = findings
     lacking = f": {example.missing_write} is missing" if example.missing_write else ""
-    more = f", and {_count_more(others)}" if others else ""
+    more = f", and {_count_more(example, others)}" if others else ""
     return f"{subject(example)}{lacking}{more}"
 
 
@@ -181,18 +181,17 @@ def describe_note(notes: Sequence[SweepFinding]) -> str:
 
 def others_heading(group: FindingGroup, others: Sequence[SweepFinding]) -> str:
     """Introduce the findings that follow a group's example, and say what they have in common."""
+    more = _count_more(group.findings[0], others)
     write, *other_writes = {finding.missing_write for finding in group.findings}
     if group.kind is FindingKind.PARTIAL_WRITE and write and not other_writes:
-        return f"{_count_more(others)} without {write}"
+        return f"{more} without {write}"
     cause = f" ({group.cause})" if group.cause and not group.summary else ""
-    return f"{_count_more(others)} with the same cause{cause}"
+    return f"{more} with the same cause{cause}"
 
 
-def _count_more(others: Sequence[SweepFinding]) -> str:
-    routes = {finding.site.endpoint for finding in others}
-    return pluralize(
-        len(others), "more route" if None not in routes and len(routes) == len(others) else "more finding"
-    )
+def _count_more(example: SweepFinding, others: Sequence[SweepFinding]) -> str:
+    routes = {finding.site.endpoint for finding in others} - {None, example.site.endpoint}
+    return pluralize(len(others), "more route" if len(routes) == len(others) else "more finding")
 
 
 def shortened(items: Sequence[str], items_max: int | None) -> list[str]:

@@ -14,7 +14,7 @@ from cutheal.harness.sweep.planning.candidates import Candidate, candidates_in
 from cutheal.harness.sweep.recording.call_sites import Owner, Project, client_library
 from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
 from cutheal.harness.sweep.results import CallSite, ExcludedTest, Server
-from cutheal.harness.sweep.workers.messages import BODY, Phase
+from cutheal.harness.sweep.workers.messages import BODY, Circumstance, Phase, RunTest
 
 SITES_PER_TURN = 4
 """How many call sites of one operation are tried before the next operation gets its turn."""
@@ -72,7 +72,7 @@ class Plan:
         only: Texts of which a request's description must contain one, or none to keep every request.
 
     Attributes:
-        timings: For each test, a run without its requests.
+        commands: For each test that has passed, how to run it again.
         unselected_sites: The keys of the call sites that `only` has left out.
         has_view_transaction: Whether any view makes several writes in a transaction that spans all of it.
         has_hanging_commit_hook: Whether a test hung because an `on_commit` hook ran.
@@ -83,7 +83,7 @@ class Plan:
         self.tests = 0
         self.excluded: list[ExcludedTest] = []
         self.traffic: Counter[Server] = Counter()
-        self.timings: dict[str, Run] = {}
+        self.commands: dict[str, RunTest] = {}
         self.unselected_sites: set[str] = set()
         self.missing_hooks: set[str] = set()
         self.has_view_transaction = False
@@ -97,7 +97,7 @@ class Plan:
         self._selected_stacks: dict[int, bool] = {}
         self._sites: dict[str, PlannedSite] = {}
 
-    def add(self, run: Run) -> None:
+    def add(self, run: Run, *, defers_commit_hooks: bool = False) -> None:
         """Add the run of one test."""
         self.tests += 1
         self.requests_outside_body += run.requests_outside_body
@@ -111,11 +111,10 @@ class Plan:
         if not run.has_passed:
             self.requests_of_unusable_tests += len(run.requests)
             return
-        self.timings[run.test] = Run(
+        self.commands[run.test] = RunTest(
             run.test,
-            defers_commit_hooks=run.defers_commit_hooks,
-            body_real_s=run.body_real_s,
-            total_real_s=run.total_real_s,
+            defers_commit_hooks=defers_commit_hooks,
+            usual_real_s=(run.body_real_s, run.total_real_s),
         )
         tests_application = any(request.site and request.operation.number != BODY for request in run.requests)
         by_operation = defaultdict(list)
@@ -234,6 +233,10 @@ def _outcome_for_sweeping(run: Run) -> str:
     """Return a run's outcome, or what keeps faults from a test that has passed."""
     if run.has_passed and not run.has_body and run.requests_outside_body:
         return "no body"
-    if run.has_passed and run.has_visible_transaction and not run.has_hidden_transaction:
+    if (
+        run.has_passed
+        and Circumstance.VISIBLE_TRANSACTION in run.circumstances
+        and Circumstance.HIDDEN_TRANSACTION not in run.circumstances
+    ):
         return "keeps its transaction"  # Only a web request would have hidden it.
     return run.outcome

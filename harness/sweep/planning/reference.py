@@ -3,7 +3,6 @@
 import threading
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import replace
 from itertools import zip_longest
 
 from rich.console import Console
@@ -12,10 +11,10 @@ from cutheal.harness.sweep.errors import SweepInconclusive
 from cutheal.harness.sweep.interception.records import ServerRecord
 from cutheal.harness.sweep.planning.plan import Plan
 from cutheal.harness.sweep.recording.runs import Run
-from cutheal.harness.sweep.workers.messages import CollectedTest
+from cutheal.harness.sweep.workers.messages import Circumstance, CollectedTest, RunTest
 from cutheal.harness.sweep.workers.progress import show_progress
 from cutheal.harness.sweep.workers.worker_pool import WorkerPool
-from cutheal.harness.sweep.workers.worker_process import RunOptions, Worker
+from cutheal.harness.sweep.workers.worker_process import Worker
 
 
 def run_reference(pool: WorkerPool, plan: Plan, console: Console) -> None:
@@ -29,7 +28,7 @@ def run_reference(pool: WorkerPool, plan: Plan, console: Console) -> None:
 
         def start(worker: Worker) -> None:
             worker.start()
-            advance()
+            advance(1)
 
         pool.on_each(start)
     tests = list(pool.workers[0].tests.values())
@@ -45,24 +44,29 @@ def run_reference(pool: WorkerPool, plan: Plan, console: Console) -> None:
         def run_batch(worker: Worker, batch: list[CollectedTest]) -> None:
             for test, next_test in zip_longest(batch, batch[1:]):
                 with pool.exclusively(test):
-                    run = _run_test(worker, test.node_id, next_test.node_id if next_test else None, plan)
+                    run, defers_hooks = _run_test(
+                        worker, test.node_id, next_test.node_id if next_test else None, plan
+                    )
                 with lock:
-                    plan.add(run)
-                advance()
+                    plan.add(run, defers_commit_hooks=defers_hooks)
+                advance(1)
 
         pool.share(_batches(usable, len(pool.workers)), run_batch)
 
 
-def _run_test(worker: Worker, test: str, next_test: str | None, plan: Plan) -> Run:
-    """A test may pass only because its transaction keeps `on_commit` hooks from running."""
-    options = RunOptions(next_test=next_test, defers_commit_hooks=plan.has_hanging_commit_hook)
-    run = worker.run(test, None, options)
-    if not (run.has_failed and run.has_hidden_transaction) or options.defers_commit_hooks:
-        return run
-    second_run = worker.run(test, None, replace(options, defers_commit_hooks=True))
+def _run_test(worker: Worker, test: str, next_test: str | None, plan: Plan) -> tuple[Run, bool]:
+    """Return a run, and whether its `on_commit` hooks were held back, which some tests rely on."""
+    command = RunTest(test, next_test, defers_commit_hooks=plan.has_hanging_commit_hook)
+    run = worker.run(command)
+    if (
+        not (run.has_failed and Circumstance.HIDDEN_TRANSACTION in run.circumstances)
+        or command.defers_commit_hooks
+    ):
+        return run, command.defers_commit_hooks
+    second_run = worker.run(RunTest(test, next_test, defers_commit_hooks=True))
     # A hook that waits for a missing broker would cost minutes in each test.
     plan.has_hanging_commit_hook |= run.outcome == "hung" and second_run.has_passed
-    return second_run
+    return second_run, True
 
 
 def _batches(tests: list[CollectedTest], workers: int) -> list[list[CollectedTest]]:
@@ -78,15 +82,15 @@ def _batches(tests: list[CollectedTest], workers: int) -> list[list[CollectedTes
 def explain_no_sites(plan: Plan, servers: Sequence[ServerRecord]) -> str:
     """Say why the reference run found nothing to try."""
     reasons = []
-    if plan.excluded and not plan.timings:
+    if plan.excluded and not plan.commands:
         example = plan.excluded[0]
         error = f" ({': '.join(filter(None, [example.failure, example.message]))})" if example.failure else ""
         reasons.append(f"no usable test passed; for example, {example.test} {example.reason}{error}")
-    elif not plan.timings:
+    elif not plan.commands:
         reasons.append("all tests were skipped")
     elif plan.requests_of_unusable_tests:
         reasons.append("the tests that send requests are skipped, or fail without a fault")
-    elif blind := [test for test in plan.excluded if test.test in plan.timings]:
+    elif blind := [test for test in plan.excluded if test.test in plan.commands]:
         reasons.append(f"{blind[0].test} {blind[0].reason}")
     reasons += [
         *(f"cutheal cannot hook a library: {hook}" for hook in sorted(plan.missing_hooks)),

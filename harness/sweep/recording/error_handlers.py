@@ -98,7 +98,7 @@ def _guard(position: int, node: ast.stmt) -> Guard:
         suppressed = [call.args for call in calls if "suppress" in ast.unparse(call.func)]
         is_handler = any(not types or _may_include_error(types) for types in suppressed)
         return Guard(position, node.lineno if is_handler else None, is_suppress=bool(suppressed))
-    handlers: list[ast.ExceptHandler] = vars(node)["handlers"]
+    handlers = list(filter(_may_catch_error, vars(node)["handlers"]))
     handler = next(filter(_may_keep_error, handlers), None)
     parts = (part for clause in handlers for part in ast.walk(clause))
     has_branch = any(isinstance(part, ast.If | ast.IfExp | ast.Match) for part in parts)
@@ -109,6 +109,10 @@ def _may_keep_error(handler: ast.ExceptHandler) -> bool:
     last = handler.body[-1]
     if isinstance(last, ast.Raise) and (last.exc is None or ast.unparse(last.exc) == handler.name):
         return any(isinstance(node, ast.Return | ast.Continue) for node in ast.walk(handler))
+    return True
+
+
+def _may_catch_error(handler: ast.ExceptHandler) -> bool:
     types = handler.type.elts if isinstance(handler.type, ast.Tuple) else [handler.type]
     return _may_include_error(types)
 

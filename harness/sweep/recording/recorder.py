@@ -137,17 +137,12 @@ class Recorder:
             case messages.Repeated():
                 run.has_second_attempt |= event.obstacle is None
                 run.obstacle = event.obstacle
-            case messages.TransactionHidden():
-                run.has_hidden_transaction = True
-                run.has_deferred_hook |= event.has_deferred_hook
-            case messages.TransactionVisible():
-                run.has_visible_transaction = True
             case messages.CallResult():
                 run.call_results[event.call_id] = event
             case messages.Background():
                 run.background.append(event)
-            case messages.SleepMocked():
-                run.has_mocked_sleep = True
+            case messages.Circumstance():
+                run.circumstances.add(event)
             case _:
                 raise AssertionError(event)
 

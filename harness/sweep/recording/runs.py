@@ -22,6 +22,7 @@ from cutheal.harness.sweep.workers.messages import (
     BODY,
     Background,
     CallResult,
+    Circumstance,
     Failure,
     Phase,
     PytestOutcome,
@@ -207,15 +208,10 @@ class Run:
         call_results: How the calls into the project have ended, if the body was watched.
         background: The project's threads and tasks, if the run had a watch.
         has_body: Whether the worker has seen the body of the test begin.
-        has_mocked_sleep: As in `SleepMocked`.
         has_failed_in_project: Whether the test has failed with an error that came through the project.
         endless_wait: How the client waited on a silent connection, if it showed no sign of a timeout.
         kept_silent_connection: Whether the client stopped waiting on it, but did not close it.
         closed_connections: How many idle connections `DEAD_CONNECTION` has closed.
-        has_hidden_transaction: Whether the test's transaction was hidden from Django.
-        defers_commit_hooks: As in `RunTest`.
-        has_deferred_hook: Whether an `on_commit` hook did not run because of that.
-        has_visible_transaction: Whether the body saw that transaction, and so could get no SQL faults.
         has_second_attempt: Whether `RunTest.repeat` could be carried out.
         obstacle: Why it could not, if the worker knows.
         missing_hooks: As in `RunFinished`.
@@ -233,16 +229,12 @@ class Run:
     connects: list[SentRequest] = field(default_factory=list)
     call_results: dict[int, CallResult] = field(default_factory=dict)
     background: list[Background] = field(default_factory=list)
+    circumstances: set[Circumstance] = field(default_factory=set)
     has_body: bool = False
-    has_mocked_sleep: bool = False
     has_failed_in_project: bool = False
     endless_wait: str | None = None
     kept_silent_connection: bool = False
     closed_connections: int = 0
-    has_hidden_transaction: bool = False
-    defers_commit_hooks: bool = False
-    has_deferred_hook: bool = False
-    has_visible_transaction: bool = False
     has_second_attempt: bool = False
     obstacle: str | None = None
     missing_hooks: tuple[str, ...] = ()

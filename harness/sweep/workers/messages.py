@@ -198,14 +198,13 @@ class RolledBack(msgspec.Struct, frozen=True, tag=True):
     address: str
 
 
-class TransactionHidden(msgspec.Struct, frozen=True, tag=True):
-    """The application does not see the test's transaction, or one of its `on_commit` hooks was held back."""
+class Circumstance(StrEnum):
+    """Something about a test that decides what can be checked in it."""
 
-    has_deferred_hook: bool = False
-
-
-class TransactionVisible(msgspec.Struct, frozen=True, tag=True):
-    """The body keeps the test's transaction in view, for the sake of its hooks, and so gets no SQL faults."""
+    HIDDEN_TRANSACTION = "the application does not see the test's transaction"
+    VISIBLE_TRANSACTION = "the body sees that transaction, for the sake of its hooks, and gets no SQL faults"
+    DEFERRED_HOOK = "an on_commit hook was held back"
+    MOCKED_SLEEP = "the test has replaced sleep(), so the pauses of its code cannot be measured"
 
 
 class CallResult(msgspec.Struct, frozen=True, tag=True):
@@ -232,10 +231,6 @@ class CallResult(msgspec.Struct, frozen=True, tag=True):
     response: Response | None = None
     has_safe_method: bool = False
     is_atomic: bool = False
-
-
-class SleepMocked(msgspec.Struct, frozen=True, tag=True):
-    """The test has replaced `time.sleep` or `asyncio.sleep`, so the pauses of its code cannot be measured."""
 
 
 class Background(msgspec.Struct, frozen=True, tag=True):
@@ -266,10 +261,8 @@ Event = (
     | CallStarted
     | CallEnded
     | RolledBack
-    | TransactionHidden
-    | TransactionVisible
     | CallResult
-    | SleepMocked
+    | Circumstance
     | Background
 )
 
@@ -349,6 +342,7 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
         uses_sockets: Whether to leave connections to servers to the proxy, even in a test's transaction.
         defers_commit_hooks: Whether `on_commit` hooks wait for the test's transaction, as they usually do.
         repeat: What gets a second attempt.
+        usual_real_s: How long its body and the whole test usually take, if that is known.
 
     """
 
@@ -363,6 +357,7 @@ class RunTest(msgspec.Struct, frozen=True, tag=True):
     uses_sockets: bool = False
     defers_commit_hooks: bool = False
     repeat: Repeat | None = None
+    usual_real_s: tuple[float, float] | None = None
 
 
 class Proceed(msgspec.Struct, frozen=True, tag=True):

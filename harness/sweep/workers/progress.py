@@ -4,7 +4,7 @@ import math
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn
@@ -26,10 +26,8 @@ class Activity(NamedTuple):
     started_at: float
 
 
-class Advance(Protocol):
-    """Counts steps. Any thread can call it."""
-
-    def __call__(self, steps: float = 1) -> None: ...  # noqa: D102 - see the class
+Advance = Callable[[float], None]
+"""Counts steps. Any thread can call it."""
 
 
 @contextmanager
@@ -52,7 +50,7 @@ def show_progress(
     task, has_ended = progress.add_task(description, total=total, remaining=""), threading.Event()
     state, started_at = progress.tasks[0], monotonic()
 
-    def advance(steps: float = 1) -> None:
+    def advance(steps: float) -> None:
         progress.advance(task, steps)
         now = monotonic()
         remaining_s = min((now - started_at) * (total / state.completed - 1), ends_by - now)

@@ -28,12 +28,14 @@ from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.sweep.errors import OutOfTime, SweepInconclusive, SweepInterrupted
 from cutheal.harness.sweep.interception.interceptor import Interceptor
+from cutheal.harness.sweep.interception.self_check import check_interception
 from cutheal.harness.sweep.recording.call_sites import Owner, Project
 from cutheal.harness.sweep.recording.connection_faults import PATIENCE_REAL_S
 from cutheal.harness.sweep.recording.fault_selector import FaultSelector
 from cutheal.harness.sweep.recording.recorder import Recorder, Recording
 from cutheal.harness.sweep.recording.runs import Run
 from cutheal.harness.sweep.workers import messages
+from cutheal.harness.sweep.workers.messages import RunTest
 from cutheal.harness.sweep.workers.progress import Activity
 
 FIXTURE_LIMIT_REAL_S = 600.0
@@ -77,25 +79,6 @@ class WorkerSettings:
     temporary_directory: str | None = None
 
 
-@dataclass(frozen=True, kw_only=True)
-class RunOptions:
-    """How to run a test. `messages.RunTest` describes the other attributes.
-
-    Attributes:
-        usual: A run that tells how long the test takes.
-
-    """
-
-    usual: Run | None = None
-    next_test: str | None = None
-    is_reported: bool = False
-    watch: messages.Watch | None = None
-    keeps_fixtures: bool = False
-    uses_sockets: bool = False
-    defers_commit_hooks: bool = False
-    repeat: messages.Repeat | None = None
-
-
 RunInFork = Callable[[FaultSelector | None], Run]
 """Runs one operation in a fork of the worker. It raises `ForkFailed` if that hangs or crashes."""
 
@@ -114,17 +97,11 @@ class Worker:
     """
 
     def __init__(self, settings: WorkerSettings, project: Project, stopping: threading.Event) -> None:
-        self.interceptor = Interceptor(
-            other_servers=settings.other_servers,
-            keeps_previews=settings.keeps_bodies,
-            late_reply_s=PATIENCE_REAL_S * 1.5,
-        )
         self.tests: dict[str, messages.CollectedTest] = {}
         self.activity: Activity | None = None
         self.out_of_time_at = math.inf
         self._settings = settings
         self._project = project
-        self._recording = Recording(project, self.interceptor)
         self._stopping = stopping
         self._resources = ExitStack()
         self._process: subprocess.Popen[bytes] | None = None
@@ -135,6 +112,13 @@ class Worker:
         self._needs_reset = False
 
     def __enter__(self) -> Self:
+        check_interception()
+        self.interceptor = Interceptor(
+            other_servers=self._settings.other_servers,
+            keeps_previews=self._settings.keeps_bodies,
+            late_reply_s=PATIENCE_REAL_S * 1.5,
+        )
+        self._recording = Recording(self._project, self.interceptor)
         with ExitStack() as resources:
             resources.enter_context(self.interceptor)
             self._log = resources.enter_context(temporary_directory("sweep")) / "worker.log"
@@ -211,7 +195,7 @@ class Worker:
                 **({} if settings.uses_terminal else detached),
             )
 
-    def run(self, test: str, selector: FaultSelector | None = None, options: RunOptions | None = None) -> Run:
+    def run(self, command: RunTest, selector: FaultSelector | None = None) -> Run:
         """Run a test, with a fault if there is a selector.
 
         Raises:
@@ -219,59 +203,55 @@ class Worker:
             SweepInterrupted: The sweep is being stopped.
 
         """
-        options = options or RunOptions()
-        recorder = self._begin_run(test, selector, options)
-        return self._finish_run(recorder, options)
+        recorder = self._begin_run(command, selector)
+        return self._finish_run(recorder, command)
 
     @contextmanager
-    def paused_before(self, test: str, operation: int, options: RunOptions) -> Iterator[RunInFork]:
-        """Run a test up to an operation, and yield a function that runs the watched operation in a fork.
+    def paused_before(self, command: RunTest) -> Iterator[RunInFork]:
+        """Run a test up to `fork_at`, and yield a function that runs the watched operation in a fork.
 
         Raises:
             ForkFailed: The worker did not offer to fork there.
 
         """
-        recorder = self._begin_run(test, None, options, fork_at=operation)
-        message = self._follow(recorder, options.usual)
+        recorder = self._begin_run(command, None)
+        message = self._follow(recorder, command)
         recorder.finish()
         if not isinstance(message, messages.ForkPoint):
             self._end_run(message)
             raise ForkFailed
         try:
-            yield partial(self._run_in_fork, test, operation, options)
+            yield partial(self._run_in_fork, command)
         except ForkFailed:
             self._end_run(None)
             raise
-        recorder = self._recorder_at(test, operation, None, None)
+        recorder = self._recorder_at(command, None, None)
         self._channel.send(messages.Proceed())
-        self._finish_run(recorder, options)
+        self._finish_run(recorder, command)
 
-    def _run_in_fork(
-        self, test: str, operation: int, options: RunOptions, selector: FaultSelector | None
-    ) -> Run:
-        recorder = self._recorder_at(test, operation, selector, options.watch)
-        recorder.run.defers_commit_hooks = options.defers_commit_hooks
-        self.activity = Activity(test, monotonic())
+    def _run_in_fork(self, command: RunTest, selector: FaultSelector | None) -> Run:
+        recorder = self._recorder_at(command, selector, command.watch)
+        self.activity = Activity(command.test, monotonic())
         self._channel.send(messages.Fork(selector is not None))
         try:
-            has_ended = isinstance(self._follow(recorder, options.usual), messages.RunFinished)
+            has_ended = isinstance(self._follow(recorder, command), messages.RunFinished)
         finally:
             run = recorder.finish()
-        if not (has_ended and isinstance(self._follow(recorder, options.usual), messages.ForkPoint)):
+        if not (has_ended and isinstance(self._follow(recorder, command), messages.ForkPoint)):
             raise ForkFailed
         return run
 
     def _recorder_at(
-        self, test: str, operation: int, selector: FaultSelector | None, watch: messages.Watch | None
+        self, command: RunTest, selector: FaultSelector | None, watch: messages.Watch | None
     ) -> Recorder:
-        recorder = Recorder(test, selector, watch, self._recording)
-        if operation != messages.BODY:
+        recorder = Recorder(command.test, selector, watch, self._recording)
+        if command.fork_at != messages.BODY:
             recorder.handle([messages.BodyChanged(is_running=True)])
         return recorder
 
-    def _finish_run(self, recorder: Recorder, options: RunOptions) -> Run:
+    def _finish_run(self, recorder: Recorder, command: RunTest) -> Run:
         try:
-            message = self._follow(recorder, options.usual)
+            message = self._follow(recorder, command)
         finally:
             run = recorder.finish()
         if run.outcome == "hung" and run.faulted is not None and not run.background:
@@ -294,28 +274,20 @@ class Worker:
         self._is_tearing_down = messages.BodyChanged(is_running=False) in events
         return [event for event in events if isinstance(event, messages.Background)]
 
-    def _begin_run(
-        self, test: str, selector: FaultSelector | None, options: RunOptions, fork_at: int | None = None
-    ) -> Recorder:
+    def _begin_run(self, command: RunTest, selector: FaultSelector | None) -> Recorder:
         if self._process is None:
             self.start(self._only_files)
-        recorder = Recorder(test, selector, options.watch if fork_at is None else None, self._recording)
-        recorder.run.defers_commit_hooks = options.defers_commit_hooks
-        command = messages.RunTest(
-            test,
-            options.next_test,
-            resets_servers=self._needs_reset,
-            is_reported=options.is_reported,
-            has_fault=selector is not None or options.repeat is not None,
-            watch=options.watch,
-            fork_at=fork_at,
-            keeps_fixtures=options.keeps_fixtures,
-            uses_sockets=options.uses_sockets
-            or (selector is not None and selector.kind not in IN_PROCESS_FAULTS),
-            defers_commit_hooks=options.defers_commit_hooks,
-            repeat=options.repeat,
+        recorder = Recorder(
+            command.test, selector, command.watch if command.fork_at is None else None, self._recording
         )
-        self._is_busy, self.activity = True, Activity(test, monotonic())
+        needs_sockets = selector is not None and selector.kind not in IN_PROCESS_FAULTS
+        command = msgspec.structs.replace(
+            command,
+            resets_servers=self._needs_reset,
+            has_fault=selector is not None or command.repeat is not None,
+            uses_sockets=command.uses_sockets or needs_sockets,
+        )
+        self._is_busy, self.activity = True, Activity(command.test, monotonic())
         self._channel.send(command)
         return recorder
 
@@ -329,13 +301,14 @@ class Worker:
             self.stop()
 
     def _follow(
-        self, recorder: Recorder, usual: Run | None
+        self, recorder: Recorder, command: RunTest
     ) -> messages.RunFinished | messages.ForkPoint | None:
         """Respond to the worker until a test or a fork has ended, or until it pauses, hangs or dies."""
         body_limit, fixture_limit = UNTIMED_BODY_LIMIT_REAL_S, FIXTURE_LIMIT_REAL_S
-        if usual is not None:
-            body_limit = HANG_GRACE_REAL_S + HANG_FACTOR * usual.body_real_s
-            fixture_limit = 3 * HANG_GRACE_REAL_S + HANG_FACTOR * usual.total_real_s
+        if command.usual_real_s is not None:
+            body_real_s, total_real_s = command.usual_real_s
+            body_limit = HANG_GRACE_REAL_S + HANG_FACTOR * body_real_s
+            fixture_limit = 3 * HANG_GRACE_REAL_S + HANG_FACTOR * total_real_s
         if recorder.run.fault in (SweepFault.HALF_OPEN, SweepFault.LATE_REPLY):
             body_limit += PATIENCE_REAL_S
         was_in_body = recorder.is_in_body

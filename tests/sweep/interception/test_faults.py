@@ -110,17 +110,17 @@ def test_tls_is_faulted_by_turn_after_its_handshake(clients, fault, copies, vers
 @pytest.mark.parametrize(
     ("waiting", "expected"),
     [
-        ("client.recv(1)", BlockedWait("recv", None, False)),
-        ("client.settimeout(500); client.recv(1)", BlockedWait("poll", 500, False)),
-        ("select.select([client], [], [], 400.5)", BlockedWait("select", 400.5, False)),
+        ("client.recv(1)", BlockedWait("recv", None)),
+        ("client.settimeout(500); client.recv(1)", BlockedWait("poll", 500)),
+        ("select.select([client], [], [], 400.5)", BlockedWait("select", 400.5)),
         (
             "poller = select.epoll(); poller.register(client, 1); poller.poll()",
-            BlockedWait("epoll", None, False),
+            BlockedWait("epoll", None),
         ),
-        ("set_option(socket.SO_KEEPALIVE, 1); client.recv(1)", BlockedWait("recv", None, True)),
+        ("set_option(socket.SO_KEEPALIVE, 1); client.recv(1)", BlockedWait("recv", None)),
         (
             "set_option(socket.SO_RCVTIMEO, pack('qq', 300, 0)); client.recv(1)",
-            BlockedWait("recv", 300, False),
+            BlockedWait("recv", 300),
         ),
     ],
 )
@@ -142,7 +142,7 @@ def test_half_open_connection_shows_how_the_client_waits(clients, echo_address, 
     assert interceptor.blocked_wait(request) is None
     print(file=process.stdin, flush=True)
     wait = wait_for("the client waits", lambda: interceptor.blocked_wait(request), bool, START_REAL_S)
-    assert (wait.system_call, wait.has_keepalive) == (expected.system_call, expected.has_keepalive)
+    assert wait.system_call == expected.system_call
     assert wait.timeout_s == pytest.approx(expected.timeout_s, abs=0.1)
     interceptor.close_connection(request.connection.id, reset=True)
     finish(process)

@@ -154,9 +154,7 @@ send_from_c(socket.create_connection(ADDRESS))
 @pytest.mark.parametrize("has_hook", [True, False], ids=["hook", "no hook"])
 def test_libpq_has_the_stack_of_its_caller(clients, postgresql_url, module, program, has_hook):
     pytest.importorskip(module)
-    source = (
-        f"import {module} as driver\nset_scope('', call_ids=True)\nif {has_hook}: install_hooks()\n{program}"
-    )
+    source = f"import {module} as driver\nif {has_hook}: install_hooks()\n{program}"
     (request,) = clients.requests_of(source, URL=postgresql_url)
     assert (request.label, functions(request)) == ("SELECT", ["read", "<module>"])
     assert bool(request.call_ids) is has_hook
@@ -164,7 +162,6 @@ def test_libpq_has_the_stack_of_its_caller(clients, postgresql_url, module, prog
 
 def test_call_ids_tell_a_retry_from_a_new_call(clients, echo_address):
     source = """
-        set_scope("", call_ids=True)
         client = socket.create_connection(ADDRESS)
         def send():
             client.sendall(b"hello")

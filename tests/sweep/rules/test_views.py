@@ -21,6 +21,8 @@ def test_no_helper_allowed_request_or_middleware_hides_a_bug_or_adds_one(run):
         ("allowed_then_refused", "fails_open"),
         ("touch", "lost_write"),
         ("found", "partial_write"),
+        ("new_pot", "partial_write"),
+        ("new_tray", "partial_write"),
     }
 
 

@@ -9,7 +9,7 @@ from django.urls import path
 from django.utils import timezone
 from django.utils.deprecation import MiddlewareMixin
 from django.views.decorators.http import require_POST
-from django.views.generic import DetailView
+from django.views.generic import CreateView, DetailView
 from garden.models import Ban, Pot, Seed
 
 
@@ -35,6 +35,14 @@ class FindsSeed:
 
 
 class SeedPage(FindsSeed, DetailView):
+    pass
+
+
+class NewPot(CreateView):
+    model, fields, success_url = Pot, ("seeds",), "/"
+
+
+class NewTray(NewPot):
     pass
 
 

@@ -45,3 +45,11 @@ def test_touch(client, settings):
 
 def test_found():
     club.found()
+
+
+def test_new_pot(rf):
+    assert club.NewPot.as_view()(rf.post("/", {"seeds": [1]})).status_code == 302
+
+
+def test_new_tray(rf):
+    assert club.NewTray.as_view()(rf.post("/", {"seeds": [1]})).status_code == 302

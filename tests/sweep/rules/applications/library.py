@@ -119,7 +119,7 @@ def plain_lookup():
 def changed_arguments(amount, form):
     amount *= 100
     execute("DELETE FROM bans")
-    add("loans", amount + form["fees"].pop())
+    add("loans", amount + form["bill"].fees.pop())
 
 
 def iterator(numbers):

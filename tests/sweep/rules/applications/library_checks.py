@@ -1,4 +1,5 @@
 import asyncio
+from dataclasses import make_dataclass
 from itertools import count
 
 import database
@@ -43,7 +44,7 @@ def test_only_once():
 
 
 def test_changed_arguments():
-    library.changed_arguments(3, {"fees": [1]})
+    library.changed_arguments(3, {"bill": make_dataclass("Bill", ["fees"])([1])})
 
 
 def test_iterator():
