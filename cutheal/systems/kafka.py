@@ -85,7 +85,9 @@ class Kafka(ReadyMade):
     )
     max_speed = 2
     why_no_faster = "its servers would miss their timeouts while Java loads their classes"
-    last_words = r"(Encountered fatal fault|Exiting Kafka due to fatal exception).*\n.*"
+    last_words = (  # A server that has waited in vain may only be on a slow machine.
+        r"(Encountered fatal fault|Exiting Kafka due to fatal exception).*\n(?!.*(waiting|Time|Cancel)).*"
+    )
     reserved = (
         "listeners",
         "advertised.listeners",

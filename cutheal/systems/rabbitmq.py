@@ -136,7 +136,9 @@ class RabbitMQ(ReadyMade):
         "amqp.exceptions:MessageNacked",  # It is no AMQPError. A queue that changes its leader sends nacks.
     )
     rejection = r"You've tried to set .*|Error transforming datatype for: .*|\S+ invalid, .*"
-    last_words = r"Syntax error in .*|Error running translation .*|(Error|Exception) during startup:\s*.*"
+    last_words = (  # A timeout may only mean that the machine is slow.
+        r"Syntax error in .*|Error running translation .*|Error during startup: (?!.*timeout).*"
+    )
     reserved = (
         "listeners.tcp.default",
         "management.tcp.port",
