@@ -208,8 +208,6 @@ class RabbitMQ(ReadyMade):
             if len(running) < len(nodes):
                 return f"{node.name} sees {len(running)} running nodes"
         if OWN_NAME not in nodes[0].api.queues():
-            with self._giving_up_on("alarms in effect"):  # It would block every publisher.
-                nodes[0].api.request("GET", "health/checks/alarms")
             arguments = {
                 "x-queue-type": "quorum",
                 "x-quorum-initial-group-size": len(nodes),
