@@ -834,6 +834,7 @@ MOVED_SINCE_0_9 = {
     "harness.machine.processes.supervisor": "harness.machine.launcher.supervisor",
     "harness.machine.processes.timeout_policy": "harness.machine.waits.timeout_policy",
     "harness.machine.processes.waiting": "harness.machine.waits.waiting",
+    "harness.link.proxy.packet_drop": "harness.network.forwarding.packet_drop",
 }
 
 RENAMED = {

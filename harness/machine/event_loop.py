@@ -170,32 +170,32 @@ class Listener:
     ) -> None:
         sock.setblocking(False)
         self._loop = loop
-        self._socket = sock
+        self.socket = sock
         self._on_accept = on_accept
         self._watch()
 
     def close(self) -> None:
         """Close the listening socket."""
-        self._loop.drop(self._socket)
+        self._loop.drop(self.socket)
 
     def accept_pending(self) -> None:
         """Accept the connections that are waiting now."""
         self._accept(READ)
 
     def _watch(self) -> None:
-        if self._socket.fileno() >= 0:
-            self._loop.watch(self._socket, READ, self._accept)
+        if self.socket.fileno() >= 0:
+            self._loop.watch(self.socket, READ, self._accept)
 
     def _accept(self, _events: int) -> None:
         deadline = self._loop.now() + ACCEPT_BURST_S
         while self._loop.now() < deadline:
             try:
-                client, address = self._socket.accept()
+                client, address = self.socket.accept()
             except OSError as error:  # usually the backlog is empty, or the listener was closed
                 if error.errno in (errno.EMFILE, errno.ENFILE):
                     self._loop.log_out_of_descriptors(error)
                     # The socket stays readable, so the loop would spin unless we pause.
-                    self._loop.forget(self._socket)
+                    self._loop.forget(self.socket)
                     self._loop.call_at(self._loop.now() + ACCEPT_RETRY_S, self._watch)
                 return
             _call_logging_errors(self._on_accept, client, address)

@@ -12,11 +12,11 @@ from cutheal.harness.faults.effects import NO_EFFECTS, EffectKind, Effects, Stre
 from cutheal.harness.link.proxy.active_rule import ActiveRule
 from cutheal.harness.link.proxy.commands import Fate, Message
 from cutheal.harness.link.proxy.held_request import CONTINUE, HeldRequest
-from cutheal.harness.link.proxy.packet_drop import PacketSilence, Silence
 from cutheal.harness.link.proxy.request_matcher import RequestMatcher
 from cutheal.harness.link.proxy.transcript import HEAD_BYTES, Transcript
 from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.network.forwarding.closing import LingeringClose
+from cutheal.harness.network.forwarding.packet_drop import PacketSilence, Silence
 from cutheal.harness.network.forwarding.pipe import End, Pipe
 from cutheal.harness.network.forwarding.relay import Relay, Side, SocketAddress
 

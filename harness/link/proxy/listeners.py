@@ -5,8 +5,8 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from cutheal.harness.link.proxy.packet_drop import dropped_packets, set_dropping
 from cutheal.harness.machine.event_loop import EventLoop, Listener
+from cutheal.harness.network.forwarding.packet_drop import dropped_packets, set_dropping
 from cutheal.harness.network.forwarding.relay import SocketAddress, family_of
 
 BACKLOG = 4096

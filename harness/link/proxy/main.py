@@ -12,10 +12,10 @@ from multiprocessing.connection import Connection
 from typing import assert_never
 
 from cutheal.harness.link.proxy import commands
-from cutheal.harness.link.proxy.packet_drop import why_unavailable
 from cutheal.harness.link.proxy.proxied_link import ProxiedLink
 from cutheal.harness.machine.event_loop import READ, EventLoop
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
+from cutheal.harness.network.forwarding.packet_drop import why_unavailable
 
 
 class LinkProxy:

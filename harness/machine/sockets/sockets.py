@@ -28,6 +28,7 @@ _IPV4_MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 
 CONNECTED = sum(1 << state for state in (1, 2, 4, 5, 8, 9, 11))
 """A mask of the TCP states ESTABLISHED, SYN_SENT, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING."""
+CONNECTING = 1 << 2
 LISTENING = 1 << 10
 LOCALHOST_6 = "::1"
 """The only IPv6 address that is reported, because Node.js and others resolve `localhost` to it."""
@@ -87,6 +88,10 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def connected(self) -> list[Socket]:
         """Return both ends of all TCP connections over IPv4, including those on IPv6 sockets."""
         return list(self._dump(CONNECTED))
+
+    def connecting(self) -> list[Socket]:
+        """Return the TCP sockets whose SYN has got no response yet."""
+        return list(self._dump(CONNECTING))
 
     def listening(self, at: SocketAddress | None = None) -> list[Socket]:
         """Return all listening TCP sockets, or only those that would accept a connection to `at`."""

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from itertools import takewhile
+from pathlib import Path
 from traceback import StackSummary, walk_stack
 from typing import TypeVar
 
@@ -62,18 +63,25 @@ class InterruptibleCalls:
         self._raise_if_interrupted()
         return result
 
+    def stack(self) -> StackSummary:
+        """Return the frames of the call that is in progress, the outermost first."""
+        caller = self._caller
+        innermost = sys._current_frames().get(caller.ident or 0) if caller else None  # noqa: SLF001 - it is documented for this purpose
+        frames = list(walk_stack(innermost)) if innermost else []
+        own = list(takewhile(lambda entry: entry[0].f_globals is not globals(), frames))
+        return StackSummary.extract(reversed(own), lookup_lines=False)
+
     def interrupt(self) -> None:
         """Interrupt the call that is in progress, if there is one. A further attempt is more forceful."""
         with self._lock:
             caller = self._caller
             if caller is None or caller.ident is None:
                 return
-            innermost = sys._current_frames()[caller.ident]  # noqa: SLF001 - it is documented for this purpose
-            frames = list(takewhile(lambda entry: entry[0].f_globals is not globals(), walk_stack(innermost)))
-            if not frames or any(frame.f_globals.get("__name__") == "bdb" for frame, _ in frames):
+            stack = self.stack()
+            if not stack or any(Path(frame.filename).name == "bdb.py" for frame in stack):
                 return  # It has just returned, or a person has stopped it in the debugger.
             if self._blocked_at is None:
-                self._blocked_at = StackSummary.extract(reversed(frames), lookup_lines=False)
+                self._blocked_at = stack
             elif caller.native_id is not None:
                 _shut_down_awaited_connections(caller.native_id)
             ctypes.pythonapi.PyThreadState_SetAsyncExc(

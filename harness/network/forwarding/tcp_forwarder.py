@@ -5,6 +5,7 @@ from collections.abc import Callable
 from random import Random
 
 from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.network.forwarding.packet_drop import set_dropping
 from cutheal.harness.network.forwarding.pipe import End
 from cutheal.harness.network.forwarding.relay import Relay, Side, SocketAddress
 
@@ -44,6 +45,12 @@ class TcpForwarder:
     def start(self) -> None:
         """Start forwarding."""
         self._relay.run()
+
+    def silence(self) -> None:
+        """Ignore every packet of the client, and send it none, as a dead machine does. `reset` ends that."""
+        if not self._is_closed:
+            self._relay.stop()
+            set_dropping(self._relay.client.socket, is_dropping=True)
 
     def reset(self) -> None:
         """Close both sockets with an RST."""

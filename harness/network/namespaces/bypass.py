@@ -36,6 +36,7 @@ class ForwardedConnection(NamedTuple):
     """When the client last connected or sent anything."""
     last_served: float = 0.0
     """When it sent the last request that the server has responded to, or 0."""
+    is_by_primary_address: bool = False
 
 
 @dataclass(eq=False)

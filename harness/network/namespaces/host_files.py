@@ -59,7 +59,8 @@ class HostFiles:
             unique_names = dict.fromkeys([host, *aliases.get(host, ())])
             lines.append(f"{addresses.loopback} {' '.join(unique_names)}")
             lines.append(f"{addresses.ipv6} ip6-{host}")
-        self._etc_hosts.write_text("\n".join(lines) + "\n")
+        with self._etc_hosts.open("r+") as file:  # Truncating it would make a lookup fail now and then.
+            file.write("\n".join([*lines, ""]).ljust(self._etc_hosts.stat().st_size, "\n"))
 
     def private_directories(self, host: str) -> tuple[tuple[str, str], ...]:
         """Return the (target, source) of each directory of a host's own. No source means a tmpfs."""

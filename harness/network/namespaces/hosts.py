@@ -13,6 +13,8 @@ from functools import partial
 from itertools import chain, count
 from pathlib import Path
 from random import Random
+from threading import Lock
+from typing import NamedTuple
 
 from cutheal.harness.machine.clocks.dilation import REAL_TIME, SHIM, SHIM_IN_CONTAINER, ClusterTime
 from cutheal.harness.machine.containers.engine import (
@@ -51,8 +53,18 @@ HOLDER_START_TIMEOUT_REAL_S = 60.0
 LINUX_RTO_MIN_MS = 200
 """Linux's default for the minimum retransmission timeout of TCP."""
 
+LAST_ADDRESS = 254
+"""Hosts are numbered upward from 1 in their subnet, and primary addresses downward from this."""
+
 PRIVATE_SUBNET = "10.99.0"
 IPV6_PREFIX = "fd00:99::"
+
+
+class Primary(NamedTuple):
+    """The name by which hosts know a primary address, and the host that it leads to."""
+
+    name: str
+    target: str
 
 
 class Hosts:
@@ -90,6 +102,11 @@ class Hosts:
         self._holders: list[Process] = []
         self._run_name = ""
         self._powered_off_nodes: set[str] = set()
+        self.silent: set[str] = set()
+        """The hosts that respond to no packet, not even to those of the test's own connections."""
+        self.primaries: dict[str, Primary] = {}
+        """The primary addresses of systems, by their IP addresses in the test's namespace."""
+        self._names_lock = Lock()
 
         subnet_lock, self._subnet = reserve_subnet(Random(seed))
         pids_lock, self._start_pids = reserve_pids()
@@ -250,6 +267,8 @@ class Hosts:
 
     def command_on(self, name: str, argv: Sequence[str]) -> tuple[tuple[str, ...], NamespaceSpec | None]:
         """Return the `argv` and the namespaces that run a command on a host, or in its container."""
+        for ip, primary in self.primaries.items():  # That IP address exists only in the test's namespace.
+            argv = [argument.replace(ip, primary.name) for argument in argv]
         if name in self._namespace_fds:
             _, wrapped_argv = self.time.wrap(None, argv)
             return wrapped_argv, self.namespaces_of(name)
@@ -273,6 +292,29 @@ class Hosts:
         if host := self._host_without_power(node):
             self.switch.power_on(host)
         self._powered_off_nodes.discard(node)
+        if node in self.silent:
+            self.silent.remove(node)
+            self._forwarder.request(do="set_silent", host=self._host_of(node), is_silent=False)
+
+    def silence(self, node: str) -> None:
+        """Like `power_off`, but the test's own connections get no packet either. `power_on` ends it."""
+        self._forwarder.request(do="set_silent", host=self._host_of(node), is_silent=True)
+        self.silent.add(node)
+        self.power_off(node)
+
+    def primary_ip(self, number: int) -> str:
+        """Return the IP address for the primary address of a cluster's system, counted from 0."""
+        return f"{self._subnet}.{LAST_ADDRESS - number}"
+
+    def move_primary(self, ip: str, port: int, primary: Primary) -> None:
+        """Make a primary address lead to a host: its IP address for the test, and its name for the hosts."""
+        self._forwarder.request(do="move_primary", address=f"{ip}:{port}", host=self._host_of(primary.target))
+        self.primaries = self.primaries | {ip: primary}  # Other threads may be reading it.
+        self._write_names()
+
+    def peers_of(self, name: str) -> list[str | None]:
+        """Return the host at the other end of each connection that a host has, or is trying to open."""
+        return list(map(self.name_at, self._forwarder.request(do="peers", host=name)["peers"]))
 
     def remove_containers(self) -> None:
         """Remove all containers and their volumes at once. If the launcher is gone, the reaper does that."""
@@ -321,7 +363,14 @@ class Hosts:
                 private=f"{PRIVATE_SUBNET}.{number}",
                 ipv6=f"{IPV6_PREFIX}{number:x}",
             )
-        self._files.write_etc_hosts(self._addresses, self._aliases)
+        self._write_names()
+
+    def _write_names(self) -> None:
+        with self._names_lock:
+            aliases = dict(self._aliases)
+            for name, target in self.primaries.values():
+                aliases[self._host_of(target)] = [*aliases.get(self._host_of(target), ()), name]
+            self._files.write_etc_hosts(self._addresses.copy(), aliases)
 
     def _scale_retransmission_timeout(self, names: Iterable[str]) -> None:
         """Under time dilation, shorten TCP's minimum retransmission timeout by the same factor."""

@@ -2,6 +2,7 @@
 
 - While a node listens on a port, that port is forwarded from the test's namespace: from the node's own
   address if that can be bound, and from a port on localhost if the test asks for one.
+- The primary address of a system is forwarded to whichever node it has last been moved to.
 - The test's own servers, such as mocks, are forwarded the other way, from the *test host*. Scanning for them
   is expensive, so it starts only when the switch sees a connection to that host being rejected.
 
@@ -11,39 +12,35 @@ target's namespace, so no cut applies to it.
 
 import os
 import socket
-from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from pathlib import Path
-from time import monotonic, process_time
-from typing import Any
+from time import process_time
+from typing import TYPE_CHECKING, Any
 
 from cutheal.harness.faults.node_links import socket_address
-from cutheal.harness.machine.control_channel import BACKLOG, CommandServer, listen_unix
-from cutheal.harness.machine.event_loop import EventLoop, Listener
+from cutheal.harness.machine.control_channel import CommandServer, listen_unix
+from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.machine.kernel.namespace_diagnosis import diagnose
 from cutheal.harness.machine.sockets import ports
 from cutheal.harness.machine.sockets.host_sockets import SOCKET_REQUESTS
-from cutheal.harness.machine.sockets.sockets import ANY, SocketAddress
-from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder
 from cutheal.harness.network.namespaces import socket_names
 from cutheal.harness.network.namespaces.bypass import ForwardedConnection
+from cutheal.harness.network.namespaces.forwarded_host import ForwardedHost, ForwardedPrimary
 from cutheal.harness.network.namespaces.host_namespace import (
     HostNamespace,
     NamespaceThread,
-    SocketFactory,
     receive_from_holder,
 )
 from cutheal.harness.network.namespaces.server_scanner import MockServerScanner, listening_ports
 from cutheal.harness.network.namespaces.switch_control import attach_device
 
+if TYPE_CHECKING:
+    from cutheal.harness.machine.sockets.sockets import SocketAddress
+
 SCAN_INTERVAL_MIN_REAL_S, SCAN_INTERVAL_MAX_REAL_S = 0.01, 0.1
 SCAN_BACKOFF_DIVISOR = 50
 """Within those limits, the interval is the time since a port last opened or closed, divided by this."""
-
-CLIENTS_MAX = 10_000
-"""How many of the latest forwarded connections are remembered for each host."""
 
 
 def main(argv: Sequence[str]) -> int:
@@ -62,48 +59,6 @@ def main(argv: Sequence[str]) -> int:
     return 0
 
 
-@dataclass(slots=True)
-class AcceptedClient:
-    """A connection to a host's own address, accepted at a time of CLOCK_MONOTONIC."""
-
-    accepted: float
-    server_port: int
-    client_port: int
-    connection: socket.socket
-    last_sent: float = 0.0
-    last_served: float = 0.0
-
-    def on_data(self, from_client: bool, _chunk: memoryview) -> None:
-        """Note the time of a request, or that it has got a response."""
-        if from_client:
-            self.last_sent = monotonic()
-        else:
-            self.last_served = self.last_sent
-
-    def summary(self, target: str) -> ForwardedConnection:
-        """Return what the test's process learns about it."""
-        is_open = self.connection.fileno() >= 0
-        last_sent = max(self.accepted, self.last_sent)
-        return ForwardedConnection(
-            target, self.accepted, self.server_port, self.client_port, is_open, last_sent, self.last_served
-        )
-
-
-@dataclass
-class ForwardedHost:
-    """The forwarded ports of one host. Each dictionary is keyed by the port on the host."""
-
-    namespace: HostNamespace
-    listening: dict[int, str] = field(default_factory=dict)
-    """The IP address on which each server listens."""
-    listeners: dict[int, Listener] = field(default_factory=dict)
-    """The listeners on the host's own address."""
-    localhost_ports: dict[int, int] = field(default_factory=dict)
-    """The ports that are reserved on localhost. They stay the same when the node restarts."""
-    localhost_listeners: dict[int, Listener] = field(default_factory=dict)
-    clients: deque[AcceptedClient] = field(default_factory=lambda: deque(maxlen=CLIENTS_MAX))
-
-
 class PortForwarder:
     """Creates hosts, polls them for listening ports, and forwards those ports."""
 
@@ -117,6 +72,7 @@ class PortForwarder:
         self._namespace_thread = NamespaceThread()
         self._reservations = ports.Reservations()
         self._hosts: dict[str, ForwardedHost] = {}
+        self._primaries: dict[SocketAddress, ForwardedPrimary] = {}
         self._last_change = loop.now()
         listen_unix(loop, directory / SOCKET_REQUESTS, self._serve_socket_request)
         listen_unix(loop, directory / socket_names.HOLDERS, self._add_holder)
@@ -132,8 +88,17 @@ class PortForwarder:
                 self._scan_all()
                 return {"port": self._localhost_port(self._hosts[command["host"]], int(command["port"]))}
             case "set_upstream":
-                self._forward_to_outside(command["host"], int(command["port"]), tuple(command["to"]))
-                return {}
+                self._hosts[command["host"]].forward_to_outside(int(command["port"]), tuple(command["to"]))
+            case "set_silent":
+                self._hosts[command["host"]].set_silent(is_silent=command["is_silent"])
+                self._scan_all()
+            case "move_primary":
+                address, target = socket_address(command["address"]), self._hosts[command["host"]]
+                self._scan(target)
+                self._primaries.setdefault(address, ForwardedPrimary(address, target)).move(target)
+            case "peers":
+                connected = self._hosts[command["host"]].namespace.socket_table.connected()
+                return {"peers": [sock.remote[0] for sock in connected if sock.inode]}
             case "status":
                 self._scan_all()
                 return {"listening": {name: host.listening for name, host in self._hosts.items()}}
@@ -141,6 +106,7 @@ class PortForwarder:
                 return {"callers": self._connections_since(command["since"])}
             case unknown:
                 raise ValueError(f"the port forwarder has no command {unknown!r}")
+        return {}
 
     def _create_host(self, name: str, addresses: Sequence[str], loopback_on: str) -> dict[str, object]:
         try:
@@ -158,7 +124,9 @@ class PortForwarder:
             attach_device(self._directory, namespace.name, namespace.addresses, namespace.tun_fd)
         finally:
             os.close(namespace.tun_fd)
-        self._hosts[namespace.name] = ForwardedHost(namespace)
+        self._hosts[namespace.name] = ForwardedHost(
+            self._loop, namespace, is_test_host=namespace.name == self._test_host
+        )
 
     def _serve_socket_request(self, requester: socket.socket) -> None:
         """Respond to `socket_on`. It sends its request at once, so the blocking read is brief."""
@@ -181,7 +149,7 @@ class PortForwarder:
         if port not in host.localhost_ports:
             (address,) = self._reservations.reserve(1)
             _, host.localhost_ports[port] = socket_address(address)
-            self._update_listeners(host)
+            host.update_listeners()
         return host.localhost_ports[port]
 
     def _poll(self) -> None:
@@ -200,6 +168,9 @@ class PortForwarder:
         for name, host in self._hosts.items():
             if name != self._test_host or host.listeners:
                 self._scan(host)
+        for primary in self._primaries.values():
+            with suppress(OSError):  # Its port is taken, which the next move reports.
+                primary.update()
 
     def _scan(self, host: ForwardedHost) -> None:
         if host.namespace.name == self._test_host:
@@ -209,62 +180,4 @@ class PortForwarder:
         if listening != host.listening:
             host.listening = listening
             self._last_change = self._loop.now()
-        self._update_listeners(host)
-
-    def _update_listeners(self, host: ForwardedHost) -> None:
-        """Forward exactly the ports on which a server listens."""
-        for listeners in (host.listeners, host.localhost_listeners):
-            for port in listeners.keys() - host.listening.keys():
-                listeners.pop(port).close()
-        for port in host.listening:
-            # Binding may fail. `Hosts.address_for_test` foresees that, and asks for a port on localhost.
-            if port not in host.listeners:
-                with suppress(OSError):
-                    own_address = host.namespace.addresses[0], port
-                    host.listeners[port] = self._forward_port(host, port, own_address, host.clients)
-            if port in host.localhost_ports and port not in host.localhost_listeners:
-                with suppress(OSError):
-                    localhost = ports.HOST, host.localhost_ports[port]
-                    host.localhost_listeners[port] = self._forward_port(host, port, localhost, None)
-
-    def _forward_port(
-        self, host: ForwardedHost, port: int, address: SocketAddress, clients: deque[AcceptedClient] | None
-    ) -> Listener:
-        server_ip = host.listening[port]
-        server = (ports.HOST if server_ip == ANY else server_ip, port)
-        if host.namespace.name == self._test_host:
-            return _relay(self._loop, host.namespace.new_socket, address, socket.socket, server)
-        return _relay(self._loop, socket.socket, address, host.namespace.new_socket, server, clients)
-
-    def _forward_to_outside(self, name: str, port: int, server: SocketAddress) -> None:
-        namespace = self._hosts[name].namespace
-        _relay(self._loop, namespace.new_socket, (namespace.addresses[0], port), socket.socket, server)
-
-
-def _relay(
-    loop: EventLoop,
-    new_listening_socket: SocketFactory,
-    address: SocketAddress,
-    new_upstream_socket: SocketFactory,
-    server: SocketAddress,
-    clients: deque[AcceptedClient] | None = None,
-) -> Listener:
-    """Listen on an address in one namespace, and relay each connection to a server in another.
-
-    Closing the listener leaves those connections open. They are appended to `clients`, if that is given.
-    """
-
-    def on_accept(client: socket.socket, _: object) -> None:
-        with suppress(OSError):  # the host is gone
-            accepted = AcceptedClient(monotonic(), server[1], client.getpeername()[1], client)
-            if clients is not None:
-                clients.append(accepted)
-            upstream = new_upstream_socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0)
-            upstream.bind((ports.HOST, 0))  # many servers trust only clients from localhost
-            TcpForwarder(loop, client, upstream, accepted.on_data).connect(server)
-
-    listener = ports.bind_reusable(
-        new_listening_socket(socket.AF_INET, socket.SOCK_STREAM, 0), address, BACKLOG
-    )
-    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # accepted sockets inherit it
-    return Listener(loop, listener, on_accept)
+        host.update_listeners()
