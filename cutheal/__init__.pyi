@@ -32,6 +32,9 @@ from .harness.checkers.history import History as History
 from .harness.checkers.history import HistoryClosed as HistoryClosed
 from .harness.checkers.history.reader import read_history as read_history
 from .harness.cluster.cluster import Cluster as Cluster
+from .harness.cluster.drills.results import DRILLS as DRILLS
+from .harness.cluster.drills.results import DrillResult as DrillResult
+from .harness.cluster.drills.results import NotRecovered as NotRecovered
 from .harness.cluster.nodes.host import Host as Host
 from .harness.cluster.nodes.node import Node as Node
 from .harness.cluster.systems.running_system import RunningSystem as RunningSystem

@@ -115,7 +115,7 @@ class _TestLoop:
 _TEST_LOOP: ContextVar[_TestLoop | None] = ContextVar("_TEST_LOOP", default=None)
 
 
-def resolve_in_test_loop(result: Awaitable[T] | T, instead: str, within_real_s: float) -> T:
+def resolve_in_test_loop(result: Awaitable[T] | T, instead: str, within_real_s: float | None) -> T:
     """Like `resolve_awaitable`, for a callback that may use objects that belong to the test's own event loop.
 
     Args:
@@ -134,7 +134,7 @@ def resolve_in_test_loop(result: Awaitable[T] | T, instead: str, within_real_s: 
             _discard(result)
             raise asyncio.CancelledError
         return resolve_awaitable(result, within_real_s=within_real_s, loop=test_loop.loop)
-    if isinstance(result, Awaitable) and _running_loop() is not None:
+    if isinstance(result, Awaitable) and running_loop() is not None:
         _discard(result)
         raise WrongLoop(f"this call blocks the event loop that its coroutine function needs; use `{instead}`")
     return resolve_awaitable(result, within_real_s=within_real_s)
@@ -147,7 +147,7 @@ async def wait_in_thread(wait: Callable[[], T]) -> T:
     """
     import asyncio  # noqa: PLC0415
 
-    loop = _running_loop()
+    loop = running_loop()
     if loop is None:
         raise WrongLoop(
             "expected a test that runs in an asyncio event loop; others, such as trio, cannot work"
@@ -173,7 +173,7 @@ async def wait_in_thread(wait: Callable[[], T]) -> T:
 def _run_in_loop(awaitable: Awaitable[T], within_real_s: float | None, loop: "AbstractEventLoop") -> T:
     import asyncio  # noqa: PLC0415
 
-    if loop is _running_loop():
+    if loop is running_loop():
         _discard(awaitable)
         raise WrongLoop(
             "a coroutine made a call that blocks the loop it needs; use `await asyncio.to_thread(...)`"
@@ -227,7 +227,7 @@ def _discard(result: object) -> None:
         close()
 
 
-def _running_loop() -> "AbstractEventLoop | None":
+def running_loop() -> "AbstractEventLoop | None":
     """Return the event loop that is running in this thread, if any."""
     import asyncio  # noqa: PLC0415
 

@@ -17,6 +17,7 @@ from cutheal.coroutines import wait_in_thread
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.deployment import Deployment
+from cutheal.harness.cluster.drills.results import DrillResult
 from cutheal.harness.cluster.nemesis.factory import NemesisFactory
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
@@ -24,6 +25,7 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
 from cutheal.harness.cluster.systems.failover import Failover, several_systems
+from cutheal.harness.cluster.systems.restoration import restore_cluster
 from cutheal.harness.cluster.systems.running_system import RunningSystem
 from cutheal.harness.cluster.topologies import Topologies
 from cutheal.harness.cluster.triggers.triggers import Trigger, Triggers
@@ -130,6 +132,42 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             Unsupported: The cluster has no ready-made system, or several.
         """
         return self._only_system("addresses").addresses
+
+    @property
+    def primary_address(self) -> HostPort:
+        """One host and port that follow the leader a little late, as a DNS name or a Service does.
+
+        An open connection stays with its server, and so does an attempt to connect.
+
+        Example:
+            client = redis.Redis(*cluster.primary_address)
+
+        Raises:
+            Unsupported: The cluster has no ready-made system, or several, or one such as Kafka.
+        """
+        return self._only_system("primary_address").primary_address
+
+    @property
+    def primary_url(self) -> str:
+        """A plain URL with `primary_address` as its only server.
+
+        Example:
+            client = redis.from_url(cluster.primary_url)
+        """
+        return self._only_system("primary_url").primary_url
+
+    @property
+    def primary_delay_real_s(self) -> float:
+        """How late `primary_address` follows the leader, in wall-clock seconds. The default is 1.5.
+
+        Example:
+            cluster.primary_delay_real_s = 5
+        """
+        return self._only_system("primary_delay_real_s").primary_delay_real_s
+
+    @primary_delay_real_s.setter
+    def primary_delay_real_s(self, delay_real_s: float) -> None:
+        self._only_system("primary_delay_real_s").primary_delay_real_s = delay_real_s
 
     def _only_system(self, member: str) -> RunningSystem:
         parts = self._deployment.parts or self._deployment.parts_of_one_program()
@@ -304,7 +342,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """Remove the leader, and return its successor.
 
         A ready-made system has then accepted a write. For a program of your own, the successor has only
-        reported that it leads. The old leader stays down until you restart it, or cut off until you heal.
+        reported that it leads. Except after a switchover, the old leader stays away until `restore`.
 
         Example:
             old = cluster.leader()
@@ -313,7 +351,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
 
         Args:
             target: The key of a system, if there are several. In a system without a leader, the node.
-            by: "kill", or "partition" to isolate the leader. The test's own connections still reach it then.
+            by: "kill", "silence" or "switchover", as in a drill. Or "partition" to isolate the leader, which
+                the test's own connections then still reach.
             key: The key, stream, queue or topic whose leader is meant, if each has its own.
             within_s: The deadline for each step, in scaled seconds. The default suits the system.
 
@@ -322,6 +361,48 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             ConditionNotMet: No successor took over in time.
         """
         return Failover(self.parts, target, by, key, within_s).run()
+
+    def drill(
+        self,
+        event: str,
+        operation: Callable[[], object],
+        *,
+        within_real_s: float = 30,
+        callers: int = 1,
+        key: str | None = None,
+    ) -> DrillResult:
+        """Call an operation before, during and after an event, and check that it works again.
+
+        The system is formed again afterwards. In an asynchronous test, await the result.
+
+        Example:
+            client = redis.from_url(cluster.primary_url)
+            cluster.drill("switchover", lambda: client.incr("visits"), within_real_s=10)
+
+        Args:
+            event: One of `DRILLS`.
+            operation: A function or coroutine function that writes through your application. It fails if it
+                raises, or returns False, a response with an error status, or a process that has failed.
+            within_real_s: How soon it must succeed steadily, once the system takes writes at its address.
+            callers: How many call it concurrently. The first does so in the test's own thread.
+            key: The key, stream, queue or topic whose leader is meant, if each has its own.
+
+        Raises:
+            NotRecovered: It still fails or hangs. The message has the error and the client's connections.
+            Inconclusive: It fails before the event, or does not reach the leader before or after it.
+            Unsupported: There is no single ready-made system, or it cannot go through the event.
+        """
+        system = self._only_system("drill(...)")
+        return system.drill(event, operation, within_real_s=within_real_s, callers=callers, key=key)
+
+    def restore(self) -> None:
+        """Heal all faults, start or resume every node that is not running, and wait until all are ready.
+
+        Example:
+            cluster.fail_over()
+            cluster.restore()  # The next test can use the same cluster.
+        """
+        restore_cluster(self.parts)
 
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0

@@ -6,8 +6,10 @@ A deployment can outlive a test. When it is reused, the next test gets a new `Cl
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
+from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.nodes.addresses import check_cut
 from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.host import Host
@@ -17,8 +19,10 @@ from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
 from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
+from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.systems.membership import SystemMembership
 from cutheal.harness.cluster.systems.own_connections import OwnConnections
+from cutheal.harness.cluster.systems.primary_address import PrimaryAddress
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.active import ActiveFault, FaultCallback
 from cutheal.harness.machine.containers.engine import find_engine
@@ -34,6 +38,9 @@ from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, Proce
 from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
+from cutheal.harness.programs.distributed import HostPort
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.plan import Address, NodePlan, Ports
 from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container
 from cutheal.harness.programs.system import program_of
@@ -70,6 +77,8 @@ class Deployment(Roster):
         self.directory = directory
         self.on_fault: FaultCallback = lambda _: None
         """Records a clock or disk fault. The current `Cluster` sets it."""
+        self.leaders = LeaderFinder(self)
+        """Finds the nodes for the primary addresses. The current `Cluster` sets its own."""
         self._log_level = log_level
         self._launcher = launcher
         self._ports = ports
@@ -98,11 +107,26 @@ class Deployment(Roster):
         self.start_plan = plan_start(programs, self.parts.values())
         self.links.follow(self._root_pids, self._check_cut)
         self._initial_nodes = self._create_nodes(self.spec.names)
+        self._create_primaries()
         self._write_members_files(self._initial_nodes)
         first = {step.names[0] for step in self.start_plan if not step.needs_ready}
         self._start_initial([node for node in self._initial_nodes if node.name in first])
         if not logs_timestamps(self.spec.program):
             self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
+
+    def _create_primaries(self) -> None:
+        for number, (key, part) in enumerate(self.parts.items()):
+            hosts = self.links.require_hosts(str(part))
+            servers = part.voters or list(filter(part.serves_clients, part.programs))
+            port = next(Address(node.address).port for node in self._initial_nodes if node.name in servers)
+            address = HostPort(hosts.primary_ip(number), port)
+            if part.primary_url(address) is not None and part.primary_name not in hosts.names:
+                self.primaries[key] = PrimaryAddress(
+                    hosts, address, part.primary_name, partial(self._find_primary, part)
+                )
+
+    def _find_primary(self, part: Part, current: str | None) -> str | None:
+        return Formation(self, self.leaders, part).primary(current)
 
     def finish_start(self, cluster: object, within_s: float) -> None:
         """Start the nodes that wait for others, and call each `form=` with the cluster and its nodes."""
@@ -110,6 +134,15 @@ class Deployment(Roster):
         order.run(lambda node: self._start_initial([node]), lambda form, nodes: form(cluster, nodes))
 
     def _start_initial(self, nodes: Sequence[Node]) -> None:
+        prepared = [node.program for node in self.nodes]
+        for node in nodes:
+            if (
+                isinstance(node.program, ExternalProgram)
+                and node.program.before
+                and node.program not in prepared
+            ):
+                node.lifecycle.run_before(node.program.before)
+                prepared.append(node.program)
         processes = self._launcher.spawn_all([node.lifecycle.launch() for node in nodes])
         for node, process in zip(nodes, processes, strict=True):
             node.lifecycle.adopt_process(process)
@@ -241,6 +274,8 @@ class Deployment(Roster):
         with suppress(LauncherDied), ExitStack() as steps:
             steps.callback(self._release_resources)
             steps.callback(self.links.close)
+            for primary in self.primaries.values():
+                steps.callback(primary.close)
             steps.callback(self._kill_processes)
             for node in self.nodes:
                 node.lifecycle.crashes.settle(includes_start=False)
@@ -331,10 +366,16 @@ class Deployment(Roster):
         addresses = {node.name: node.address for node in ring}
         in_order = {node.name: node.address for node in members}
         for_clients = {key: part.client_addresses(in_order) for key, part in self.parts.items()}
-        urls = {key: part.url(for_clients[key]) for key, part in self.parts.items()}
-        lists = {key: tuple(map(Address, listed)) for key, listed in for_clients.items()}
+        primaries = {key: primary.for_hosts for key, primary in self.primaries.items()}
+        for_clients |= {key: [primaries[key]] for key in primaries if self.parts[key].system.has_one_address}
         for node in ring:
-            node.plan = replace(self.links.plan_with(node.plan, addresses), urls=urls, addresses=lists)
+            node.plan = replace(
+                self.links.plan_with(node.plan, addresses),
+                urls={key: part.url(for_clients[key]) for key, part in self.parts.items()},
+                addresses={key: tuple(map(Address, listed)) for key, listed in for_clients.items()},
+                primary_urls={key: str(self.parts[key].primary_url(primaries[key])) for key in primaries},
+                primary_addresses={key: Address(address) for key, address in primaries.items()},
+            )
             node.plan.write_members_file()
 
     def _wait_members_read(self, nodes: Sequence[Node], changed: Node, *, is_member: bool) -> None:

@@ -15,7 +15,9 @@ from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from cutheal.harness.cluster.drills.results import DrillRecord
     from cutheal.harness.cluster.systems.failover_audit import PastFailover
+    from cutheal.harness.workload.workload import Workload
 
 
 class ClusterParts:
@@ -37,13 +39,16 @@ class ClusterParts:
         self.perform = perform
         self.faults = ClusterFaults(deployment, is_strict=mode.strict)
         self.waits = Waits(deployment)
-        self.leaders = self.waits.leaders
+        self.leaders = deployment.leaders = self.waits.leaders
         self.leaders.faults = self.faults.injected
         self.histories: list[Path] = []
         """The history files that have been written, or are being written."""
         self.history_periods: dict[Path, tuple[float, float]] = {}
         """The CLOCK_MONOTONIC times between which each was written. The second is infinite until it ends."""
         self.failovers: list[PastFailover] = []
+        self.drills: list[DrillRecord] = []
+        self.workloads: list[Workload] = []
+        """The clients of the checks that are in progress."""
         self.doubts: list[str] = []
         """The reasons why the test shows less than it seems to, as far as no summary has them yet."""
 
@@ -55,6 +60,10 @@ class ClusterParts:
         """Return the histories without those that had ended by a time, such as those of earlier tests."""
         ended = [path for path, (_, until) in self.history_periods.items() if until < since]
         return [path for path in self.histories if path not in ended]
+
+    def drills_since(self, since: float) -> list["DrillRecord"]:
+        """Return the drills that have begun since a CLOCK_MONOTONIC time."""
+        return [drill for drill in self.drills if drill.since_ns >= since * 1e9]
 
     def settle_failovers(self) -> None:
         """Add a doubt for each failover that has not tested the clients. In strict mode, it is an error."""

@@ -23,6 +23,7 @@ from cutheal.harness.programs.system import parts_of
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.systems.own_connections import OwnConnections
+    from cutheal.harness.cluster.systems.primary_address import PrimaryAddress
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -78,6 +79,8 @@ class Roster:
         """The namespaces of clients. Those of nodes are not listed."""
         self.servers: list[CheckedServer] = []
         self.role_logs = RoleLogs()
+        self.primaries: dict[str, PrimaryAddress] = {}
+        """The primary address of each whole system that has one, by its key."""
         self.own_connections: dict[str, OwnConnections] = {}
         """The connections that cutheal itself has made to each node of a whole system."""
 

@@ -117,7 +117,7 @@ class OrderedStart:
             step = self._wait_for_any(unblocked)
             nodes = [self._nodes[name] for name in step.names]
             if step.part:
-                self._waits.wait_formed(step.part, self._within_s)
+                self._waits.wait_started(step.part, self._within_s)
             elif step.form:
                 form(step.form, nodes)
                 self._ready -= set(step.names)  # Forming may have restarted or reconfigured them.

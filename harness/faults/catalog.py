@@ -256,6 +256,24 @@ class UpgradeNode(NodeFault, frozen=True, kw_only=True, tag="upgrade"):
         return MethodCall("terminate", node=self.node)
 
 
+class SwitchOver(Fault, frozen=True, kw_only=True, tag="switchover"):
+    """Make the leader hand over, and stay as a replica. It is over when its call returns."""
+
+    needs = "restart"
+    ends_with = ""
+    is_command = False
+
+    target: str | None = None
+    """The key of the system, if there are several."""
+
+    @property
+    def call(self) -> MethodCall:
+        return MethodCall("fail_over", (self.target,) if self.target else (), {"by": self.name})
+
+    def __str__(self) -> str:
+        return f"switchover of {self.target}" if self.target else "switchover"
+
+
 LogAction = Literal["kill", "pause", "isolate"]
 
 
@@ -314,5 +332,6 @@ FAULT_TYPES: tuple[type[Fault], ...] = (
     CorruptFiles,
     UpgradeNode,
     AtLogLine,
+    SwitchOver,
 )
 """All kinds, in the order in which the prompt's help lists them."""

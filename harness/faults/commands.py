@@ -28,7 +28,7 @@ class RemoveNode(NodeCommand, frozen=True, kw_only=True, tag="remove_node"):
 
 
 class FailOver(ClusterCommand, frozen=True, kw_only=True, tag="fail_over"):
-    """Kill the leader, or isolate it with by=partition, and wait for its successor."""
+    """Replace the leader, with by=kill (the default), partition, silence or switchover."""
 
     target: str | None = None
     by: str = "kill"

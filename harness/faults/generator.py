@@ -21,6 +21,7 @@ from cutheal.harness.faults.catalog import (
     LosePower,
     PartitionNodes,
     SetClock,
+    SwitchOver,
     UpgradeNode,
 )
 from cutheal.harness.faults.model import Fault, NodeFault
@@ -39,7 +40,10 @@ MIXES = {
 """Names for groups of kinds."""
 
 FAULTS = (*(kind for kinds in MIXES.values() for kind in kinds), "clock")
-"""All kinds of faults that can be generated."""
+"""The kinds of faults that `all` stands for."""
+
+ONLY_BY_NAME = ("switchover",)
+"""Further kinds, which `all` leaves out so that released seeds keep their schedules."""
 
 AIMED_AT_LEADER = {"partition": "isolate-leader", "kill": "kill-leader", "pause": "pause-leader"}
 """For each kind that has one, the kind that does the same to the leader."""
@@ -71,9 +75,9 @@ def kinds_of(faults: Collection[str]) -> tuple[str, ...]:
     """
     names = [faults] if isinstance(faults, str) else faults
     kinds = {kind for name in names for kind in MIXES.get(name, (name,))}
-    unknown = sorted(kinds - set(FAULTS))
+    unknown = sorted(kinds - {*FAULTS, *ONLY_BY_NAME})
     if unknown or not kinds:
-        known = ", ".join([*FAULTS, *MIXES])
+        known = ", ".join([*FAULTS, *ONLY_BY_NAME, *MIXES])
         raise ValueError(f"expected kinds of faults among {known}, got {unknown or 'none'}")
     return tuple(sorted(kinds))
 
@@ -181,6 +185,8 @@ class FaultGenerator:
             return self._leader_faults(kind)
         if kind == "join":
             return [AddNode()]
+        if kind == "switchover":
+            return [SwitchOver()]
         if kind == "disk":
             node = self.random.choice(self._targets)
             return [InjectDiskFault(node=node, trouble=self.random.choice(_DISK_FAULTS))]

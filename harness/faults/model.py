@@ -42,7 +42,7 @@ class Fault(ClusterCommand, frozen=True, kw_only=True):
     leaves_node: ClassVar[str | None] = None
     """The `ProcessState` in which it leaves its node, if it stops the node."""
     ends_with: ClassVar[str | None] = None
-    """The method that ends it. With None, its call returns an active fault, which has `heal`."""
+    """The method that ends it, or "" if it ends by itself. With None, its call returns an active fault."""
     is_command: ClassVar[bool] = True
     """Whether the prompt and the control API offer it."""
 

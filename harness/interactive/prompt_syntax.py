@@ -32,7 +32,7 @@ EXAMPLES = {
     "lose_power": ("lose_power", "lose_power s1 seed=7"),
     "clock": ("clock s1 +30s", "clock leader -1h x0.5"),
     "disk": ("disk s1 full", "disk s1 slow 250", "disk leader fsync"),
-    "fail_over": ("fail_over", "fail_over by=partition", "fail_over db key=orders"),
+    "fail_over": ("fail_over", "fail_over by=switchover", "fail_over db key=orders"),
     "remove_node": ("remove_node s3",),
     "heal": ("heal", "heal 2"),
     "ask": ("ask all /health", 'ask leader POST /items {"name": "tea"}', "ask s1 redis-cli -p {port} ping"),

@@ -3,6 +3,7 @@
 A `Program` knows only one node. The classes in `cutheal.systems` are all built on this module.
 """
 
+import signal
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
@@ -89,6 +90,12 @@ class DistributedSystem(ABC):
     """The highest `speed=` at which it works."""
     why_no_faster: ClassVar[str] = "its description says so"
     """The reason for `max_speed`, worded to follow "because"."""
+    any_node_takes_writes: ClassVar[bool] = False
+    """Whether a client may write at any node, for example because each forwards to the leader."""
+    has_one_address: ClassVar[bool] = False
+    """Whether its clients cannot find the leader, so that `addresses` and `url` have the primary address."""
+    stop_signal: ClassVar[int] = signal.SIGTERM
+    """The signal for a clean stop. SIGTERM goes to all processes of a node, and any other to the first."""
 
     @abstractmethod
     def programs(self, prefix: str) -> Mapping[str, Program]:
@@ -118,6 +125,14 @@ class DistributedSystem(ABC):
         Example:
             leader.api.put("/keys/cutheal", "written")
         """
+
+    def primary_url(self, address: HostPort) -> str | None:  # noqa: ARG002 - subclasses use it
+        """Return the URL for one address that follows the leader, or None if clients must know all members.
+
+        Example:
+            return f"http://{address}"
+        """
+        return None
 
     def serves_clients(self, node: str) -> bool:  # noqa: ARG002 - subclasses use it
         """Return whether the node of this name is among `cluster.addresses`. By default, all are.
@@ -163,6 +178,18 @@ class DistributedSystem(ABC):
         Example:
             others[0].api.post("/promote")
         """
+
+    def hand_over(self, old: Any, others: Sequence[Any], key: str | None) -> bool:  # noqa: ARG002 - subclasses use them
+        """Make the leader step down by the server's own procedure, and return whether there is one.
+
+        It may be called again when that has happened. Without such a procedure, a switchover is a clean
+        stop, `promote`, and a start.
+
+        Example:
+            old.api.post("/step-down")
+            return True
+        """
+        return False
 
     def after_wipe(self, node: Any, others: Sequence[Any]) -> None:  # noqa: B027 - most systems need nothing
         """Prepare the running `others` for a node that is about to start with an empty data directory.

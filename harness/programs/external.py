@@ -8,12 +8,13 @@ import inspect
 import json
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, ClassVar
 
 from cutheal.coroutines import SyncWrapper, resolve_awaitable
 from cutheal.errors import CuthealError
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
-from cutheal.harness.programs import protocol
+from cutheal.harness.programs import placeholders, protocol
 from cutheal.harness.programs.containers import Container
 from cutheal.harness.programs.forms import Command, Function, Wsgi
 from cutheal.harness.programs.plan import NodePlan
@@ -96,6 +97,8 @@ class ExternalProgram:
             first started. A node does not wait for itself, so `after=["s1"]` starts s1 before the others.
         form: Joins its nodes into one system, as `replSetInitiate` does for MongoDB. It is called once, with
             the cluster and a list of all nodes that have this function, when those are ready.
+        before: A command that runs once before the first of its nodes starts, such as its migrations. It gets
+            that node's environment, directory and host, and may contain placeholders.
 
     Raises:
         ProgramError: An argument is invalid.
@@ -119,6 +122,7 @@ class ExternalProgram:
     leader: Callable[..., Any] | str | None = None
     after: Sequence[str] = ()
     form: Callable[[Any, list[Any]], object] | None = None
+    before: Sequence[str] = ()
 
     calls_per_pair_s: ClassVar[float] = 0.0
     default_time_scale: ClassVar[float | None] = 1.0
@@ -126,6 +130,7 @@ class ExternalProgram:
 
     def __post_init__(self) -> None:
         self._validate()
+        self._validate_before()
         for field_name in _CALLABLE_FIELDS:
             value = getattr(self, field_name)
             if callable(value) and not isinstance(value, SyncWrapper):
@@ -156,6 +161,15 @@ class ExternalProgram:
         after: object = self.after
         if not isinstance(after, list | tuple | set) or not all(isinstance(name, str) for name in after):
             raise ProgramError(f'after: expected a list of node names, such as ["db"], got {after!r}')
+
+    def _validate_before(self) -> None:
+        before: object = self.before
+        if not isinstance(before, list | tuple) or not all(isinstance(word, str | Path) for word in before):
+            raise ProgramError(f'before: expected a list, such as ["./manage.py", "migrate"], got {before!r}')
+        if before and isinstance(self.runs, Container):
+            raise ProgramError("before: a container cannot have this; use a Compose service that exits")
+        for word in before:
+            placeholders.check(str(word))
 
     @property
     def capabilities(self) -> frozenset[Capability]:

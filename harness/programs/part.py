@@ -53,6 +53,20 @@ class Part:
         """Return the URL that its usual client takes."""
         return resolve_awaitable(self.system.url(addresses))
 
+    @property
+    def any_node_takes_writes(self) -> bool:
+        """Whether a client need not find the leader."""
+        return self.system.any_node_takes_writes or not self.voters
+
+    @property
+    def primary_name(self) -> str:
+        """The host name under which other nodes know its primary address."""
+        return f"{self._prefix}primary"
+
+    def primary_url(self, address: HostPort) -> str | None:
+        """Return the URL for its primary address, or None if it has none."""
+        return resolve_awaitable(self.system.primary_url(address))
+
     def client_addresses(self, addresses: Mapping[str, str]) -> list[HostPort]:
         """Return those of some nodes' addresses that its clients use, in the same order."""
         names = [name for name in addresses if name in self.programs and self.serves_clients(name)]

@@ -28,7 +28,7 @@ PLAN_ATTRIBUTES = (
 
 NAMES = (*PLAN_ATTRIBUTES, "peers", "members", "listen", "advertise", "nodes")
 
-_OF_SYSTEM = r"(?:url|addresses)\[[^][{}]*\]"
+_OF_SYSTEM = r"(?:url|addresses|primary_url|primary_address)\[[^][{}]*\]"
 """The start of `{url[db]}` or `{addresses[db]}`. Without a key, or after `$`, both are shell variables."""
 
 _PORT_NAME = re.compile(r"(?:(?:listen|advertise)|nodes\[[^\]]*\])\[([^\]]*)\]")
@@ -118,6 +118,7 @@ def fill(template: str, plan: NodePlan) -> str:
             links = " ".join(f"{{links[{name}]}}" for name in plan.links) or "no links"
             settings = " ".join(f"{{config[{key}]}}" for key in plan.config) or "no config"
             urls = "".join(f"{{url[{key}]}}, " for key in plan.urls if key)
+            urls += "".join(f"{{primary_url[{key}]}}, " for key in plan.primary_urls if key)
             known = f"{urls}{links} and {settings}"
             raise ProgramError(
                 f"{line.rstrip()!r} cannot be filled in for {plan.name}, which has {known}"
@@ -158,7 +159,10 @@ def escape_literal_braces(text: str) -> str:
 
 def _unknown_placeholder(placeholder: str, template: str) -> ProgramError:
     line = next((line for line in template.splitlines() if placeholder in line), template)
-    known = " ".join(f"{{{name}}}" for name in (*NAMES, "url[KEY]", "addresses[KEY]"))
+    known = " ".join(
+        f"{{{name}}}"
+        for name in (*NAMES, "url[KEY]", "addresses[KEY]", "primary_url[KEY]", "primary_address[KEY]")
+    )
     problem = f"{line!r} has the unknown placeholder {placeholder}"
     if f"${placeholder[:-1]}" in line:
         return ProgramError(f"{problem}; for a shell variable, double the braces: ${escape(placeholder)}")
@@ -168,6 +172,8 @@ def _unknown_placeholder(placeholder: str, template: str) -> ProgramError:
 def _values(plan: NodePlan) -> Mapping[str, object]:
     return {name: getattr(plan, name) for name in PLAN_ATTRIBUTES} | {
         "url": plan.urls,
+        "primary_url": plan.primary_urls,
+        "primary_address": plan.primary_addresses,
         "addresses": {key: AddressList(addresses) for key, addresses in plan.addresses.items()},
         "peers": ",".join(plan.links.values()),
         "members": ",".join(plan.members),

@@ -79,6 +79,10 @@ class NodePlan(PlanAliases):
     """The URL of each whole system in the cluster, by its key in `nodes={...}`."""
     addresses: Mapping[str, tuple[Address, ...]] = field(default_factory=dict)
     """The addresses for the clients of each whole system, by its key."""
+    primary_urls: Mapping[str, str] = field(default_factory=dict)
+    """The URL that follows the leader of each whole system that has one, by its key."""
+    primary_addresses: Mapping[str, Address] = field(default_factory=dict)
+    """The host name and the port in each of those URLs."""
     options: Mapping[str, Any] = field(default_factory=dict)
     """The options of a program that can run in several ways."""
     identity: str = ""

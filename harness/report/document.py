@@ -92,11 +92,15 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         title = passed_headline(record, timeline, operations)
     else:
         title = headline.headline(record, timeline, findings)
+    drill = next((drill for drill in reversed(record.drills) if drill.downtime_real_s is not None), None)
     document = {
+        "drill": drill and [timeline.ms(drill.since_ns), timeline.ms(drill.until_ns)],
         "test": record.test or path.name,
         "speed": record.speed,
         "error": record.error,
-        "headline": title,
+        "headline": f"{drill.event}: the application was down for {drill.downtime}; {title}"
+        if drill
+        else title,
         "passed": timeline.ms(record.failed_ns) if record.has_passed else None,
         "effects": _event_rows(fault_effects(record, timeline, operations, outages.describe), timeline),
         "outages": {str(span.since_ns): outages.describe(span) for span in timeline.faults[-MAX_EFFECTS:]},

@@ -19,7 +19,7 @@ _CHAIN_SEPARATOR = re.compile(r"^(?:During handling of|The above exception was).
 _MODULE_PREFIX = re.compile(r"^(?:[A-Za-z_]\w*\.)+(?=[A-Z]\w*(?::|$))")
 """The module that pytest prints in front of the name of an exception."""
 
-_SELF_EXPLANATORY = ("ConditionNotMet", "NodeDied", "ProcessDied", "Failed", "AssertionError")
+_SELF_EXPLANATORY = ("ConditionNotMet", "NotRecovered", "NodeDied", "ProcessDied", "Failed", "AssertionError")
 """Exceptions whose name adds nothing to their message."""
 
 _CHECKER_CALL = re.compile(

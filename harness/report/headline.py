@@ -137,7 +137,7 @@ def _exception_headline(record: RunRecord, timeline: Timeline) -> str:
     failure = record.failure or FailureFacts()
     statement = record.code.statement if record.code else ""
     reason = replace_addresses(failure_reason(record.error, failure, statement, record.speed), record.nodes)
-    if not record.failed_ns:
+    if not record.failed_ns or (record.drills and "NotRecovered" in record.error):  # That names its event.
         return reason
     active = active_at(timeline.faults, record.failed_ns)
     if failure.node_exit:

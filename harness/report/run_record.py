@@ -17,6 +17,7 @@ from cutheal._compat import prose
 from cutheal.clock import Pace, monotonic_ns, wall_ns
 from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.drills.results import DrillRecord
 from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
@@ -39,7 +40,7 @@ MAX_FILE_MIB = 256
 INHERITED_SUFFIX = ", since before this test"
 """Follows the description of a fault that an earlier test injected."""
 
-MAINTENANCE_CAUSE = "by cutheal, to form the system"
+MAINTENANCE_CAUSE = "by cutheal, as the system's operator"
 
 _NS_PER_S = 1_000_000_000
 
@@ -181,6 +182,7 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     link_messages: tuple[LinkMessage, ...] = ()
     requests: tuple[RequestRecord, ...] = ()
     failovers: tuple[FailoverRecord, ...] = ()
+    drills: tuple[DrillRecord, ...] = ()
 
     @property
     def pace(self) -> Pace:
@@ -232,6 +234,7 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
         faults=tuple(
             span for prefix, cluster in clusters for span in _cluster_faults(prefix, cluster, began_s)
         ),
+        drills=tuple(drill for _, cluster in clusters for drill in cluster.parts.drills_since(began_s)),
         failovers=tuple(
             failover for prefix, cluster in clusters for failover in _failovers(prefix, cluster, began_s)
         ),

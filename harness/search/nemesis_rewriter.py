@@ -149,6 +149,8 @@ class NemesisRewriter:
     def _end_step(self, fault: Fault, index: int, roles: RoleSteps) -> CodeStep:
         if fault.ends_with is None:
             return CodeStep(cut=index)
+        if not fault.ends_with:
+            return CodeStep(())
         if isinstance(fault, UpgradeNode):
             if not self._upgrade_keywords:
                 raise CannotRewrite("the nemesis block does not name its new program with `upgrade_to=`")

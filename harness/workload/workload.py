@@ -6,7 +6,8 @@ between its two events or, if its outcome is indeterminate, at any time after th
 """
 
 import threading
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
 from typing import Protocol, Self
@@ -16,7 +17,7 @@ from cutheal.coroutines import resolve_awaitable
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX
-from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.workload.call_generator import CallGenerator
 from cutheal.harness.workload.plan import WorkloadPlan
 
@@ -28,6 +29,8 @@ FAST_RESPONSE_REAL_S = 0.05
 
 FAST_RESPONSES_PER_NEW_CLIENT = 10
 """Another client joins after this many consecutive fast responses."""
+
+PAUSE_WITHIN_REAL_S = 1.0
 
 STOP_TIMEOUT_REAL_S = 30.0
 """A client that takes longer than this to stop presumably makes requests without a timeout."""
@@ -134,6 +137,8 @@ class Workload:
         self._writer = writer
         self._connect = connect
         self._stopping = threading.Event()
+        self._unpaused = threading.Event()
+        self._unpaused.set()
         self._lock = threading.Lock()
         self._client_errors: list[BaseException] = []
         self._acknowledged = 0
@@ -187,6 +192,17 @@ class Workload:
                 "give every request a timeout"
             )
 
+    @contextmanager
+    def _paused(self) -> Iterator[None]:
+        """Begin no operation during a block, so that a drill can tell which nodes its own client uses."""
+        self._unpaused.clear()
+        try:
+            with suppress(WaitTimeout):  # An operation that hangs gets no response either.
+                wait_for("the clients to pause", lambda: not self._in_flight, bool, PAUSE_WITHIN_REAL_S)
+            yield
+        finally:
+            self._unpaused.set()
+
     def _run(self, number: int) -> None:
         try:
             client = resolve_awaitable(self._connect(number))
@@ -201,7 +217,7 @@ class Workload:
     def _run_operations(self, process: int, client: Client) -> None:
         calls = CallGenerator(self._plan, process)
         error_streak = 0
-        while not self._stopping.is_set():
+        while self._unpaused.wait() and not self._stopping.is_set():
             call = calls.next_call()
             with self._lock:
                 self._in_flight += 1

@@ -105,7 +105,9 @@ def test_faults_count_as_active_when_the_exception_was_raised() -> None:
             Namespace(
                 nodes=[],
                 faults=[outer, inner],
-                parts=Namespace(leaders=Namespace(group_labels=dict), failovers=()),
+                parts=Namespace(
+                    leaders=Namespace(group_labels=dict), failovers=(), drills_since=lambda _since: ()
+                ),
                 stall_warning=lambda _since: "",
                 pace=REAL_PACE,
             ),

@@ -256,9 +256,16 @@ def _json_summary(session: Session, cluster: Cluster, control_url: str) -> dict[
     summary: dict[str, object] = {"nodes": nodes, "agents": agents, "links": links, "control": control_url}
     systems = [
         {"key": key, "url": cluster[key].url, "addresses": list(map(str, cluster[key].addresses))}
+        | _primary_of(cluster, key)
         for key in parts_of(cluster.program)
     ]
     return summary | {"systems": systems} if systems else summary
+
+
+def _primary_of(cluster: Cluster, key: str) -> dict[str, str]:
+    if key not in cluster.parts.deployment.primaries:
+        return {}
+    return {"primary_url": cluster[key].primary_url, "primary_address": str(cluster[key].primary_address)}
 
 
 def _address_lines(session: Session, cluster: Cluster) -> list[str]:
@@ -270,7 +277,9 @@ def _address_lines(session: Session, cluster: Cluster) -> list[str]:
         raft = f"  raft {raft_address(node.plan)}" if raft_address(node.plan) else ""
         lines.append(f"{node.name}  {scheme}{node.address}{raft}  pid {node.pid}  log {node.log.path}")
     lines += [f"{agent.name}  {agent.instance}  pid {agent.pid}" for agent in cluster.agents]
-    lines += [f"url{key and f' of {key}'}  {cluster[key].url}" for key in parts_of(cluster.program)]
+    for key in parts_of(cluster.program):
+        addresses = {"url": cluster[key].url, **_primary_of(cluster, key)}
+        lines += [f"{name}{key and f' of {key}'}  {value}" for name, value in addresses.items()]
     if uses_proxy:
         lines.append(f"links  {cluster.links.title}  http://{session.link_server.api_address}/proxies")
     return lines

@@ -114,10 +114,12 @@ class CheckedWorkload(ThreadedAsyncContext):
             self._close()
             raise
         self._workload.__enter__()
+        self._cluster.workloads.append(self._workload)
         return self
 
     @outside_hosts()
     def __exit__(self, kind: type[BaseException] | None, raised: BaseException | None, *_: object) -> None:
+        self._cluster.workloads.remove(self._workload)
         try:
             try:
                 if raised is None:

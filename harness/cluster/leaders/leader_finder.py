@@ -383,7 +383,7 @@ def _query_in_parallel(
             futures[node.name].set_exception(error)
 
     for node in nodes:
-        Thread(target=query, args=(node,), name=f"cutheal-leader-{node.name}", daemon=True).start()
+        Thread(target=query, args=(node,), name=f"query of the role of {node.name}", daemon=True).start()
     wait(futures.values(), QUERY_WITHIN_REAL_S)
     no_response = f"leader= did not return within {QUERY_WITHIN_REAL_S:g} s"
     return {name: future.result() if future.done() else no_response for name, future in futures.items()}

@@ -225,7 +225,7 @@ class NemesisFactory:
         """Return the nodes that do not support a fault kind. Raise `Unsupported` if that rules it out."""
         program = self._cluster.deployment.spec.program
         call = f"cluster.nemesis(faults=[{kind!r}])"
-        if kind in schedules.MIXES["leader"]:
+        if kind in (*schedules.MIXES["leader"], "switchover"):
             self._leader_finder.require(call)
         fault_type = fault_type_of(kind)
         if not issubclass(fault_type, NodeFault):

@@ -34,6 +34,7 @@ from cutheal.harness.faults.catalog import (
     CorruptFiles,
     InjectDiskFault,
     LosePower,
+    SwitchOver,
     UpgradeNode,
 )
 from cutheal.harness.faults.model import Fault, NodeFault
@@ -245,7 +246,7 @@ class Nemesis(ThreadedAsyncContext):
         is_reserved = self._triggers.reserve(index, fault)
         if not is_reserved or (isinstance(fault, InjectDiskFault) and self._is_starting(fault.node)):
             return self._next_poll_s()
-        if isinstance(fault, UpgradeNode) and not self._can_upgrade():
+        if not self._is_its_turn(fault):
             return self._next_poll_s()
         self._postponed.remove(index)
         self._starts.append(start)
@@ -306,6 +307,12 @@ class Nemesis(ThreadedAsyncContext):
         """Return a fault that has started, with names in place of its roles."""
         return self.schedule.faults[start.index].fault.with_targets(start.roles)
 
+    def _is_its_turn(self, fault: Fault) -> bool:
+        """Return whether a fault can start. An operator would not hand over while something is broken."""
+        if isinstance(fault, SwitchOver):
+            return not self._active and self._can_upgrade()
+        return not isinstance(fault, UpgradeNode) or self._can_upgrade()
+
     def _can_upgrade(self) -> bool:
         """Return whether the previous upgrade is over, and all restarted nodes are ready again."""
         if any(isinstance(active.fault, UpgradeNode) for active in self._active.values()):
@@ -333,12 +340,14 @@ class Nemesis(ThreadedAsyncContext):
             for active in reversed(remaining):
                 stack.callback(active.end)
 
-    def _inject(self, fault: Fault) -> Callable[[], object]:
+    def _inject(self, fault: Fault) -> Callable[[], object]:  # noqa: PLR0911 - one for each way to end
         """Inject a fault, and return the function that ends it."""
         if isinstance(fault, UpgradeNode):
             if fault.node not in self._new_programs:
                 raise ValueError(f"cluster.nemesis() has no new program for {fault.node}; pass upgrade_to=")
             return begin_upgrade(self._node(fault.node), self._new_programs[fault.node])
+        if isinstance(fault, SwitchOver):
+            return self._switch_over(fault)
         if isinstance(fault, AddNode):  # A test cannot reserve slots for the joins that a search adds.
             self._cluster.deployment.admit_temporary_node()
         result = self._cluster.perform(fault.call)
@@ -355,6 +364,14 @@ class Nemesis(ThreadedAsyncContext):
             case _:
                 result.is_scheduled = True
                 return cast("Callable[[], None]", result.heal)
+
+    def _switch_over(self, fault: SwitchOver) -> Callable[[], None]:
+        parts = self._cluster.deployment.parts
+        aimed_at = [key for key, part in parts.items() if set(part.programs) & set(self.plan.targets)]
+        if fault.target is None and len(aimed_at) == 1:
+            fault = SwitchOver(target=aimed_at[0])
+        self._cluster.perform(fault.call)
+        return lambda: None
 
     def _restart(self, names: Iterable[str]) -> None:
         for name in names:

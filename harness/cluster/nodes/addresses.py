@@ -60,6 +60,8 @@ def check_ports_closed(node: NodeState) -> None:
     """Raise ProcessesSurvived if something still listens on a port of a node that is down."""
     # In a namespace, all processes end with the first. This call updates the forwarded ports to match.
     node.links.listening(node.name)
+    if node.links.uses_namespaces and node.name in node.links.require_hosts("kill").silent:
+        return  # An attempt to connect would only time out.
     plan = node.plan
     addresses = {plan.address, plan.peer_address, *plan.ports.values()}
     with outside_hosts():

@@ -1,5 +1,6 @@
 """The faults of one node: those of its processes, its clock, its disk and its power."""
 
+import signal
 from typing import Protocol
 
 from cutheal.clock import monotonic
@@ -8,6 +9,7 @@ from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.faults.active import ClockFault
+from cutheal.harness.faults.cause import caused_by
 from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.machine.containers.engine import find_engine
 from cutheal.harness.machine.disks.disk_control import LostPower
@@ -16,6 +18,7 @@ from cutheal.harness.machine.processes import Exit
 from cutheal.harness.machine.processes.freeze import freeze
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.sockets.server_owner import Holder
+from cutheal.harness.network.forwarding.packet_drop import why_unavailable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.protocol import Capability, Unsupported
 from cutheal.harness.programs.upgrade import NewProgram, new_program_of
@@ -49,12 +52,29 @@ class NodeFaults:
         self._lifecycle.on_exit(ProcessState.KILLED)
         check_ports_closed(node)
 
-    def terminate(self) -> Exit:
+    def terminate(self, stop_signal: int = signal.SIGTERM) -> Exit:
         """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`."""
-        end = self._lifecycle.stop(by_force=False)
+        end = self._lifecycle.stop(by_force=False, stop_signal=stop_signal)
         self._lifecycle.on_exit(ProcessState.TERMINATED)
         check_ports_closed(self._node)
         return end
+
+    def silence(self) -> None:
+        """Kill the node with its machine. Until its restart, no client gets any packet from it."""
+        node = self._node
+        self._require(Capability.KILL, "kill")
+        hosts = node.links.require_hosts("a silence")
+        if reason := why_unavailable():
+            raise Unsupported(f"a silence cannot reach the test's own connections here: {reason}")
+        hosts.silence(node.name)
+        with caused_by("with its machine, in silence"):
+            self.kill()
+        hosts.drop_sockets(node.name)
+
+    def shut_down(self) -> None:
+        """Stop the node as an operator would, with the signal that its system names."""
+        part = self._node.part
+        self.terminate(part.system.stop_signal if part else signal.SIGTERM)
 
     def pause(self) -> None:
         """Send SIGSTOP to all of the node's processes. Its connections stay open, but it does not respond."""

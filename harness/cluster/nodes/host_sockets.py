@@ -20,11 +20,13 @@ from contextvars import ContextVar
 from functools import cache
 from traceback import walk_stack
 from types import FunctionType, ModuleType
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeVar
 from weakref import WeakSet, WeakValueDictionary
 
 from cutheal.harness.network.namespaces.bypass import EnterBlock
 from cutheal.harness.network.namespaces.hosts import Hosts
+
+T = TypeVar("T")
 
 PARTS_DEPTH = 3
 """How many references away from a client its parts are, such as the connection pool of a wrapped client."""
@@ -74,6 +76,17 @@ def enter_host(hosts: Hosts, name: str) -> AbstractContextManager[object]:
     return restore
 
 
+def from_this_host(function: Callable[[], T]) -> Callable[[], T]:
+    """Wrap the function of another thread, so that it connects from the host that this thread has entered."""
+    entered = _THREAD.entered
+
+    def call() -> T:
+        with enter_host(entered.hosts, entered.name) if entered else nullcontext():
+            return function()
+
+    return call
+
+
 @contextmanager
 def outside_hosts() -> Iterator[None]:
     """Leave the host that this thread has entered, if any, for the duration of a block."""
@@ -118,6 +131,8 @@ def _from_current_host(method: Callable[..., Any]) -> Callable[..., Any]:
         entered = _THREAD.entered
         is_outside = entered is None
         if entered is not None and sock not in _PLACED_SOCKETS:
+            if sock.family == socket.AF_INET and (primary := entered.hosts.primaries.get(arguments[-1][0])):
+                arguments = (*arguments[:-1], (entered.hosts.address(primary.target), arguments[-1][1]))
             is_outside = not _move_socket(entered, sock, arguments[-1])
             _PLACED_SOCKETS.add(sock)
         try:

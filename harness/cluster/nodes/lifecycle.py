@@ -4,8 +4,9 @@ Every change of the process's state is also applied to the node's links. Otherwi
 an open port, because its proxy would still accept connections.
 """
 
+import shutil
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -33,14 +34,17 @@ from cutheal.harness.machine.processes.launch_spec import ContainerRef, Namespac
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.processes.users import hand_over, login_variables
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
-from cutheal.harness.programs import protocol
+from cutheal.harness.programs import placeholders, protocol
 from cutheal.harness.programs.container_status import ContainerReport
 from cutheal.harness.programs.files import write_files
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Observed, Program, View
+from cutheal.harness.programs.protocol import Observed, Program, ProgramError, View
 from cutheal.harness.programs.upgrade import prepare_upgrade
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+BEFORE_WITHIN_REAL_S = 300.0
+"""Migrations take far longer than a start."""
 
 
 class NodeLifecycle:
@@ -55,6 +59,27 @@ class NodeLifecycle:
 
     def launch(self) -> Launch:
         """Write the program's files, and return the description of the process for the launcher."""
+        return self._node.links.place(self._describe_process())
+
+    def run_before(self, command: Sequence[str]) -> None:
+        """Run a command as the node's own process would run. Raises ProgramError unless it succeeds."""
+        node = self._node
+        executable, *arguments = (placeholders.fill(str(word), self._launch_plan()) for word in command)
+        found = shutil.which(executable)  # The process starts in another directory.
+        argv = (str(Path(found).absolute()) if found else executable, *arguments)
+        launch = structs.replace(
+            self._describe_process(), argv=argv, entry=None, preload=(), is_service=False
+        )
+        process = self._launcher.spawn(node.links.place(launch))
+        try:
+            end = process.wait(max(BEFORE_WITHIN_REAL_S, node.program.boot_real_s or 0))
+        finally:
+            process.kill()
+        if end.status != 0:
+            raise ProgramError(f"before={list(command)!r} has failed: {ProcessDied(end)}")
+        node.log_start = node.log.mark()
+
+    def _describe_process(self) -> Launch:
         node = self._node
         start = node.program.start(self._launch_plan())
         write_files(node.data_dir, start.files)
@@ -66,7 +91,7 @@ class NodeLifecycle:
         node.is_command = start.entry is None or bool(start.engine)
         node.working_directory = start.cwd
         self._command = None if start.entry else start.argv[0]
-        launch = Launch(
+        return Launch(
             name=node.name,
             log_path=node.log.path,
             argv=start.argv,
@@ -79,7 +104,6 @@ class NodeLifecycle:
             mount_setup=node.disk.mount_step if node.disk and not start.engine else (),
             container=ContainerRef(start.engine, node.plan.container) if start.engine else None,
         )
-        return node.links.place(launch)
 
     def adopt_process(self, process: Process) -> None:
         """Take over the process that was started from `launch`."""
@@ -173,7 +197,7 @@ class NodeLifecycle:
             self._node.program, program, self._launch_plan(), self._node.on_progress, keeps_data=keeps_data
         )
 
-    def stop(self, *, by_force: bool) -> Exit:
+    def stop(self, *, by_force: bool, stop_signal: int = signal.SIGTERM) -> Exit:
         """Send SIGKILL or SIGTERM, and wait for the exit. Other threads do not take that exit for a crash."""
         node = self._node
         self.crashes.settle(includes_start=False)
@@ -181,8 +205,10 @@ class NodeLifecycle:
             node.stopping = node.process
             if by_force:
                 node.process.kill()
-            else:
+            elif stop_signal == signal.SIGTERM:
                 node.process.terminate()
+            else:
+                node.process.signal(stop_signal)
             # A slow sync may finish only after SIGKILL, or the node could still acknowledge that write.
             with node.disk_at_full_speed() if by_force else nullcontext():
                 end = node.process.wait(EXIT_REAL_S) if by_force else self._await_termination()

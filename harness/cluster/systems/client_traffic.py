@@ -3,6 +3,7 @@
 from collections import Counter
 
 from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.namespaces.bypass import ForwardedConnection
 from cutheal.harness.network.namespaces.switch_faults import switch_must_respond
 from cutheal.harness.programs.part import Part
@@ -40,6 +41,18 @@ class ClientTraffic:
             if target in self._own and source not in (*self._own, self._hosts.test_host):
                 packets[target] += counts.passed + counts.lost
         return packets
+
+    def open_connections(self) -> Counter[str]:
+        """Return how many connections clients hold to each node. A silent node never learns of a close."""
+        with SocketTable() as table:
+            held_ports = {client.local[1] for client in table.connected() if client.inode}
+        held = Counter(
+            seen.target for seen in self.connections() if seen.is_open and seen.client_port in held_ports
+        )
+        for host in set(self._hosts.names) - {*self._own, self._hosts.test_host}:
+            with switch_must_respond():
+                held.update(peer for peer in self._hosts.peers_of(host) if peer and peer in self._own)
+        return held
 
     def has_used_api(self, since: float) -> bool:
         """Return whether the test itself has used the `api` of a node since a CLOCK_MONOTONIC time."""

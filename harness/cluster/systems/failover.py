@@ -1,6 +1,7 @@
 """Implements `cluster.fail_over()` with the faults and waits that a test could use itself."""
 
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from enum import StrEnum
 
 from cutheal.clock import monotonic
@@ -13,7 +14,11 @@ from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
 from cutheal.harness.cluster.systems.failover_audit import FailoverAudit, PastFailover
 from cutheal.harness.cluster.systems.formation import Formation, NotYet
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.faults.active import ActiveFault
+from cutheal.harness.faults.catalog import SwitchOver
+from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.faults.cut import Cut
+from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -22,6 +27,9 @@ CALL = "cluster.fail_over()"
 
 ELECTION_WITHIN_S = 120.0
 """By default, a failover gets these scaled seconds for its timers, and as long as a start for its work."""
+
+HANDOVER_RETRY_REAL_S = 10.0
+"""A handover can time out, or the old leader can win the election. It is then asked for again."""
 
 LEADER_WITHIN_REAL_S = 15.0
 """Without an election, a queue that has just been created or a leader that is starting gets this long."""
@@ -32,6 +40,8 @@ class FailoverKind(StrEnum):
 
     KILL = "kill"
     PARTITION = "partition"
+    SILENCE = "silence"
+    SWITCHOVER = "switchover"
 
 
 class Failover:
@@ -51,26 +61,24 @@ class Failover:
         within_s: float | None,
     ) -> None:
         if by not in tuple(FailoverKind):
-            raise ValueError(f"by: expected 'kill' or 'partition', got {by!r}")
+            raise ValueError(f"by: expected one of {', '.join(FailoverKind)}, got {by!r}")
         self._cluster, self._roster, self._waits = cluster, cluster.deployment, cluster.waits
         self._by, self._key = FailoverKind(by), key
-        if within_s is None:
-            within_s = ELECTION_WITHIN_S + boot_timeout_s(self._roster.spec.program, cluster.time_scale)
-        self._within_s = within_s
+        self._within_s = step_timeout_s(cluster) if within_s is None else within_s
         is_system = target is None or (isinstance(target, str) and target in self._roster.parts)
         self._named = None if target is None or is_system else self._roster.node(target)
+        self._leader: Node | None = None
         self._group = self._candidates(target)
         part = self._group[0].state.part
         self._formation = Formation(self._roster, cluster.leaders, part) if part else None
+        self._primary = self._roster.primaries.get(part.key) if part else None
 
     def run(self) -> Node:
         """Remove the leader, and return its successor once that accepts writes."""
-        old = self._prepare(self._formation) if self._formation else self._find_old()
+        old = self.prepare()
         audit = self._begin_audit(old)
         began = monotonic()
-        self._remove(old, audit.on_return if audit else lambda: None)
-        new = self._wait_for_successor(old)
-        self._cluster.leaders.note_failover(old, new, self._key)
+        new = self.replace(old, audit.on_return if audit else lambda: None)
         if audit:
             audit.on_successor()
         self._cluster.failovers.append(
@@ -85,6 +93,22 @@ class Failover:
         )
         return new
 
+    def prepare(self) -> Node:
+        """Return the node to remove, once it can be. Raises Unsupported if no other could take over."""
+        return self._prepare(self._formation) if self._formation else self._find_old()
+
+    def replace(self, old: Node, on_return: Callable[[], None] = lambda: None) -> Node:
+        """Remove a node, and return the leader of the others. `on_return` is called when the node is back."""
+        with self._primary.held() if self._primary else nullcontext():
+            self._remove(old, on_return)
+            new = self._wait_for_successor(old)
+            self._cluster.leaders.note_failover(old, new, self._key)
+            if self._by is FailoverKind.SWITCHOVER:
+                self._rejoin(old)
+            if self._primary:
+                self._primary.aim(self._primary.find_leader(new.name) or new.name)
+        return new
+
     def _begin_audit(self, old: Node) -> FailoverAudit | None:
         traffic = ClientTraffic(self._roster, self._formation.part) if self._formation else None
         return (
@@ -94,12 +118,46 @@ class Failover:
         )
 
     def _remove(self, old: Node, on_return: Callable[[], None]) -> None:
-        if self._by is FailoverKind.KILL:
-            old.kill()
-            old.watchers.append(lambda _: on_return())
-        else:
-            cut = self._cluster.faults.isolate(old, Cut.BLACKHOLE, CutScope(None, None, None, None))
-            cut.watchers.append(lambda _: on_return())
+        match self._by:
+            case FailoverKind.KILL:
+                old.kill()
+            case FailoverKind.SILENCE:
+                old.injector.silence()
+            case FailoverKind.PARTITION:
+                cut = self._cluster.faults.isolate(old, Cut.BLACKHOLE, CutScope(None, None, None, None))
+                cut.watchers.append(lambda _: on_return())
+            case FailoverKind.SWITCHOVER:
+                on_return()  # Clients may rightly go on using it as a replica.
+                self._step_down(old)
+        old.watchers.append(lambda _: on_return())
+
+    def _step_down(self, old: Node) -> None:
+        """The stop and the start that may be needed are part of one fault, which a schedule can repeat."""
+        formation = self._formation
+        value = SwitchOver(target=(formation.part.key or None) if formation else None)
+        fault = ActiveFault(f"switchover from {old.name}", value=value)
+        fault.facts = FaultFacts(FaultKind.OTHER, nodes=(old.name,))
+        self._cluster.faults.record(fault)
+        try:
+            has_handed_over = (
+                formation
+                and old is self._leader
+                and self._waits.repeat_step(
+                    f"{old.name} to hand over", lambda: formation.hand_over(old, self._key), self._within_s
+                )
+            )
+            if not has_handed_over:
+                with maintenance():
+                    old.injector.shut_down()
+        finally:
+            fault.record_end()
+
+    def _rejoin(self, old: Node) -> None:
+        if not old.is_running:
+            old.injector.start_again()
+            self._waits.wait_node_ready(old, self._within_s, converged=False)
+        if self._formation and self._cluster.leaders.is_undisturbed(self._formation.nodes):
+            self._waits.wait_formed(self._formation.part, self._within_s)
 
     def _prepare(self, formation: Formation) -> Node:
         """Return the node to remove, once the replicas that it can reach have all earlier writes."""
@@ -151,9 +209,12 @@ class Failover:
     def _find_old(self) -> Node:
         """Return the node to remove. Raises Unsupported if it is the last one."""
         if sum(node.is_running or node is self._named for node in self._group) < 2:
-            remedy = "use more nodes" if len(self._group) == 1 else "restart one first"
+            remedy = "use more nodes" if len(self._group) == 1 else "restart one, or call cluster.restore()"
             raise Unsupported(f"no other node is running that could take over; {remedy}", call=CALL)
-        return self._named or self._find_leader()
+        if self._named:
+            return self._named
+        self._leader = self._find_leader()
+        return self._leader
 
     def _candidates(self, target: Node | str | None) -> list[Node]:
         """Return the nodes that can lead or, where none does, that accept writes."""
@@ -187,14 +248,29 @@ class Failover:
         if formation is None:
             others = [node for node in self._group if node is not old]
             return self._waits.wait_leader(within_s=self._within_s, among=others, key=self._key)
-        self._waits.repeat_step(
-            f"{formation.part} to replace {old.name}", lambda: formation.promote(old), self._within_s
-        )
+        is_handover = self._by is FailoverKind.SWITCHOVER and old.is_running
+        if not is_handover:
+            name = f"{formation.part} to replace {old.name}"
+            self._waits.repeat_step(name, lambda: formation.promote(old), self._within_s)
+        asked_at = monotonic()
+
+        def require_writer() -> Node:
+            nonlocal asked_at
+            if is_handover and monotonic() > asked_at + HANDOVER_RETRY_REAL_S:
+                asked_at = monotonic()
+                formation.hand_over(old, self._key)
+            return formation.writer(formation.survivors(old), self._key)
+
         return self._waits.repeat_step(
             f"a successor of {old.name} to accept writes",
-            lambda: formation.writer(formation.survivors(old), self._key),
+            require_writer,
             self._within_s,
         )
+
+
+def step_timeout_s(cluster: ClusterParts) -> float:
+    """Return the scaled seconds that each step of a failover or a drill gets by default."""
+    return ELECTION_WITHIN_S + boot_timeout_s(cluster.deployment.spec.program, cluster.time_scale)
 
 
 def several_systems(keys: Sequence[str], member: str) -> Unsupported:

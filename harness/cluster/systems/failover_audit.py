@@ -63,13 +63,13 @@ class FailoverAudit:
         if self._has_stayed:
             return (
                 f"a client kept talking to the isolated {self._old}: no cut applies to the test's own "
-                "connections; run it as a node or, if it is pure Python, inside cluster.host(NAME).enter()"
+                "connections; use by='silence', or run the client as a node"
             )
         if self._was_met or (self._was_connected and self._has_sent()):
             return None
         return (
             "no client met the failover: none sent anything between the fault and the new leader, or came "
-            f"back to a connection to {self._old}; keep a client busy meanwhile, for example with load.run()"
+            f"back to a connection to {self._old}; use cluster.drill(), which keeps a client busy"
         )
 
     def _has_sent(self) -> bool:

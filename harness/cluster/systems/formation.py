@@ -32,8 +32,8 @@ class Formation:
         self.part = part
         self.nodes = roster.nodes_of(part)
 
-    def advance(self) -> None:
-        """Take the system's next step of forming. Once it needs none, make a write."""
+    def advance(self) -> Node:
+        """Take the system's next step of forming. Once it needs none, return the node that takes a write."""
         if stopped := [node for node in self.nodes if not node.is_running]:
             raise NotYet(f"{stopped[0].name} is {stopped[0].condition}")
         processes = {node: node.process for node in self.nodes}
@@ -41,7 +41,7 @@ class Formation:
             for node in (node for node in self.nodes if node.process is not processes[node]):
                 node.state.on_progress(f"cutheal has restarted {node.name}: {missing}")
             raise NotYet(missing)
-        self.writer(self.nodes, None)
+        return self.writer(self.nodes, None)
 
     def writer(self, among: Sequence[Node], key: str | None) -> Node:
         """Return the leader among some nodes, after it has accepted a write."""
@@ -67,6 +67,24 @@ class Formation:
     def promote(self, old: Node) -> None:
         """Replace a leader that has been removed, unless the system does that itself."""
         self._call(lambda: self.part.system.promote(old, self.survivors(old)))
+
+    def hand_over(self, old: Node, key: str | None) -> bool:
+        """Make the leader step down, and return whether the server has a procedure for that."""
+        return self._call(lambda: self.part.system.hand_over(old, self.survivors(old), key))
+
+    def primary(self, current: str | None) -> str | None:
+        """Return the node for the primary address: the leader or, without one, a node that is healthy."""
+        if self.part.voters:
+            return self._leaders.survey(self.part.voters, from_test_thread=False).leader
+        serving = (
+            node for node in self._leaders.connected(self.nodes) if self.part.serves_clients(node.name)
+        )
+        candidates = sorted(
+            (node for node in serving if node.is_running), key=lambda node: node.name != current
+        )
+        return next(
+            (node.name for node in candidates if getattr(node.view_or_reason(), "ready", False)), None
+        )
 
     def after_wipe(self, wiped: Node) -> None:
         """Prepare the other nodes for the start of one that has lost its data."""

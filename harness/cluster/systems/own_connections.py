@@ -52,18 +52,24 @@ class OwnConnections:
         return bool(self.connected_at or self.tool_runs)
 
     def others(self, connections: Iterable[ForwardedConnection]) -> list[ForwardedConnection]:
-        """Return those of all connections to the node that are not cutheal's, oldest first."""
+        """Return those of all connections to the node that are not cutheal's."""
         accepted = attrgetter("accepted")
         others = sorted((seen for seen in connections if not self._is_own_socket(seen)), key=accepted)
+        certain = [seen for seen in others if seen.is_by_primary_address]
+        others = [seen for seen in others if not seen.is_by_primary_address]
         for run in self.tool_runs.copy():
             index = bisect_left(others, run.since, key=accepted)
             if index < len(others) and others[index].accepted <= run.until:
                 del others[index]
-        return others
+        return others + certain
 
     def _is_own_socket(self, connection: ForwardedConnection) -> bool:
         connected = self.connected_at.get(connection.client_port)
-        return connected is not None and connected > connection.accepted - ACCEPTED_WITHIN_REAL_S
+        return (
+            not connection.is_by_primary_address
+            and connected is not None
+            and connected > connection.accepted - ACCEPTED_WITHIN_REAL_S
+        )
 
 
 class _ThreadState(threading.local):

@@ -1,13 +1,17 @@
 """`RunningSystem`: one of the whole systems in a cluster, as a test sees it."""
 
 from collections.abc import Callable
+from math import inf
 from typing import TYPE_CHECKING, Any
 
+from cutheal.harness.cluster.drills.results import DrillResult
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import Failover
+from cutheal.harness.cluster.systems.primary_address import PrimaryAddress
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.part import Part
+from cutheal.harness.programs.protocol import Unsupported
 
 if TYPE_CHECKING:
     from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
@@ -49,6 +53,8 @@ class RunningSystem:
         Example:
             redis.Sentinel(cluster["cache"].addresses)
         """
+        if self._part.system.has_one_address:
+            return [self.primary_address]
         leaders = self._cluster.leaders
         connected = [node for node in leaders.connected(self.nodes) if not leaders.is_isolated(node)]
         nodes = sorted(self.nodes, key=lambda node: (not node.is_running, node not in connected))
@@ -62,6 +68,71 @@ class RunningSystem:
             psycopg.connect(cluster["db"].url)
         """
         return self._part.url(self.addresses)
+
+    @property
+    def primary_address(self) -> HostPort:
+        """One host and port that follow its leader. See `Cluster.primary_address`.
+
+        Example:
+            redis.Redis(*cluster["cache"].primary_address)
+        """
+        self._primary.begin_use()
+        return self._primary.for_test
+
+    @property
+    def primary_url(self) -> str:
+        """The URL with `primary_address`.
+
+        Example:
+            redis.from_url(cluster["cache"].primary_url)
+        """
+        return str(self._part.primary_url(self.primary_address))
+
+    @property
+    def primary_delay_real_s(self) -> float:
+        """How late `primary_address` follows the leader, in wall-clock seconds.
+
+        Example:
+            cluster["db"].primary_delay_real_s = 5
+        """
+        return self._primary.delay_real_s
+
+    @primary_delay_real_s.setter
+    def primary_delay_real_s(self, delay_real_s: float) -> None:
+        if type(delay_real_s) not in (int, float) or not 0 <= delay_real_s < inf:
+            raise ValueError(
+                f"primary_delay_real_s: expected a number of seconds, at least 0, got {delay_real_s!r}"
+            )
+        self._primary.delay_real_s = delay_real_s
+
+    @property
+    def _primary(self) -> PrimaryAddress:
+        primary = self._cluster.deployment.primaries.get(self._part.key)
+        if primary is None:
+            raise Unsupported(
+                f"{self._part} has no primary address, as its clients find the members; use cluster.url"
+            )
+        return primary
+
+    def drill(
+        self,
+        event: str,
+        operation: Callable[[], object],
+        *,
+        within_real_s: float = 30,
+        callers: int = 1,
+        key: str | None = None,
+    ) -> DrillResult:
+        """Check that an operation works again after an event in this system. See `Cluster.drill`.
+
+        Example:
+            cluster["db"].drill("silence", lambda: cluster["shop"].api.post("/orders"))
+        """
+        from cutheal.harness.cluster.drills.drill import Drill  # noqa: PLC0415 - it imports asyncio
+
+        return Drill(
+            self._cluster, self._part, event, operation, within_real_s=within_real_s, callers=callers, key=key
+        ).start()
 
     def leader(self, *, key: str | None = None) -> Node | None:
         """Return its leader, or None if there is none right now. See `Cluster.leader`.

@@ -38,6 +38,7 @@ from cutheal.harness.programs.protocol import (
     follows_time_scale,
     names_of_container,
 )
+from cutheal.harness.programs.system import part_of
 from cutheal.harness.programs.wrapped_errors import is_error_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -162,7 +163,7 @@ class Waits:
         nodes = self._roster.nodes
         members = {node.name: node.address for node in nodes}
         # The nodes are polled one at a time, because polling slows a node's start down.
-        views = {node.name: self._wait_node_ready(node, within_s, converged=converged) for node in nodes}
+        views = {node.name: self.wait_node_ready(node, within_s, converged=converged) for node in nodes}
         self.check_alive()
         for node in nodes:
             if note := node.lifecycle.on_ready():
@@ -179,10 +180,33 @@ class Waits:
             self.wait_formed(part, within_s)
         return {name: view for name, view in views.items() if isinstance(view, View)}
 
-    def wait_formed(self, part: Part, within_s: float) -> None:
-        """Wait until all nodes of a whole system have joined it, and it accepts a write."""
+    def wait_formed(self, part: Part, within_s: float) -> Node:
+        """Wait until all nodes of a whole system have joined it, and return one that has accepted a write."""
         formation = Formation(self._roster, self.leaders, part)
-        self.repeat_step(f"{part} to form", formation.advance, within_s)
+        return self.repeat_step(f"{part} to form", formation.advance, within_s)
+
+    def wait_started(self, part: Part, within_s: float) -> None:
+        """Like `wait_formed`, for a start. The other nodes then find the leader at the primary address."""
+        leader = self.wait_formed(part, within_s)
+        if primary := self._roster.primaries.get(part.key):
+            primary.aim(leader.name, at_once=True)
+            if any(part_of(self._program, name) is None for name in self._roster.spec.names):
+                primary.begin_use()
+
+    def wait_primary(self, part: Part, within_s: float) -> None:
+        """Wait until the primary address of a system, if any client may know it, leads to its leader."""
+        primary = self._roster.primaries.get(part.key)
+        if primary is None or not primary.is_in_use:
+            return
+        if primary.has_arrived and (leader := primary.find_leader(primary.target)):
+            primary.aim(leader)
+        self.wait(
+            f"the primary address of {part} to move",
+            lambda: primary.has_arrived,
+            bool,
+            within_s + primary.delay_real_s / self._roster.timeouts.time_scale,
+            lambda _: f"it leads to {primary.target}; its last problem was {primary.problem!r}",
+        )
 
     def repeat_step(self, name: str, step: Callable[[], T], within_s: float) -> T:
         """Call a step of a whole system until it no longer raises `NotYet`, and return its result."""
@@ -363,7 +387,8 @@ class Waits:
             self.leaders.require_known(call)
             raise
 
-    def _wait_node_ready(self, node: Node, within_s: float, *, converged: bool = True) -> View | str:
+    def wait_node_ready(self, node: Node, within_s: float, *, converged: bool = True) -> View | str:
+        """Wait until one node is ready, and return its view."""
         program = node.program
         members = tuple(sorted(node.plan.members))
         goal = f"{node.name} {program.ready_when}"

@@ -154,6 +154,11 @@ function showFailure() {
   if (report.live) return followLive();
   showFailureDetails();
   view.selected = null;
+  if (report.drill) {
+    const [begin, end] = report.drill;
+    moveCursor(report.failed ?? begin);
+    return showRangeWithMargin(begin, report.failed ?? end);
+  }
   if (report.failed === null) return showWholeRun();
 
   const beganBefore = (item) => item.begin <= report.failed;

@@ -319,6 +319,18 @@ def test_a_failover_kills_the_leader_of_the_stores_and_takes_no_other_program_fo
     leader.restart()
 
 
+@covers("switchover", "Cluster.restore", "Cluster.drill")
+def test_a_switchover_stops_only_the_leader_of_the_stores_and_restore_starts_it_again(mixed: Cluster) -> None:
+    leader = mixed.wait_leader(within_s=WITHIN_S)
+    with pytest.raises(Unsupported, match="drill"):  # None of the programs is a whole system.
+        mixed.drill("switchover", print)
+    with pytest.raises(ConditionNotMet, match="among store"):  # The stores hold no election.
+        mixed.fail_over(by="switchover", within_s=0.1)
+    assert down(mixed) == {leader.name}
+    mixed.restore()
+    assert down(mixed) == set()
+
+
 # ---- triggers ----
 
 ACTIONS: dict[str, tuple[tuple, Callable[[Cluster], bool]]] = {
