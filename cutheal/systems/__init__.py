@@ -17,6 +17,7 @@ from cutheal.systems.etcd import Etcd
 from cutheal.systems.galera import Galera
 from cutheal.systems.kafka import Kafka
 from cutheal.systems.mongodb import MongoReplicaSet
+from cutheal.systems.mysql import MySQL
 from cutheal.systems.nats import Nats
 from cutheal.systems.nodecore import Nodecore
 from cutheal.systems.patroni import Patroni
@@ -24,14 +25,17 @@ from cutheal.systems.postgres import Postgres
 from cutheal.systems.rabbitmq import RabbitMQ
 from cutheal.systems.ready_made import ReadyMade
 from cutheal.systems.redis_cluster import RedisCluster
+from cutheal.systems.redis_replicas import Redis
 from cutheal.systems.redis_sentinel import RedisSentinel
 from cutheal.systems.zookeeper import ZooKeeper
 
 BY_NAME: Mapping[str, type[ReadyMade]] = {
+    "redis": Redis,
     "redis-sentinel": RedisSentinel,
     "redis-cluster": RedisCluster,
     "postgres": Postgres,
     "patroni": Patroni,
+    "mysql": MySQL,
     "galera": Galera,
     "mongo-replica-set": MongoReplicaSet,
     "etcd": Etcd,
@@ -49,12 +53,14 @@ __all__ = [
     "Galera",
     "Kafka",
     "MongoReplicaSet",
+    "MySQL",
     "Nats",
     "Nodecore",
     "Patroni",
     "Postgres",
     "RabbitMQ",
     "ReadyMade",
+    "Redis",
     "RedisCluster",
     "RedisSentinel",
     "ServerError",

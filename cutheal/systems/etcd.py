@@ -43,6 +43,7 @@ class Etcd(ReadyMade):
     """
 
     name = "etcd"
+    any_node_takes_writes = True
     rejection = (
         r"flag provided but not defined: .*|invalid (boolean )?value .*"
         r'|(?<=error verifying flags, ).*|(?<=failed to verify flags",).*'
@@ -90,6 +91,15 @@ class Etcd(ReadyMade):
 
     def url(self, addresses: Sequence[HostPort]) -> str:
         return ",".join(f"http://{address}" for address in addresses)
+
+    def primary_url(self, address: HostPort) -> str:
+        return self.url([address])
+
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        if old.api.is_leader():
+            successor = others[0].api.rpc("maintenance/status")["header"]["member_id"]
+            old.api.rpc("maintenance/transfer-leadership", targetID=successor)
+        return True
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         for node in nodes:

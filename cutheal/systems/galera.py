@@ -7,12 +7,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from cutheal import SQL, Clients, Command, ExternalProgram, HostPort, Node, NodePlan
+from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
+from cutheal.systems.accounts import WithAccount, literally
 from cutheal.systems.admin.sql_tools import MariaDbCli
+from cutheal.systems.mysql_dialects import account_statements
 from cutheal.systems.ready_made import (
     BRING_BACK,
     UNPRIVILEGED_USER,
-    ReadyMade,
     free_port,
     host_of,
 )
@@ -40,6 +41,7 @@ mkdir -p data tmp
 if [ {name} = "$FIRST" ] && [ ! -e data/mysql ] && [ ! -e joiner ]; then
     "$INSTALL_DB" --defaults-file=./my.cnf --datadir="$PWD/data" --auth-root-authentication-method=normal
     new=--wsrep-new-cluster
+    [ ! -s accounts.sql ] || new="$new --init-file=../accounts.sql"
 elif grep -qs 'safe_to_bootstrap: 1' data/grastate.dat; then  # It was the last one to leave.
     new=--wsrep-new-cluster
 fi
@@ -52,7 +54,7 @@ exec "$1" --defaults-file=my.cnf $new $recovered
 
 
 @dataclass(frozen=True)
-class Galera(ReadyMade):
+class Galera(WithAccount):
     """Three MariaDB servers that all accept writes. There is no leader, so `fail_over` takes the node.
 
     `settings` are those of my.cnf. See `ReadyMade` for the arguments.
@@ -109,7 +111,11 @@ class Galera(ReadyMade):
         last_line = f'wsrep_provider_options="{";".join(map(str, filter(None, options)))}"\n'
         command = Command(
             ["./start", str(found.server)],
-            files={"start": START, "my.cnf": f"[mariadb]\n{as_lines(settings)}{last_line}"},
+            files={
+                "start": START,
+                "my.cnf": f"[mariadb]\n{as_lines(settings)}{last_line}",
+                "accounts.sql": File(literally(self._accounts()), mode=0o600),
+            },
             env={
                 "FIRST": names[0],
                 "INSTALL_DB": found.tool("mariadb-install-db"),
@@ -119,11 +125,25 @@ class Galera(ReadyMade):
             port=port,
             user=UNPRIVILEGED_USER,
         )
-        connect = partial(MariaDbCli, found.tool("mariadb"))
+        connect = partial(MariaDbCli, found.tool("mariadb"), password=self.password, database=self._database)
         return dict.fromkeys(names, self._program(command, connect, ready=_is_synced, timeout_s=5))
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return f"mysql://root@{addresses[0]}/test"
+        return self.primary_url(addresses[0])
+
+    def primary_url(self, address: HostPort) -> str:
+        return f"mysql://{self._userinfo('root')}{address}/{self._database}"
+
+    @property
+    def _database(self) -> str:
+        return str(self.database or "test")
+
+    def _accounts(self) -> str:
+        """Return the statements for the first node, whose files the others copy."""
+        if not (self.user or self.password or self.database):
+            return ""
+        statements = account_statements(self.user or "root", self.password, self._database)
+        return "".join(f"{statement};\n" for statement in statements)
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         for node in nodes:
@@ -132,16 +152,15 @@ class Galera(ReadyMade):
             if (state, size) != ("Synced", str(len(nodes))):
                 return f"{node.name} is {state} in a cluster of {size}"
         with self._giving_up_on("so it cannot execute this statement|does not satisfy the current policy"):
-            nodes[0].api.query(
-                "GRANT ALL ON *.* TO root@'%' IDENTIFIED VIA mysql_native_password WITH GRANT OPTION"
-            )
+            login = "" if self._accounts() else "IDENTIFIED VIA mysql_native_password"
+            nodes[0].api.query(f"GRANT ALL ON *.* TO root@'%' {login} WITH GRANT OPTION")
         for node in nodes:
             node.api.query("SET wsrep_sync_wait = 1; SELECT count(*) FROM mysql.user")
         return None
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         for node in (leader, *others):  # Each replicates this statement to all members of its majority.
-            node.api.query("CREATE DATABASE IF NOT EXISTS test")
+            node.api.query(f"CREATE DATABASE IF NOT EXISTS `{self._database}`")
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         """Galera counts only the current members, so it survives one failure after another down to two."""
@@ -164,7 +183,8 @@ class Galera(ReadyMade):
                 host=node.host,
                 port=node.port,
                 user="root",
-                database="test",
+                password=(self.password or "").encode(),
+                database=self._database,
                 ssl_disabled=True,  # Otherwise each connection loads all of the system's certificates.
                 connect_timeout=2,
                 read_timeout=5,

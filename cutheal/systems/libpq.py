@@ -29,14 +29,15 @@ INVALID = re.compile(r"service|TimeZone|DateStyle|geqo")
 _HIDING = Lock()
 
 
-def connect(psycopg: Any, node: NodePlan) -> Any:
+def connect(psycopg: Any, node: NodePlan, password: str | None, database: str) -> Any:
     """Return a connection to one node."""
     options = _defaults(psycopg) | {
         "host": node.host,
         "hostaddr": node.host,
         "port": node.port,
         "user": "postgres",
-        "dbname": "postgres",
+        "password": password,
+        "dbname": database,
         "connect_timeout": 2,
         "sslmode": "disable",
         "gssencmode": "disable",

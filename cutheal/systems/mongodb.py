@@ -114,6 +114,14 @@ class MongoReplicaSet(ReadyMade):
     def url(self, addresses: Sequence[HostPort]) -> str:
         return f"mongodb://{','.join(map(str, addresses))}/?replicaSet={REPLICA_SET}"
 
+    def primary_url(self, address: HostPort) -> str:
+        return f"mongodb://{address}/?directConnection=true"
+
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        if _is_primary(old.api):  # By default, it could not be elected again for a minute.
+            old.api.command({"replSetStepDown": 5, "secondaryCatchUpPeriodSecs": 2})
+        return True
+
     def form(self, nodes: Sequence[Node]) -> str | None:
         hellos = {node: _hello(node.api) for node in nodes}
         if not any("setName" in hello for hello in hellos.values()):

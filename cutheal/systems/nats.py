@@ -56,6 +56,7 @@ class Nats(ReadyMade):
     """
 
     name = "NATS"
+    any_node_takes_writes = True
     client_errors = ("nats.errors:Error",)
     rejection = r"(?<=nats\.conf):\d+:\d+: .*|^nats-server: (?!.*nats\.conf).*"
     last_words = r"(?<=\[FTL\] ).*"
@@ -112,6 +113,14 @@ class Nats(ReadyMade):
 
     def url(self, addresses: Sequence[HostPort]) -> str:
         return f"nats://{addresses[0]}"  # The server tells a client about the others.
+
+    def primary_url(self, address: HostPort) -> str:
+        return self.url([address])
+
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        if _leads_stream(old.api, key or OWN_NAME):
+            old.api.request(f"$JS.API.STREAM.LEADER.STEPDOWN.{key or OWN_NAME}")
+        return True
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         if restarted := restart_mute_server(nodes):

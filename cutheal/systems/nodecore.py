@@ -57,6 +57,7 @@ class Nodecore(ReadyMade):
     profile: str = "documented"
 
     name = "nodecore"
+    any_node_takes_writes = True
     rejection = r"(?<=^nodecore: )(timings\.|limits\.|--set).*"
 
     def installation(self) -> Installation:
@@ -75,6 +76,9 @@ class Nodecore(ReadyMade):
 
     def url(self, addresses: Sequence[HostPort]) -> str:
         return ",".join(map(str, addresses))
+
+    def primary_url(self, address: HostPort) -> str:
+        return self.url([address])
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         committed = max(node.raft.commit_index for node in nodes)

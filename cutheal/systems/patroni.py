@@ -1,18 +1,21 @@
 """PostgreSQL under Patroni, with etcd as its configuration store."""
 
 import json
+import shlex
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from cutheal import Command, ExternalProgram, HttpClient, Node, NodePlan, NotInstalled
+from cutheal import Command, ExternalProgram, HttpClient, Node, NodePlan, NotInstalled, Unreachable
 from cutheal.systems import etcd, postgres_server
+from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
-from cutheal.systems.postgres_server import HBA, REJECTION, PostgresServer
+from cutheal.systems.postgres_server import REJECTION, PostgresServer
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
 from cutheal.systems.ready_made import (
     UNPRIVILEGED_USER,
@@ -92,8 +95,8 @@ class PatroniApi(Psql):
         assert node.api.rest.get("/patroni").json()["state"] == "running"
     """
 
-    def __init__(self, tool: str, node: NodePlan) -> None:
-        super().__init__(tool, node)
+    def __init__(self, tool: str, node: NodePlan, password: str | None, database: str) -> None:
+        super().__init__(tool, node, password, database)
         self.rest = HttpClient(f"http://{node.host}:{free_port(8008)}", TIMEOUT_REAL_S)
 
     def close(self) -> None:
@@ -180,13 +183,18 @@ class Patroni(PostgresServer):
         command = Command(
             ["./start", str(patroni.server), postgres.tool("pg_ctl")],
             # JSON is a subset of YAML.
-            files={"start": START, "patroni.yml": json.dumps(self._config(list(store), postgres), indent=1)},
+            files={
+                "start": START,
+                "patroni.yml": json.dumps(self._config(list(store), postgres), indent=1),
+                "account.sql": self._account_file(),
+            },
+            env=_login_variables(self.password) if self.password else {},
             netns=True,
             port=free_port(5432),
             sometimes_closed=[""],  # Patroni stops and starts PostgreSQL.
             user=UNPRIVILEGED_USER,
         )
-        connect = partial(PatroniApi, postgres.tool("psql"))
+        connect = partial(PatroniApi, postgres.tool("psql"), password=self.password, database=self._database)
         member = self._program(command, connect, ready=_is_healthy, leader=_is_primary, timeout_s=9)
         return dict.fromkeys(self._names(prefix, "pg"), member) | store
 
@@ -211,6 +219,7 @@ class Patroni(PostgresServer):
             "watchdog": {"mode": "off"},  # It would reboot the real machine.
             "bootstrap": {
                 "dcs": {**TIMEOUTS, **dynamic, "postgresql": {**REJOINING, **own}},
+                "post_bootstrap": shlex.join([postgres.tool("psql"), "-Xq", "--file=account.sql"]),
                 "initdb": ["no-sync", "data-checksums", {"locale": "C"}, {"encoding": "UTF8"}],
             },
             "postgresql": {
@@ -220,7 +229,7 @@ class Patroni(PostgresServer):
                 "data_dir": "{data_dir}/data",
                 "pgpass": "{data_dir}/pgpass",
                 "authentication": {"superuser": account, "replication": account},
-                "pg_hba": HBA,
+                "pg_hba": self._hba,
                 "parameters": parameters,  # Unlike those above, these can change in an upgrade.
                 "basebackup": [{"checkpoint": "fast"}],
             },
@@ -239,6 +248,12 @@ class Patroni(PostgresServer):
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         store = list(self._etcd().programs(old.name.rpartition("pg")[0]))
         return majority_problem("etcd members", store, others) or super().failover_problem(old, others, key)
+
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        if _is_primary(old.api):
+            with suppress(Unreachable):  # It responds only when the switchover is complete.
+                old.api.rest.ask("POST", "/switchover", {}, body=json.dumps({"leader": old.name}))
+        return True
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         servers = [node for node in (leader, *others) if self.serves_clients(node.name)]
@@ -296,6 +311,12 @@ def _as_yaml(value: Any) -> Any:
     if (number := as_count(value)) is not None:
         return number
     return is_on(value) if is_on(value) or is_off(value) else unquoted(value)
+
+
+def _login_variables(password: str) -> dict[str, str]:
+    """These replace the section `authentication` of the configuration, which other users can read."""
+    login = {"USERNAME": "postgres", "PASSWORD": literally(password)}
+    return {f"PATRONI_{role}_{name}": login[name] for role in ("SUPERUSER", "REPLICATION") for name in login}
 
 
 def _is_healthy(api: PatroniApi) -> bool:

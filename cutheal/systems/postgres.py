@@ -1,14 +1,16 @@
 """PostgreSQL with streaming replication, and with cutheal in the role of its operator."""
 
+import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from cutheal import Command, ExternalProgram, Node
+from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
-from cutheal.systems.postgres_server import HBA, OWN_RULES, REJECTION, SOFTWARE, PostgresServer
+from cutheal.systems.postgres_server import OWN_RULES, REJECTION, SOFTWARE, PostgresServer
 from cutheal.systems.postgres_settings import replication_problem
 from cutheal.systems.ready_made import (
     UNPRIVILEGED_USER,
@@ -27,11 +29,15 @@ if [ ! -e data ]; then
     rm -rf new
     if [ {name} = "$FIRST" ] && [ ! -e standby ]; then
         "$INITDB" --pgdata=new --username=postgres --locale=C --encoding=UTF8 --auth=trust --no-sync
+        [ ! -s account.sql ] || "$1" --single -F -D new -c exit_on_error=on postgres < account.sql
     else
         until "$BASEBACKUP" --pgdata=new --checkpoint=fast --dbname="$PRIMARY"; do sleep 0.2; done
         touch new/standby.signal && sync new/standby.signal new
     fi
     mv new data && sync .
+fi
+if [ -e demoted ]; then  # It has stopped cleanly, so its successor has all of its log.
+    touch data/standby.signal && sync data/standby.signal data && rm demoted
 fi
 echo "cutheal: the data directory is ready"
 exec "$@" -D data -c hba_file="$PWD/pg_hba.conf" -c primary_conninfo="$PRIMARY"
@@ -55,7 +61,7 @@ RECEIVED_BYTES = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_
 
 @dataclass(frozen=True)
 class Postgres(PostgresServer):
-    """A PostgreSQL primary with one standby. Nothing but `cluster.fail_over()` promotes a standby.
+    """A PostgreSQL primary with one standby. Only a failover or a drill promotes a standby.
 
     `settings` are those of postgresql.conf. See `ReadyMade` for the arguments.
 
@@ -69,6 +75,7 @@ class Postgres(PostgresServer):
 
     name = "PostgreSQL"
     rejection = REJECTION
+    stop_signal = signal.SIGINT  # This is a fast shutdown, in which the standbys get the whole log.
 
     def _settings_problem(self) -> str | None:
         return super()._settings_problem() or replication_problem(self._parameters, self.nodes - 1)
@@ -96,8 +103,9 @@ class Postgres(PostgresServer):
         hosts = ",".join(map(host_of, names))
         command = Command(
             ["./start", str(found.server), *options],
-            files={"start": START, "pg_hba.conf": "\n".join(HBA)},
+            files={"start": START, "pg_hba.conf": "\n".join(self._hba), "account.sql": self._account_file()},
             env={
+                "PGPASSWORD": literally(self.password or ""),
                 "FIRST": names[0],
                 "INITDB": found.tool("initdb"),
                 "BASEBACKUP": found.tool("pg_basebackup"),
@@ -109,7 +117,7 @@ class Postgres(PostgresServer):
             port=port,
             user=UNPRIVILEGED_USER,
         )
-        connect = partial(Psql, found.tool("psql"))
+        connect = partial(Psql, found.tool("psql"), password=self.password, database=self._database)
         server = self._program(command, connect, ready=self._responds, leader=Psql.is_primary, timeout_s=60)
         return dict.fromkeys(names, server)
 
@@ -133,7 +141,7 @@ class Postgres(PostgresServer):
 
     def promote(self, old: Node, others: Sequence[Node]) -> None:
         """Make the old primary read-only if it still runs, and promote the standby that has received most."""
-        (old.data_dir / "replaced").touch()
+        (old.data_dir / ("demoted" if old.condition == "terminated" else "replaced")).touch()
         for statement in FENCE if old.is_running else ():
             old.api.query(statement)
         _promote_one(others)

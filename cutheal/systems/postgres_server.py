@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Self
 
-from cutheal import SQL, Clients, HostPort, Node, Refused, Unreplicated
+from cutheal import SQL, Clients, File, HostPort, Node, Refused, Unreplicated
 from cutheal.systems import libpq
+from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
 from cutheal.systems.ready_made import (
     BRING_BACK,
-    ReadyMade,
 )
 from cutheal.systems.settings import is_on
 from cutheal.systems.software import Software, Version, client_library
@@ -23,8 +23,6 @@ SOFTWARE = Software(
     oldest=(12,),
     directories=["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"],
 )
-
-HBA = ["host all all all trust", "host replication all all trust"]
 
 REJECTION = (
     r"(?<=FATAL:  )(unrecognized configuration parameter|invalid value for parameter|parameter \S+ requires"
@@ -62,7 +60,7 @@ FLUSH = "SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(tr
 
 
 @dataclass(frozen=True)
-class PostgresServer(ReadyMade):
+class PostgresServer(WithAccount):
     """The base class of systems that consist of a PostgreSQL primary and its standbys."""
 
     nodes: int = 2
@@ -92,7 +90,31 @@ class PostgresServer(ReadyMade):
     def url(self, addresses: Sequence[HostPort]) -> str:
         # libpq also takes the servers before the path, but SQLAlchemy and Python's own parser do not.
         hosts, ports = (",".join(map(str, column)) for column in zip(*addresses, strict=True))
-        return f"postgresql://postgres@/postgres?host={hosts}&port={ports}&target_session_attrs=read-write"
+        query = f"host={hosts}&port={ports}&target_session_attrs=read-write"
+        return f"postgresql://{self._userinfo('postgres')}/{self._database}?{query}"
+
+    def primary_url(self, address: HostPort) -> str:
+        return f"postgresql://{self._userinfo('postgres')}{address}/{self._database}"
+
+    @property
+    def _database(self) -> str:
+        return str(self.database or "postgres")
+
+    @property
+    def _hba(self) -> list[str]:
+        method = "md5" if self.password else "trust"  # It uses SCRAM if the password is stored that way.
+        return [f"host {database} all all {method}" for database in ("all", "replication")]
+
+    def _account_file(self) -> File:
+        """Return the statements for a new primary. The user is a superuser, as in PostgreSQL's own image."""
+        user = self.user or "postgres"
+        statements = [] if user == "postgres" else [f'CREATE ROLE "{user}" LOGIN SUPERUSER']
+        if self.password:
+            secret = "".join(f"\\x{byte:02x}" for byte in self.password.encode())
+            statements += [f"ALTER ROLE \"{role}\" PASSWORD E'{secret}'" for role in ("postgres", user)]
+        if self._database != "postgres":
+            statements.append(f'CREATE DATABASE "{self._database}" OWNER "{user}"')
+        return File("".join(f"{statement};\n" for statement in statements), mode=0o600)
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         leader.api.write()
@@ -138,7 +160,8 @@ class PostgresServer(ReadyMade):
             return SQL["set"]["read"](connection, key)
 
         return Clients(
-            connect=partial(libpq.connect, psycopg), store={"set": {**SQL["set"], "add": add, "read": read}}
+            connect=partial(libpq.connect, psycopg, password=self.password, database=self._database),
+            store={"set": {**SQL["set"], "add": add, "read": read}},
         )
 
     def _postgres_version(self) -> Version:

@@ -6,15 +6,16 @@ import secrets
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from cutheal import ApiError, Clients, Command, ExternalProgram, File, HostPort, HttpClient, Node, NodePlan
+from cutheal.systems.accounts import WithAccount, literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S, connection, receive, send
 from cutheal.systems.ready_made import (
     OWN_NAME,
-    ReadyMade,
     free_port,
     majority_problem,
     only_key,
@@ -61,6 +62,8 @@ ENVIRONMENT = {
     "ERL_CRASH_DUMP_SECONDS": "0",
 }
 
+LOGIN_VARIABLES = ("RABBITMQ_DEFAULT_USER", "RABBITMQ_DEFAULT_PASS", "RABBITMQ_DEFAULT_VHOST")
+
 CORE_FEATURE_FLAGS = {
     "implicit_default_bindings": (3, 8),
     "maintenance_mode_status": (3, 8),
@@ -71,11 +74,6 @@ CORE_FEATURE_FLAGS = {
     "classic_mirrored_queue_version": (3, 10),
 }
 """The feature flags of the server itself before 3.11, each with the version that added it."""
-
-AUTHORIZATION = {
-    "Authorization": f"Basic {b64encode(b'guest:guest').decode()}",
-    "Content-Type": "application/json",
-}
 
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
 METHOD_FRAME = b"\x01"
@@ -89,6 +87,17 @@ DELIVERIES_MAX = 1_000_000
 """Each read of `cluster.check` returns all messages to the queue, and version 4 would drop them after 20."""
 
 
+class Login(NamedTuple):
+    """The only account of the nodes, and its virtual host."""
+
+    user: str = "guest"
+    password: str = "guest"
+    virtual_host: str = "/"
+
+
+GUEST = Login()
+
+
 class Management(HttpClient):
     """The `node.api` of `RabbitMQ`, which is a client for its management API.
 
@@ -96,25 +105,31 @@ class Management(HttpClient):
         assert node.api.request("GET", "queues/%2F/orders")["type"] == "quorum"
     """
 
-    def __init__(self, node: NodePlan) -> None:
+    def __init__(self, node: NodePlan, login: Login = GUEST) -> None:
         super().__init__(f"http://{node.host}:{free_port(15672)}", TIMEOUT_REAL_S)
+        credentials = b64encode(f"{login.user}:{login.password}".encode()).decode()
+        self._login_headers = {"Authorization": f"Basic {credentials}", "Content-Type": "application/json"}
+        self.vhost = quote(login.virtual_host, safe="")
+        """The virtual host, as a path has it."""
         self.node_name = f"rabbit@{node.name}"
         self.amqp_address = (node.host, node.port)
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         """Send JSON to a path below /api/, and return the response."""
         reply = self.ask(
-            method, f"/api/{path}", {}, AUTHORIZATION, None if body is None else json.dumps(body)
+            method, f"/api/{path}", {}, self._login_headers, None if body is None else json.dumps(body)
         )
         return json.loads(reply.body) if reply.body else None
 
     def queues(self) -> dict[str, Any]:
         """Return the queues of the default virtual host, by name. Statistics would be seconds old."""
-        return {queue["name"]: queue for queue in self.request("GET", "queues/%2F?disable_stats=true")}
+        return {
+            queue["name"]: queue for queue in self.request("GET", f"queues/{self.vhost}?disable_stats=true")
+        }
 
 
 @dataclass(frozen=True)
-class RabbitMQ(ReadyMade):
+class RabbitMQ(WithAccount):
     """Three RabbitMQ nodes. Each quorum queue has its own leader, and its name is the `key`.
 
     `settings` are those of rabbitmq.conf. See `ReadyMade` for the arguments.
@@ -129,6 +144,7 @@ class RabbitMQ(ReadyMade):
     """
 
     name = "RabbitMQ"
+    any_node_takes_writes = True
     client_errors = (
         "pika.exceptions:AMQPError",
         "aiormq:AMQPError",
@@ -177,6 +193,7 @@ class RabbitMQ(ReadyMade):
             },
             **self.settings,
         }
+        account = dict(zip(LOGIN_VARIABLES, map(literally, self._login), strict=True))
         command = Command(
             ["./start", str(found.server.resolve().parent)],
             files={
@@ -185,18 +202,33 @@ class RabbitMQ(ReadyMade):
                 "enabled_plugins": "[rabbitmq_management].\n",
                 ".erlang.cookie": File(_COOKIE, mode=0o400),
             },
-            env={**ENVIRONMENT, **_workarounds(found), "PATH": found.path_with("erl")},
+            env={**ENVIRONMENT, **_workarounds(found), **account, "PATH": found.path_with("erl")},
             netns=True,
             port=port,
         )
         # A node that joins one which is still enabling its feature flags crashes, so the first starts alone.
         node = self._program(
-            command, Management, ready=_serves, leader=_leads_queue, timeout_s=5, after=names[:1]
+            command,
+            partial(Management, login=self._login),
+            ready=_serves,
+            leader=_leads_queue,
+            timeout_s=5,
+            after=names[:1],
         )
         return dict.fromkeys(names, node)
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return f"amqp://guest:guest@{addresses[0]}/%2F"
+        return self.primary_url(addresses[0])
+
+    def primary_url(self, address: HostPort) -> str:
+        user, password, virtual_host = (quote(part, safe="") for part in self._login)
+        return f"amqp://{user}:{password}@{address}/{virtual_host}"
+
+    @property
+    def _login(self) -> Login:
+        return Login(
+            self.user or GUEST.user, self.password or GUEST.password, str(self.database or GUEST.virtual_host)
+        )
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         with self._giving_up_on(LOCKED_OUT):
@@ -213,7 +245,9 @@ class RabbitMQ(ReadyMade):
                 "x-quorum-initial-group-size": len(nodes),
                 "x-delivery-limit": DELIVERIES_MAX,
             }
-            nodes[0].api.request("PUT", f"queues/%2F/{OWN_NAME}", {"durable": True, "arguments": arguments})
+            nodes[0].api.request(
+                "PUT", f"queues/{nodes[0].api.vhost}/{OWN_NAME}", {"durable": True, "arguments": arguments}
+            )
         for name, queue in nodes[0].api.queues().items():
             expected = len(nodes) if name == OWN_NAME else len(queue.get("members", []))
             if len(queue.get("online", [])) < expected:
@@ -228,7 +262,9 @@ class RabbitMQ(ReadyMade):
             "properties": {},
         }
         for node in (leader, *others):  # The response waits for the queue's confirmation.
-            if not node.api.request("POST", "exchanges/%2F/amq.default/publish", message)["routed"]:
+            if not node.api.request("POST", f"exchanges/{node.api.vhost}/amq.default/publish", message)[
+                "routed"
+            ]:
                 raise ServerError(f"{node.name} does not route to the queue")
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
@@ -255,7 +291,7 @@ class RabbitMQ(ReadyMade):
     def clients(self) -> Clients:
         client_library("amqp", "amqp")
         return Clients(
-            connect=Channel,
+            connect=partial(Channel, login=self._login),
             store={"set": {"setup": Channel.purge, "add": Channel.add, "read": Channel.read}},
             is_log=True,
         )
@@ -268,10 +304,17 @@ _COOKIE = secrets.token_hex(16)
 class Channel:
     """A connection of `cluster.check`. `channel` is one of py-amqp, with publisher confirms."""
 
-    def __init__(self, node: NodePlan) -> None:
+    def __init__(self, node: NodePlan, login: Login = GUEST) -> None:
         self._amqp = client_library("amqp", "amqp")
         timeouts = dict.fromkeys(["connect_timeout", "read_timeout", "write_timeout"], TIMEOUT_REAL_S)
-        self._connection = self._amqp.Connection(node.address, confirm_publish=True, **timeouts)
+        self._connection = self._amqp.Connection(
+            node.address,
+            login.user,
+            login.password,
+            virtual_host=login.virtual_host,
+            confirm_publish=True,
+            **timeouts,
+        )
         try:
             self._connection.connect()
             self.channel = self._connection.channel()
@@ -336,7 +379,7 @@ def _serves(api: Management) -> bool:
 
 
 def _leads_queue(api: Management, queue: str = OWN_NAME) -> bool:
-    found = api.request("GET", f"queues/%2F/{quote(queue, safe='')}?disable_stats=true")
+    found = api.request("GET", f"queues/{api.vhost}/{quote(queue, safe='')}?disable_stats=true")
     return bool(found.get("leader", found.get("node")) == api.node_name)
 
 
@@ -344,7 +387,7 @@ def _has_mirror(api: Management, queue: str) -> bool:
     """Return whether a policy replicates a classic queue, which is possible before version 4."""
     policies = [
         policy
-        for policy in api.request("GET", "policies/%2F")
+        for policy in api.request("GET", f"policies/{api.vhost}")
         if policy["apply-to"] in ("all", "queues", "classic_queues") and re.search(policy["pattern"], queue)
     ]
     return bool(policies) and "ha-mode" in max(policies, key=lambda policy: policy["priority"])["definition"]

@@ -28,7 +28,7 @@ BOOT_REAL_S = 300.0
 NODES_MAX = 15
 """A cluster has up to 50 nodes, which leaves room for helpers, other systems and applications."""
 
-BRING_BACK = "first restart the nodes that are down and heal the cuts"
+BRING_BACK = "first restart the nodes that are down and heal the cuts, as cluster.restore() does"
 """The remedy for a failover that would leave too few nodes."""
 
 UNPRIVILEGED_USER = "nobody"
@@ -81,8 +81,13 @@ class ReadyMade(DistributedSystem):
             raise ProgramError(f"{system}: bin_dir: expected a directory, got {bin_dir!r}")
         for name, value in flattened(self.settings).items():
             if comparable(name) in map(comparable, self.reserved):
+                remedy = (
+                    "; use password="
+                    if comparable(name) in ("requirepass", "default_pass", "hba_file")
+                    else ""
+                )
                 raise ProgramError(
-                    f"{system}: settings: {name} cannot be changed, because cutheal relies on it"
+                    f"{system}: settings: {name} cannot be changed, because cutheal relies on it{remedy}"
                 )
             if isinstance(value, set | bytes) or (isinstance(value, list | tuple) and not self.takes_lists):
                 expected = "the value as a string, as the server's own file has it"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any, NamedTuple
 
-from cutheal import REDIS, Clients, Command, ExternalProgram, HostPort, Node, NodePlan
+from cutheal import REDIS, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
 from cutheal.systems.ready_made import (
@@ -70,12 +70,28 @@ class RedisCluster(RedisServer):
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         port = free_port(6379)
         own = {"port": port, "cluster-enabled": True, "cluster-announce-ip": "{host}"}
-        argv = [str(self.installation().server), *as_options({**own, **self.settings})]
-        server = self._redis(Command(argv, netns=True, port=port), leader=_owns_key, timeout_s=15)
+        argv = [str(self.installation().server), "account.conf", *as_options({**own, **self.settings})]
+        files = {"account.conf": File(self._account_lines(), mode=0o600)}
+        server = self._redis(
+            Command(argv, files=files, netns=True, port=port), leader=_owns_key, timeout_s=15
+        )
         return dict.fromkeys(self._names(prefix, "redis"), server)
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return f"redis://{addresses[0]}"
+        return f"redis://{self._userinfo()}{addresses[0]}"
+
+    def primary_url(self, address: HostPort) -> None:
+        """Each shard has its own primary, to which the servers redirect a client."""
+
+    def _account_problem(self) -> str | None:
+        return "database: a cluster has only database 0" if self.database else super()._account_problem()
+
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        myself = _myself(_members(old.api))
+        replicas = [node for node in others if _myself(_members(node.api)).primary_id == myself.id]
+        if myself.slots and replicas:
+            replicas[0].api.call("CLUSTER", "FAILOVER")
+        return True
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         views = {node: _members(node.api) for node in nodes}
@@ -129,7 +145,9 @@ class RedisCluster(RedisServer):
         redis = client_library("redis", "redis")
 
         def connect(node: NodePlan) -> Any:
-            return redis.RedisCluster(node.host, node.port, socket_timeout=2, require_full_coverage=False)
+            return redis.RedisCluster(
+                node.host, node.port, password=self.password, socket_timeout=2, require_full_coverage=False
+            )
 
         def add(cluster: Any, key: str, value: int) -> None:
             primary = cluster.get_redis_connection(cluster.get_node_from_key(key))

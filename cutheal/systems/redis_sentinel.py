@@ -18,16 +18,18 @@ from cutheal.systems.ready_made import (
 )
 from cutheal.systems.redis_server import (
     LOCKED_OUT,
+    SERVICE,
     RedisServer,
     add_and_wait,
     arguments_of,
     as_options,
+    is_primary,
+    read_from_primary,
     replication_offsets,
 )
 from cutheal.systems.settings import as_text, comparable
 from cutheal.systems.software import client_library
 
-SERVICE = "mymaster"
 SENTINELS = 3
 
 SENTINEL_DEFAULTS = {
@@ -38,11 +40,13 @@ SENTINEL_DEFAULTS = {
 }
 """With Redis's 30 s and 180 s, one split vote in a few dozen would delay a failover by six minutes."""
 
+HOLD_WRITES_MS = 60_000
+
 PROMOTING_COMMANDS = ("SLAVEOF", "CONFIG", "CLIENT", "EXEC")
 
 START_SERVER = """#!/bin/sh
 # Sentinel has the servers rewrite this file, so that they keep their roles across a restart.
-[ -e redis.conf ] || echo "$1" > redis.conf
+[ -e redis.conf ] || (umask 077; echo "$1" | cat - account.conf > redis.conf)
 server=$2; shift 2
 exec "$server" redis.conf "$@"
 """
@@ -76,12 +80,18 @@ class RedisSentinel(RedisServer):
         watching = {name: self._setting(name, default) for name, default in SENTINEL_DEFAULTS.items()}
         timeout_s = _as_seconds(watching["down-after-milliseconds"])
         programs = dict.fromkeys(
-            servers, self._redis(self._server(servers), leader=_is_primary, timeout_s=timeout_s)
+            servers,
+            self._redis(
+                self._server(servers), database=self._database, leader=is_primary, timeout_s=timeout_s
+            ),
         )
         argv = [str(self.installation().server), "sentinel.conf", "--sentinel"]
         for name in sentinels:
             # A sentinel keeps its state in its configuration.
-            config = File(_sentinel_config(name, sentinels, servers, watching), overwrite=False)
+            text = _sentinel_config(name, sentinels, servers, watching) + self._account_lines(
+                is_sentinel=True
+            )
+            config = File(text, mode=0o600, overwrite=False)
             command = Command(argv, files={"sentinel.conf": config}, netns=True, port=free_port(26379))
             programs[name] = self._redis(command, timeout_s=timeout_s, after=servers)
         return programs
@@ -97,7 +107,7 @@ class RedisSentinel(RedisServer):
         return Command(
             ["./start", f"replicaof {host_of(names[0])} {port}", *argv],
             argv_of={names[0]: ["./start", "", *argv]},
-            files={"start": START_SERVER},
+            files={"start": START_SERVER, "account.conf": File(self._account_lines(), mode=0o600)},
             netns=True,
             port=port,
         )
@@ -106,12 +116,13 @@ class RedisSentinel(RedisServer):
         return node.rstrip("0123456789").endswith("sentinel")
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return f"redis+sentinel://{','.join(map(str, addresses))}/{SERVICE}"
+        database = f"/{self._database}" if self._database else ""
+        return f"redis+sentinel://{self._userinfo()}{','.join(map(str, addresses))}/{SERVICE}{database}"
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         servers = [node for node in nodes if not self.serves_clients(node.name)]
         with self._giving_up_on(LOCKED_OUT):
-            primaries = [node for node in servers if _is_primary(node.api)]
+            primaries = [node for node in servers if is_primary(node.api)]
             if len(primaries) != 1:
                 return f"{len(primaries)} servers are primaries"
             primaries[0].api.write(OWN_NAME, replicas=len(servers) - 1)
@@ -159,30 +170,42 @@ class RedisSentinel(RedisServer):
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         return replication_offsets(leader, [node for node in others if not self.serves_clients(node.name)])
 
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        """Sentinel leaves the old primary writable for a while, so its writes are held back."""
+        replicas = [node for node in others if not self.serves_clients(node.name)]
+        old.api.call("CLIENT", "PAUSE", HOLD_WRITES_MS, "WRITE")
+        new = next((node for node in replicas if is_primary(node.api)), None)
+        if new is None:
+            if len(set(replication_offsets(old, replicas).values())) == 1:
+                next(node for node in others if node not in replicas).api.call(
+                    "SENTINEL", "FAILOVER", SERVICE
+                )
+            raise ServerError("Sentinel has not promoted a replica yet")
+        old.api.call("REPLICAOF", new.host, new.port)
+        old.api.call("CONFIG", "REWRITE")
+        old.api.call("CLIENT", "UNPAUSE")
+        return True
+
     def clients(self) -> Clients:
         redis = client_library("redis", "redis")
 
         def connect(sentinel: NodePlan) -> Any:
-            found = redis.Redis(sentinel.host, sentinel.port, socket_timeout=1, retry=no_retry)
+            found = redis.Redis(
+                sentinel.host, sentinel.port, password=self.password, socket_timeout=1, retry=no_retry
+            )
             with found:
                 host, port = found.sentinel_get_master_addr_by_name(SERVICE)
-            return redis.Redis(host.decode() if isinstance(host, bytes) else host, port, socket_timeout=2)
+            return redis.Redis(
+                host.decode() if isinstance(host, bytes) else host,
+                port,
+                self._database,
+                self.password,
+                socket_timeout=2,
+            )
 
         no_retry = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
-        elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": _read_from_primary}
+        elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
         return Clients(connect=connect, store={"set": elements})
-
-
-def _read_from_primary(client: Any, key: str) -> Any:
-    with client.pipeline() as transaction:
-        role, elements = transaction.role().smembers(key).execute()
-    if role[0] != b"master":
-        raise ServerError("the server has become a replica, which may be behind")
-    return elements
-
-
-def _is_primary(api: RedisCli) -> bool:
-    return api.info("replication")["role"] == "master"
 
 
 def _quorum_of(sentinel: RedisCli) -> int:

@@ -1,18 +1,17 @@
-"""What `RedisSentinel` and `RedisCluster` have in common."""
+"""What `Redis`, `RedisSentinel` and `RedisCluster` have in common."""
 
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
+from hashlib import sha256
 from typing import Any, ClassVar
 
-from cutheal import Command, ExternalProgram, Node, Unreplicated
+from cutheal import Command, ExternalProgram, HostPort, Node, Unreplicated
+from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
-from cutheal.systems.ready_made import (
-    ReadyMade,
-)
 from cutheal.systems.settings import as_count, as_text, is_on
 from cutheal.systems.software import Installation, Software
 
@@ -22,6 +21,11 @@ SOFTWARE = Software(
     install="apt install redis-server",
     oldest=(6, 2),
 )
+
+SERVICE = "mymaster"
+"""The name under which sentinels monitor the primary."""
+
+DEFAULT_DATABASES = 16
 
 DEFAULTS = {"protected-mode": "no", "repl-diskless-sync-delay": 0}
 
@@ -37,7 +41,7 @@ REPLICATION_WITHIN_MS = 1000
 
 
 @dataclass(frozen=True)
-class RedisServer(ReadyMade):
+class RedisServer(WithAccount):
     """The base class of systems that consist of Redis or Valkey servers."""
 
     client_errors = ("redis:RedisError", "redis.exceptions:RedisClusterException", "valkey:ValkeyError")
@@ -68,6 +72,32 @@ class RedisServer(ReadyMade):
             return "protected-mode has to stay off, because the nodes connect to each other from other hosts"
         return None
 
+    def _account_problem(self) -> str | None:
+        if self.database is not None and not str(self.database).isdecimal():
+            return f"database: expected a number, got {self.database!r}"
+        if self._database >= (as_count(self._setting("databases")) or DEFAULT_DATABASES):
+            return f"database: the server has no database {self.database}; raise the setting `databases`"
+        return super()._account_problem()
+
+    def primary_url(self, address: HostPort) -> str | None:
+        return f"redis://{self._userinfo()}{address}/{self._database}"
+
+    @property
+    def _database(self) -> int:
+        return int(self.database or 0)
+
+    def _account_lines(self, *, is_sentinel: bool = False) -> str:
+        """Return lines for a configuration file. On the command line, other users could read them."""
+        secret = "".join(f"\\x{byte:02x}" for byte in (self.password or "").encode())
+        names = ["requirepass"] if is_sentinel else ["requirepass", "masterauth"]
+        lines = [f'{name} "{secret}"' for name in names if secret]
+        if secret and is_sentinel:
+            lines.append(f'sentinel auth-pass {SERVICE} "{secret}"')
+        if self.user not in (None, "default"):
+            rule = f"#{sha256(self.password.encode()).hexdigest()}" if self.password else "nopass"
+            lines.append(f"user {self.user} on {rule} ~* &* +@all")
+        return "".join(f"{line}\n" for line in lines)
+
     def _replica_setting(self, name: str) -> Any:
         """Return a setting that also has an older name."""
         return self._setting(name, self._setting(name.replace("replica", "slave")))
@@ -89,9 +119,10 @@ class RedisServer(ReadyMade):
         with self._giving_up_on(LOCKED_OUT) if restricts_access else nullcontext():
             return api.call("PING") == "PONG"
 
-    def _redis(self, command: Command, **options: Any) -> ExternalProgram:
+    def _redis(self, command: Command, *, database: int = 0, **options: Any) -> ExternalProgram:
         tool = self.installation().tool("redis-cli", "valkey-cli")
-        return self._program(command, partial(RedisCli, tool), ready=self._has_loaded, **options)
+        connect = partial(RedisCli, tool, password=self.password, database=database)
+        return self._program(command, connect, ready=self._has_loaded, **options)
 
 
 def as_options(settings: Mapping[str, Any]) -> list[str]:
@@ -134,3 +165,17 @@ def replication_offsets(primary: Node, replicas: Iterable[Node]) -> dict[Node, i
         follows = seen.get("master_link_status") == "up" and seen["master_replid"] == stream["master_replid"]
         offsets[replica] = int(seen["master_repl_offset"]) if follows else -1
     return offsets
+
+
+def read_from_primary(client: Any, key: str) -> Any:
+    """Read a set with redis-py, unless the server is a replica."""
+    with client.pipeline() as transaction:
+        role, elements = transaction.role().smembers(key).execute()
+    if role[0] != b"master":
+        raise ServerError("the server has become a replica, which may be behind")
+    return elements
+
+
+def is_primary(api: RedisCli) -> bool:
+    """Return whether a server replicates from no other."""
+    return api.info("replication")["role"] == "master"

@@ -56,6 +56,7 @@ class ZooKeeper(ReadyMade):
     """
 
     name = "ZooKeeper"
+    any_node_takes_writes = True
     client_errors = ("kazoo.exceptions:KazooException", "kazoo.handlers.threading:KazooTimeoutError")
     rejection = (
         r"(?<=Caused by: )java.lang.(NumberFormat|IllegalArgument)Exception.*"
@@ -98,6 +99,9 @@ class ZooKeeper(ReadyMade):
 
     def url(self, addresses: Sequence[HostPort]) -> str:
         return ",".join(map(str, addresses))
+
+    def primary_url(self, address: HostPort) -> str:
+        return self.url([address])
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         with self._giving_up_on("authentication"):

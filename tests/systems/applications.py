@@ -6,10 +6,11 @@ without retrying: `python applications.py CLASS NUMBER URL ADDRESSES`.
 
 import asyncio
 import signal
+import socket
 import sys
 from contextlib import closing, contextmanager, suppress
 from importlib import import_module
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 
 class Application:
@@ -46,6 +47,14 @@ class SentinelApplication(Application):
             client.connection_pool.disconnect()
 
 
+class RedisApplication(SentinelApplication):
+    def connect(self):
+        retried = [self.library.ReadOnlyError]
+        return self.library.from_url(self.url, socket_timeout=self.timeout_s, retry_on_error=retried)
+
+    close = Application.close
+
+
 class RedisClusterApplication(SentinelApplication):
     def connect(self):
         return self.library.RedisCluster.from_url(self.url, socket_timeout=self.timeout_s)
@@ -59,7 +68,14 @@ class PostgresApplication(Application):
     module = "psycopg"
 
     def execute(self, statement):
-        with self.library.connect(self.url, autocommit=True, connect_timeout=self.timeout_s) as connection:
+        with self.library.connect(
+            self.url,
+            autocommit=True,
+            connect_timeout=self.timeout_s,
+            tcp_user_timeout=1000 * self.timeout_s,
+            keepalives_idle=1,
+            keepalives_interval=1,
+        ) as connection:
             connection.execute("CREATE TABLE IF NOT EXISTS numbers (n int)")
             cursor = connection.execute(statement)
             return cursor.fetchall() if cursor.description else []
@@ -79,6 +95,8 @@ class GaleraApplication(PostgresApplication):
         options = {
             "user": url.username,
             "database": url.path[1:],
+            "password": unquote(url.password or ""),
+            "connect_timeout": self.timeout_s,
             "ssl_disabled": True,
             "read_timeout": 3 * self.timeout_s,
         }
@@ -157,6 +175,15 @@ class ZooKeeperApplication(Application):
 
     def connect(self):
         client = self.library.KazooClient(self.url, timeout=40)
+        create_connection = client.handler.create_connection
+
+        def with_user_timeout(*arguments, **options):
+            """kazoo pings only when it is idle, so a busy client would never leave a silent server."""
+            connection = create_connection(*arguments, **options | {"timeout": self.timeout_s})
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * self.timeout_s)
+            return connection
+
+        client.handler.create_connection = with_user_timeout
         client.start(10 * self.timeout_s)
         return client
 
@@ -184,7 +211,12 @@ class NatsApplication(Application):
             pass
 
         connecting = self.library.connect(
-            self.url, connect_timeout=self.timeout_s, reconnect_time_wait=0.1, error_cb=ignore
+            self.url,
+            connect_timeout=self.timeout_s,
+            reconnect_time_wait=0.1,
+            max_reconnect_attempts=-1,
+            ping_interval=self.timeout_s,
+            error_cb=ignore,
         )
         self.streams = (client := self.runner.run(connecting)).jetstream(timeout=self.timeout_s)
         return client

@@ -16,7 +16,17 @@ from typing import Any, ClassVar
 
 import pytest
 
-from cutheal import BadSpec, Command, ExternalProgram, LogLine, Node, NotInstalled, ProgramError, Unsupported
+from cutheal import (
+    DRILLS,
+    BadSpec,
+    Command,
+    ExternalProgram,
+    LogLine,
+    Node,
+    NotInstalled,
+    ProgramError,
+    Unsupported,
+)
 from cutheal.systems import ReadyMade
 from tests.systems import applications
 from tests.systems.user_setup import variables_with_home
@@ -61,6 +71,10 @@ class Contract:
     """A harmless setting, and a value that is not its default."""
     read_setting: ClassVar[Callable[[Node], object]]
     rejected: ClassVar[dict[str, Any]]
+    drilled: ClassVar[type[applications.Application] | None] = None
+    """The application for the primary address, if `application` cannot use that."""
+    key: ClassVar[str | None] = None
+    is_drilled_at_one_address = True
     is_linearizable = False
     has_leader = True
     syncs_each_write = True
@@ -182,6 +196,24 @@ class Contract:
         if not self.is_linearizable:
             with pytest.raises(Unsupported, match="set"):
                 cluster.check("register")
+
+    @pytest.mark.parametrize("event", DRILLS)
+    def test_a_careful_client_recovers_in_a_drill(self, cluster, event):
+        if self.is_drilled_at_one_address:
+            servers = cluster.primary_url, [cluster.primary_address]
+        else:
+            servers = cluster.url, cluster.addresses
+        with closing((self.drilled or self.application)(*servers)) as client:
+            acknowledged = [self.store(cluster, client)]
+
+            def add():
+                client.add(number := next(NUMBERS))
+                acknowledged.append(number)
+
+            cluster.drill(event, add, within_real_s=WITHIN_REAL_S, key=self.key)
+            assert all(node.is_running for node in cluster.nodes)
+            may_lose_writes = event in ("kill", "silence")  # Replication may be asynchronous.
+            self.wait_for_numbers(cluster, client, *(acknowledged[:1] if may_lose_writes else acknowledged))
 
     def test_a_speed_that_does_not_work_is_refused(self, cluster_factory):
         with pytest.raises(BadSpec, match="speed"):

@@ -278,10 +278,11 @@ def test_up_starts_a_system_by_its_name_and_prints_its_url():
     started = json.loads(subprocess.run(argv, input="", capture_output=True, text=True, check=True).stdout)
     ((system,), (node,)) = started["systems"], started["nodes"]
     assert system["url"] == node["client_url"]
+    assert system["primary_url"] == f"http://{system['primary_address']}"
 
 
 def test_up_lists_the_systems_for_an_unknown_name(capsys):
-    assert cli.main(["up", "redis"]) != 0
+    assert cli.main(["up", "sentinel"]) != 0
     assert "redis-sentinel" in capsys.readouterr().err
 
 

@@ -12,6 +12,7 @@ class TestKafka(Contract):
     system = Kafka(settings={"log.flush.interval.messages": 1})
     speed = 2
     application = applications.KafkaApplication
+    is_drilled_at_one_address = False
     setting = ("num.io.threads", 4)
     rejected = {"num.io.threads": "many"}
 

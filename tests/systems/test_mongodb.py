@@ -9,6 +9,7 @@ class TestMongoReplicaSet(Contract):
     system = MongoReplicaSet()
     speed = 2
     application = applications.MongoApplication
+    is_drilled_at_one_address = False  # No setting makes a direct connection leave a secondary.
     setting = ("operationProfiling.slowOpThresholdMs", 200)
     rejected = {"storage.jornal": True}
     is_linearizable = True

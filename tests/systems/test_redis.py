@@ -1,4 +1,4 @@
-from cutheal.systems import RedisCluster, RedisSentinel
+from cutheal.systems import Redis, RedisCluster, RedisSentinel
 from tests.systems import applications
 from tests.systems.contract import Contract
 
@@ -14,11 +14,19 @@ class RedisContract(Contract):
         return node.api.call("CONFIG", "GET", "maxclients").split()[1]
 
 
+class TestRedis(RedisContract):
+    system = Redis(settings=SAFE, user="shop", password="a {b}'\\@/", database=2)
+    application = applications.RedisApplication
+
+
 class TestRedisSentinel(RedisContract):
     system = RedisSentinel(settings=SAFE)
     application = applications.SentinelApplication
+    drilled = applications.RedisApplication
 
 
 class TestRedisCluster(RedisContract):
     system = RedisCluster(settings=SAFE)
     application = applications.RedisClusterApplication
+    key = "numbers"
+    is_drilled_at_one_address = False

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from cutheal import ProgramError
-from cutheal.systems import Etcd, Nats, Postgres, RedisSentinel
-from tests.systems import test_etcd, test_postgres, test_redis
+from cutheal.systems import Etcd, MySQL, Nats, Postgres, RedisSentinel
+from tests.systems import test_etcd, test_mysql, test_postgres, test_redis
 from tests.systems.contract import require, wait_for_writes
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
@@ -24,20 +24,31 @@ exec SERVER "$@"
 """The race cannot be forced, but a server that may not send Raft's messages has the same symptom."""
 
 
-class TestNewerRedisSentinel(test_redis.TestRedisSentinel):
+class SecondVersion:
+    @pytest.mark.parametrize("event", ["switchover"])
+    def test_a_careful_client_recovers_in_a_drill(self, cluster, event):
+        """Only this event needs commands that the rest of the contract does not send."""
+        super().test_a_careful_client_recovers_in_a_drill(cluster, event)
+
+
+class TestNewerRedisSentinel(SecondVersion, test_redis.TestRedisSentinel):
     system = replace(test_redis.TestRedisSentinel.system, bin_dir=NEWER)
 
 
-class TestValkeyCluster(test_redis.TestRedisCluster):
+class TestValkeyCluster(SecondVersion, test_redis.TestRedisCluster):
     system = replace(test_redis.TestRedisCluster.system, bin_dir=VALKEY)
 
 
-class TestNewerPostgres(test_postgres.TestPostgres):
+class TestNewerPostgres(SecondVersion, test_postgres.TestPostgres):
     system = Postgres(nodes=3, bin_dir=NEWER)
     survives_two_failures = True
 
 
-class TestNewerEtcd(test_etcd.TestEtcd):
+class TestMySql(SecondVersion, test_mysql.TestMariaDb):
+    system = MySQL(bin_dir=SERVERS / "mysql" / "bin", user="shop", password="a {b}'\\@/", database="shop")
+
+
+class TestNewerEtcd(SecondVersion, test_etcd.TestEtcd):
     system = Etcd(bin_dir=ETCD)
 
 

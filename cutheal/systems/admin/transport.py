@@ -2,7 +2,7 @@
 
 import socket
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from io import BufferedRWPair
 from pathlib import Path
@@ -15,7 +15,7 @@ TIMEOUT_REAL_S = 3.0
 """A server that is cut off may never respond. Waits repeat the request, so this can be short."""
 
 
-def run_tool(argv: Sequence[str], address: str, stdin: str = "") -> str:
+def run_tool(argv: Sequence[str], address: str, stdin: str = "", env: Mapping[str, str] | None = None) -> str:
     """Return the output of a tool that talks to the server at an address. Raises ServerError, Unreachable."""
     tool = Path(argv[0]).name
     try:
@@ -23,7 +23,7 @@ def run_tool(argv: Sequence[str], address: str, stdin: str = "") -> str:
             argv,
             input=stdin,
             capture_output=True,
-            env=environment_for(argv[:1]),
+            env={**environment_for(argv[:1]), **(env or {})},
             encoding="utf-8",
             errors="replace",
             timeout=TIMEOUT_REAL_S,

@@ -1,0 +1,311 @@
+"""MySQL or MariaDB with asynchronous replication, and with cutheal in the role of its operator."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from hashlib import sha256
+from typing import Any
+
+from cutheal import (
+    SQL,
+    Clients,
+    Command,
+    ExternalProgram,
+    File,
+    HostPort,
+    Node,
+    NodePlan,
+    Refused,
+    Unreplicated,
+)
+from cutheal.systems.accounts import WithAccount, literally
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.admin.sql_tools import MariaDbCli
+from cutheal.systems.mysql_dialects import MARIADB, MYSQL, Dialect, account_statements
+from cutheal.systems.operated import READ_PRIMARY, Operated
+from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port, host_of
+from cutheal.systems.settings import as_lines, is_on
+from cutheal.systems.software import Installation, Software, client_library
+
+SOFTWARE = Software(
+    name="MySQL",
+    executables=["mysqld", "mariadbd"],
+    install="apt install mariadb-server",
+    oldest=(8, 0, 26),
+    directories=["/usr/libexec"],
+    version_arguments=["--no-defaults", "--version"],
+)
+
+START = f"""#!/bin/sh
+set -e
+{READ_PRIMARY}
+server=$1 client=$2; shift 2
+if [ -e replaced ] || [ ! -e joined ]; then  # A new copy comes from the primary's binary log.
+    rm -rf joined data replaced && mkdir -p data tmp
+    # A replica skips the events that have its own ID, so each copy needs a new one.
+    od -An -N3 -tu4 /dev/urandom | tr -d ' ' > server-id
+    "$@"
+    first='DO 0'
+    [ "$primary" = {{host}} ] || first=$(echo "$FOLLOW" | sed "s/PRIMARY/$primary/")
+    (
+        until "$client" --no-defaults --socket=data/socket --user=root --execute "$first" 2>/dev/null
+        do sleep 0.1; done
+        touch joined && sync joined server-id primary . && echo "cutheal: the server is set up"
+    ) &
+    set -- --init-file="$PWD/accounts.sql"
+else
+    echo "cutheal: the server is set up"
+    set --
+fi
+[ "$primary" = {{host}} ] || set -- "$@" --read-only
+exec "$server" --defaults-file=./my.cnf --server-id="1$(cat server-id)" "$@"
+"""
+
+IS_SET_UP = "cutheal: the server is set up"
+
+IS_WRITABLE = "SELECT CONCAT(@@read_only) IN ('0', 'OFF')"
+"""MariaDB 12 has words where earlier versions and MySQL have a number."""
+
+STREAMING_REPLICAS = "SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"
+
+
+@dataclass(frozen=True)
+class MySQL(WithAccount, Operated):
+    """A MySQL or MariaDB primary with one replica behind one address, as a managed service has them.
+
+    `settings` are those of my.cnf. Only a failover or a drill promotes a replica. See `ReadyMade` and
+    `WithAccount` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=MySQL())
+        def test_orders_recover(cluster):
+            engine = sqlalchemy.create_engine(cluster.primary_url.replace("mysql:", "mysql+pymysql:"))
+            cluster.drill("switchover", lambda: place_order(engine))
+    """
+
+    nodes: int = 2
+
+    name = "MySQL"
+    client_errors = (
+        "pymysql:MySQLError",
+        "MySQLdb:MySQLError",
+        "mysql.connector:Error",
+        "asyncmy.errors:MySQLError",
+    )
+    rejection = r"unknown (variable|option) '(?!loose).*|Error while setting value .*"
+    last_words = r"(?<=\[ERROR\] ).*(?=(\n.*){1,30}\] Aborting)"
+    reserved = (
+        "port",
+        "datadir",
+        "socket",
+        "server_id",
+        "read_only",
+        "super_read_only",
+        "init_file",
+        "skip-log-bin",
+        "disable-log-bin",
+        "gtid_mode",
+        "log_slave_updates",
+        "log_replica_updates",
+    )
+
+    def _settings_problem(self) -> str | None:
+        for name in ("skip-networking", "require_secure_transport"):
+            if is_on(self._setting(name)):
+                return f"{name} has to stay off, because cutheal connects over plain TCP"
+        return None
+
+    def _account_problem(self) -> str | None:
+        if self.user in ("root", "replication"):
+            return f"user: {self.user} is an administrator, which could write on a replica; choose another"
+        return super()._account_problem()
+
+    def installation(self) -> Installation:
+        return SOFTWARE.find(self.bin_dir)
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        names, port, found = self._names(prefix, "mysql"), free_port(3306), self.installation()
+        dialect = self._dialect
+        settings = {
+            "port": port,
+            "bind-address": "0.0.0.0",
+            "skip-name-resolve": True,
+            "datadir": "{data_dir}/data",
+            "socket": "socket",
+            "tmpdir": "{data_dir}/tmp",  # A starting server deletes the temporary tables of other servers.
+            "log-bin": "binlog",
+            **dialect.settings,
+            **self.settings,
+        }
+        if dialect is MARIADB:  # The default reserves 8 TB of addresses.
+            settings["loose-innodb_buffer_pool_size_max"] = self._setting("innodb_buffer_pool_size", "128M")
+        client, installer = found.tool(dialect.client), found.tool(dialect.installer)
+        command = Command(
+            [
+                "./start",
+                str(found.server),
+                client,
+                installer,
+                "--defaults-file=./my.cnf",
+                *dialect.install_options,
+            ],
+            files={
+                "start": START,
+                "my.cnf": f"[mysqld]\n{as_lines(settings)}",
+                "accounts.sql": File(literally(self._accounts()), mode=0o600),
+            },
+            env={
+                "FIRST": host_of(names[0]),
+                "FOLLOW": self._follow_statements("PRIMARY", port),
+                "MYSQL_PWD": literally(self.password or ""),
+                "TMPDIR": "{data_dir}/tmp",
+            },
+            netns=True,
+            port=port,
+            user=UNPRIVILEGED_USER,
+        )
+        connect = partial(MariaDbCli, client, password=self.password, database=self._database)
+        return dict.fromkeys(
+            names, self._program(command, connect, ready=_responds, leader=_is_writable, timeout_s=60)
+        )
+
+    def primary_url(self, address: HostPort) -> str:
+        return f"mysql://{self._userinfo(self._user)}{address}/{self._database}"
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        leader.api.query(
+            f"CREATE DATABASE IF NOT EXISTS `{self._database}`"
+        )  # This goes into the binary log.
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        return super().failover_problem(old, [node for node in others if not _needs_new_copy(node)], key)
+
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        if not any(map(self._is_primary, others)):
+            old.api.query("SET GLOBAL read_only = ON")
+            if max(map(self._position, others)) < self._position(old):
+                raise ServerError("no replica has caught up")
+        self._lead(others, old)
+        return True
+
+    def clients(self) -> Clients:
+        pymysql = client_library("pymysql", "pymysql")
+        # With TLS, each connection would load all of the system's certificates.
+        open_at = partial(
+            pymysql.connect,
+            user=self._user,
+            password=(self.password or "").encode(),
+            database=self._database,
+            ssl_disabled=True,
+            connect_timeout=2,
+            read_timeout=5,
+        )
+        dialect = self._dialect
+
+        def connect(node: NodePlan) -> Any:
+            connection = open_at(host=node.host, port=node.port)
+            connection.peers = [link for link in node.links.values() if link in node.members]
+            return connection
+
+        def add(connection: Any, key: str, value: int) -> None:
+            SQL["set"]["add"](connection, key, value)
+            if _fetch(connection, STREAMING_REPLICAS) < self.nodes - 1:
+                raise Unreplicated
+            committed = _fetch(connection, dialect.executed)
+            for peer in connection.peers:
+                with open_at(host=peer.host, port=peer.port) as replica:
+                    if _fetch(replica, dialect.wait_for_gtids, committed) != 0:
+                        raise ServerError(f"{peer} does not have the write")
+
+        def read(connection: Any, key: str) -> Any:
+            if not _fetch(connection, IS_WRITABLE):
+                raise Refused("a replica may be behind")
+            return SQL["set"]["read"](connection, key)
+
+        return Clients(connect=connect, store={"set": {**SQL["set"], "add": add, "read": read}})
+
+    @property
+    def _dialect(self) -> Dialect:
+        return MARIADB if self.installation().server.resolve().name == "mariadbd" else MYSQL
+
+    @property
+    def _user(self) -> str:
+        return self.user or "app"
+
+    @property
+    def _database(self) -> str:
+        return str(self.database or "test")
+
+    @property
+    def _replication_password(self) -> str:
+        """A replica takes at most 32 characters."""
+        return sha256(self.password.encode()).hexdigest()[:32] if self.password else ""
+
+    def _accounts(self) -> str:
+        """Each server creates these itself. Rights on all databases do not exempt a user from `read_only`."""
+        statements = [
+            "SET sql_log_bin = 0",
+            *account_statements(self._user, self.password, self._database),
+            f"CREATE USER replication IDENTIFIED BY '{self._replication_password}'",
+            "GRANT REPLICATION SLAVE ON *.* TO replication",
+        ]
+        return "".join(f"{statement};\n" for statement in statements)
+
+    def _follow_statements(self, host: str, port: int) -> str:
+        change = self._dialect.change_source.format(host=host, port=port, password=self._replication_password)
+        return f"STOP REPLICA; {change}; START REPLICA"
+
+    def _is_primary(self, node: Node) -> bool:
+        return _is_writable(node.api)
+
+    def _position(self, node: Node) -> int:
+        return self._dialect.count_transactions(node.api.value(self._dialect.executed))
+
+    def _positions(self, primary: Node, replicas: Sequence[Node]) -> Mapping[Node, int]:
+        for node in filter(_needs_new_copy, replicas):
+            node.restart()
+        if unfinished := [node.name for node in (primary, *replicas) if not node.has_logged(IS_SET_UP)]:
+            raise ServerError(f"{unfinished[0]} is not set up yet")
+        positions = {node: self._position(node) for node in (primary, *replicas)}
+        return positions | {node: -1 for node in replicas if "to send event" not in _replica_status(node)}
+
+    def _promote_best(self, replicas: Sequence[Node]) -> Node:
+        candidates = [node for node in replicas if not _needs_new_copy(node)]
+        for node in candidates:
+            node.api.query("STOP REPLICA IO_THREAD")
+            if (status := _replica_status(node)) and "has read all relay log" not in status:
+                raise ServerError(f"{node.name} has not applied all that it has received")
+        best = max(candidates, key=self._position)
+        best.api.query("STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
+        return best
+
+    def _follow(self, replica: Node, primary: Node) -> None:
+        replica.api.query(self._follow_statements(primary.host, primary.port))
+
+    def _depose(self, node: Node, primary: Node) -> None:
+        (node.data_dir / "replaced").touch()
+        if node.is_running:
+            node.api.query("SET GLOBAL read_only = ON")
+
+
+def _needs_new_copy(node: Node) -> bool:
+    # Until it is set up, `START` is about to make one.
+    return (node.data_dir / "replaced").exists() and node.has_logged(IS_SET_UP)
+
+
+def _replica_status(node: Node) -> str:
+    return " ".join(column for row in node.api.query("SHOW REPLICA STATUS") for column in row)
+
+
+def _responds(api: MariaDbCli) -> bool:
+    return api.value("SELECT 1") == "1"
+
+
+def _is_writable(api: MariaDbCli) -> bool:
+    return api.value(IS_WRITABLE) == "1"
+
+
+def _fetch(connection: Any, statement: str, *parameters: object) -> Any:
+    with connection.cursor() as cursor:
+        cursor.execute(statement, parameters or None)
+        return cursor.fetchone()[0]

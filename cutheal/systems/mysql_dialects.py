@@ -1,0 +1,90 @@
+"""Where MySQL and MariaDB differ in setting up replication, and the accounts that both get."""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+
+@dataclass(frozen=True, kw_only=True)
+class Dialect:
+    """The tools, settings and statements of one of the two servers."""
+
+    client: str
+    installer: str
+    install_options: Sequence[str]
+    settings: Mapping[str, Any]
+    change_source: str
+    """Points a replica at a primary. It would retry a lost connection only once a minute."""
+    executed: str
+    """Selects the global transaction IDs (GTIDs) that a server has."""
+    count_transactions: Callable[[str], int]
+    wait_for_gtids: str
+    """Selects 0 if the server gets some GTIDs within two seconds."""
+
+
+def _sum_intervals(gtids: str) -> int:
+    """Count the transactions in a set such as "UUID:1-5:7,UUID:1-2"."""
+    return sum(int(last or first) - int(first) + 1 for first, last in re.findall(r":(\d+)(?:-(\d+))?", gtids))
+
+
+def _sum_sequence_numbers(gtids: str) -> int:
+    """Count the transactions up to a position such as "0-17-5", which ends with a number for each domain."""
+    return sum(map(int, re.findall(r"\d+-\d+-(\d+)", gtids)))
+
+
+MYSQL = Dialect(
+    client="mysql",
+    installer="mysqld",
+    install_options=["--initialize-insecure"],
+    settings={
+        "gtid_mode": "ON",
+        "enforce_gtid_consistency": "ON",
+        "relay_log_recovery": "ON",
+        "mysqlx": "OFF",
+        "loose-innodb_redo_log_capacity": "8M",
+    },
+    change_source=(
+        "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_PORT = {port}, "
+        "SOURCE_USER = 'replication', SOURCE_PASSWORD = '{password}', GET_SOURCE_PUBLIC_KEY = 1, "
+        "SOURCE_AUTO_POSITION = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 86400"
+    ),
+    executed="SELECT @@global.gtid_executed",
+    count_transactions=_sum_intervals,
+    wait_for_gtids="SELECT WAIT_FOR_EXECUTED_GTID_SET(%s, 2)",
+)
+
+MARIADB = Dialect(
+    client="mariadb",
+    installer="mariadb-install-db",
+    install_options=[
+        "--datadir={data_dir}/data",
+        "--auth-root-authentication-method=normal",
+        "--skip-test-db",
+        "--skip-name-resolve",
+        "--skip-log-bin",
+    ],
+    settings={"log_slave_updates": "ON", "innodb_log_file_size": "8M"},
+    change_source=(
+        "SET GLOBAL gtid_slave_pos = @@gtid_current_pos; "
+        "CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_PORT = {port}, MASTER_USE_GTID = slave_pos, "
+        "MASTER_USER = 'replication', MASTER_PASSWORD = '{password}', MASTER_CONNECT_RETRY = 1"
+    ),
+    executed="SELECT @@gtid_current_pos",
+    count_transactions=_sum_sequence_numbers,
+    wait_for_gtids="SELECT MASTER_GTID_WAIT(%s, 2)",
+)
+
+
+def account_statements(user: str, password: str | None, database: str) -> list[str]:
+    """Return the statements that leave only root and one user, both with the password, on a new server."""
+    secret = (password or "").replace("'", "''")
+    return [
+        "SET NAMES utf8mb4, sql_mode = 'NO_BACKSLASH_ESCAPES'",
+        f"CREATE DATABASE IF NOT EXISTS `{database}`",
+        *(f"CREATE USER IF NOT EXISTS '{name}' IDENTIFIED BY '{secret}'" for name in ("root", user)),
+        "GRANT ALL ON *.* TO root WITH GRANT OPTION",
+        f"GRANT ALL ON `%`.* TO '{user}'",
+        f"GRANT PROCESS ON *.* TO '{user}'",
+        "DROP USER IF EXISTS root@localhost, root@'127.0.0.1', root@'::1', ''@localhost",
+    ]

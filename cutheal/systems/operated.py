@@ -1,0 +1,94 @@
+"""`Operated`: a primary and its replicas, which hold no election, so that cutheal is their operator."""
+
+from abc import abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from cutheal import HostPort, Node
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.ready_made import BRING_BACK, ReadyMade
+
+READ_PRIMARY = """[ -s primary ] || echo "$FIRST" > primary
+primary=$(cat primary)"""
+"""Lines of a start script. The file has the primary's IP address, so that a node keeps its role."""
+
+
+@dataclass(frozen=True)
+class Operated(ReadyMade):
+    """The base class of systems with one address for clients, whose replicas are told what to follow."""
+
+    nodes: int = 2
+
+    needs_majority = False
+    has_one_address = True
+
+    @abstractmethod
+    def _is_primary(self, node: Node) -> bool:
+        """Return whether a server accepts the writes of an application."""
+
+    @abstractmethod
+    def _positions(self, primary: Node, replicas: Sequence[Node]) -> Mapping[Node, int]:
+        """Return how much of the log each server has. It is -1 for one that does not follow the primary."""
+
+    @abstractmethod
+    def _promote_best(self, replicas: Sequence[Node]) -> Node:
+        """Make the replica that has most of the log a primary, and return it."""
+
+    @abstractmethod
+    def _follow(self, replica: Node, primary: Node) -> None:
+        """Make a running server replicate from a primary that has all that it has."""
+
+    @abstractmethod
+    def _depose(self, node: Node, primary: Node) -> None:
+        """Make a server, which may be down and may have writes that the primary lacks, its replica."""
+
+    def url(self, addresses: Sequence[HostPort]) -> str:
+        return str(self.primary_url(addresses[0]))
+
+    def form(self, nodes: Sequence[Node]) -> str | None:
+        primaries = list(filter(self._is_primary, nodes))
+        if len(primaries) != 1:
+            return f"{len(primaries)} servers are primaries"
+        positions = self.log_positions(primaries[0], [node for node in nodes if node not in primaries], None)
+        lagging = [node.name for node in nodes if positions[node] < positions[primaries[0]]]
+        return f"{lagging[0]} is not in sync" if lagging else None
+
+    def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
+        for node in others:
+            if _primary_of(node) != leader.host:  # It has missed a failover.
+                self._depose(node, leader)
+                _set_primary(node, leader)
+        return self._positions(leader, others)
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        return None if others else f"no replica could take over; {BRING_BACK}"
+
+    def promote(self, old: Node, others: Sequence[Node]) -> None:
+        new = self._lead(others)
+        self._depose(old, new)
+        _set_primary(old, new)
+
+    def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
+        if others and _primary_of(others[0]) == node.host:
+            self._lead(others)
+        if others:
+            (node.data_dir / "primary").write_text(_primary_of(others[0]))
+
+    def _lead(self, candidates: Sequence[Node], *further_replicas: Node) -> Node:
+        """Return the primary among some servers, after promoting one if need be. The others follow it."""
+        if not candidates:
+            raise ServerError("no replica is running")
+        new = next(filter(self._is_primary, candidates), None) or self._promote_best(candidates)
+        for node in (*candidates, *further_replicas):
+            if node is not new:
+                self._follow(node, new)
+            _set_primary(node, new)
+        return new
+
+
+def _primary_of(node: Node) -> str:
+    return (node.data_dir / "primary").read_text().strip()
+
+
+def _set_primary(node: Node, primary: Node) -> None:
+    (node.data_dir / "primary").write_text(primary.host)

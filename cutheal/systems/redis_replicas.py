@@ -1,0 +1,109 @@
+"""Redis or Valkey with plain replication, and with cutheal in the role of its operator."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from cutheal import Clients, Command, ExternalProgram, File, Node, NodePlan
+from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.operated import READ_PRIMARY, Operated
+from cutheal.systems.ready_made import OWN_NAME, Functions, free_port, host_of
+from cutheal.systems.redis_server import (
+    LOCKED_OUT,
+    RedisServer,
+    add_and_wait,
+    as_options,
+    is_primary,
+    read_from_primary,
+    replication_offsets,
+)
+from cutheal.systems.software import client_library
+
+START = f"""#!/bin/sh
+{READ_PRIMARY}
+[ "$primary" = {{host}} ] || set -- "$@" --replicaof "$primary" {{port}}
+exec "$@"
+"""
+
+
+@dataclass(frozen=True)
+class Redis(RedisServer, Operated):
+    """A Redis or Valkey primary with one replica behind one address, as a managed service has them.
+
+    `settings` are those of redis.conf. Only a failover or a drill promotes a replica. See `ReadyMade` and
+    `WithAccount` for the arguments.
+
+    Example:
+        @pytest.mark.cluster(program=Redis())
+        def test_the_counter_recovers(cluster):
+            client = redis.from_url(cluster.primary_url)
+            cluster.drill("kill", lambda: client.incr("visits"))
+    """
+
+    nodes: int = 2
+
+    name = "Redis"
+
+    def _settings_problem(self) -> str | None:
+        return super()._settings_problem() or self._missing_replicas(self.nodes - 1)
+
+    def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
+        names, port = self._names(prefix, "redis"), free_port(6379)
+        command = Command(
+            [
+                "./start",
+                str(self.installation().server),
+                "account.conf",
+                *as_options({"port": port, **self.settings}),
+            ],
+            files={"start": START, "account.conf": File(self._account_lines(), mode=0o600)},
+            env={"FIRST": host_of(names[0])},
+            netns=True,
+            port=port,
+        )
+        return dict.fromkeys(
+            names, self._redis(command, database=self._database, leader=is_primary, timeout_s=60)
+        )
+
+    def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
+        with self._giving_up_on(LOCKED_OUT):
+            leader.api.write(OWN_NAME)
+
+    def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        return super().failover_problem(old, others, key) or self._missing_replicas(len(others) - 1)
+
+    def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
+        if self._is_primary(old):
+            old.api.call("FAILOVER")  # It holds writes back until a replica has caught up.
+        if not any(map(self._is_primary, others)):
+            raise ServerError(f"{old.name} is still handing over")
+        self._lead(others, old)
+        return True
+
+    def clients(self) -> Clients:
+        redis = client_library("redis", "redis")
+
+        def connect(node: NodePlan) -> Any:
+            return redis.Redis(node.host, node.port, self._database, self.password, socket_timeout=2)
+
+        elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
+        return Clients(connect=connect, store={"set": elements})
+
+    def _is_primary(self, node: Node) -> bool:
+        return is_primary(node.api)
+
+    def _positions(self, primary: Node, replicas: Sequence[Node]) -> Mapping[Node, int]:
+        return replication_offsets(primary, replicas)
+
+    def _promote_best(self, replicas: Sequence[Node]) -> Node:
+        best = max(replicas, key=lambda node: int(node.api.info("replication")["slave_repl_offset"]))
+        best.api.call("REPLICAOF", "NO", "ONE")
+        return best
+
+    def _follow(self, replica: Node, primary: Node) -> None:
+        replica.api.call("REPLICAOF", primary.host, primary.port)
+
+    def _depose(self, node: Node, primary: Node) -> None:
+        if node.is_running:  # It fetches a new copy by itself if it needs one.
+            self._follow(node, primary)

@@ -1,0 +1,246 @@
+"""What a drill decides and shows, and how the primary address behaves."""
+
+import asyncio
+import itertools
+import re
+import select
+import socket
+import sqlite3
+import subprocess
+import sys
+import threading
+from contextlib import closing, suppress
+from types import SimpleNamespace
+
+import psycopg2
+import pytest
+import redis
+import redis.asyncio
+
+from cutheal import (
+    Command,
+    ExternalProgram,
+    Inconclusive,
+    NotRecovered,
+    ProgramError,
+    Unsupported,
+    Wsgi,
+)
+from cutheal.systems import Postgres, Redis
+from tests.systems.contract import require, wait_for_writes
+from tests.systems.test_in_a_cluster import Files
+
+pytestmark = pytest.mark.takes_long
+
+CAREFUL = {"socket_timeout": 2, "retry_on_error": [redis.ReadOnlyError]}
+
+
+@pytest.fixture(scope="module")
+def cluster(cluster_factory_module):
+    cluster = cluster_factory_module(program=Redis())
+    cluster.primary_delay_real_s = 0.3
+    return cluster
+
+
+@pytest.fixture
+def careless(cluster):
+    with redis.from_url(cluster.primary_url, socket_timeout=None) as client:
+        yield client
+
+
+@pytest.fixture
+def careful(cluster):
+    with redis.from_url(cluster.primary_url, **CAREFUL) as client:
+        yield client
+
+
+def test_a_client_that_stays_on_the_replica_is_shown_with_its_error_and_its_connection(cluster, careless):
+    old = cluster.leader()
+    pid = old.pid
+    with pytest.raises(NotRecovered, match=rf"(?s)ReadOnlyError.* 1 connection to {old.name}"):
+        cluster.drill("switchover", lambda: careless.incr("visits"), within_real_s=1)
+    assert (old.pid, old.api.info("replication")["role"]) == (pid, "slave")
+
+
+def test_one_broken_connection_of_a_pool_is_no_recovery(cluster, careless, careful):
+    pool = itertools.cycle([careless, *[careful] * 5])
+    with pytest.raises(NotRecovered, match="ReadOnlyError"):
+        cluster.drill("switchover", lambda: next(pool).incr("visits"), within_real_s=1)
+
+
+def test_one_caller_that_hangs_is_no_recovery(cluster, careless, careful):
+    own = threading.current_thread()
+
+    def visit():
+        return (careful if threading.current_thread() is own else careless).incr("visits")
+
+    with pytest.raises(NotRecovered, match="in visit:"):
+        cluster.drill("silence", visit, within_real_s=5, callers=2)
+    assert all(node.is_running for node in cluster.nodes)
+
+
+def test_a_result_has_the_errors_and_both_downtimes(cluster, careful):
+    with cluster.check("set") as clients:
+        wait_for_writes(cluster, clients)
+        result = cluster.drill("outage", lambda: careful.incr("visits"), callers=3)
+    assert "ConnectionError" in result.errors
+    assert min(result.downtime_real_s, result.system_downtime_real_s) >= 2
+
+
+def test_an_asynchronous_test_awaits_a_drill_in_its_own_loop(cluster):
+    async def test():
+        async with redis.asyncio.from_url(cluster.primary_url, socket_timeout=None) as client:
+            await client.ping()
+            await cluster.drill("kill", lambda: client.incr("visits"), callers=2)
+            with pytest.raises(NotRecovered, match="hangs"):
+                await cluster.drill("silence", lambda: client.incr("visits"), within_real_s=1)
+            cluster.drill("kill", asyncio.get_running_loop().create_future).close()
+            assert "await" in cluster.parts.faults.take_untested()[0]
+
+    asyncio.run(test())
+
+
+def test_a_call_that_hangs_in_c_fails_the_drill_also_through_the_list_of_servers(cluster_factory):
+    cluster = cluster_factory(program=Postgres())
+    with closing(psycopg2.connect(cluster.url)) as connection, pytest.raises(NotRecovered, match="hangs"):
+        cluster.drill("silence", lambda: connection.cursor().execute("SELECT 1"), within_real_s=1)
+
+
+@pytest.mark.parametrize(
+    ("operation", "named"),
+    [
+        (lambda: 1 / 0, "ZeroDivisionError"),
+        (lambda: False, "False"),
+        (lambda: SimpleNamespace(status_code=500), "500"),
+        (lambda: subprocess.run(["false"], check=False), "status 1"),
+        (lambda: (yield), "yields"),
+    ],
+)
+def test_an_operation_that_fails_before_the_event_gets_one_line(cluster, operation, named):
+    pids = [node.pid for node in cluster.nodes]
+    with pytest.raises(Inconclusive, match=f"^.*{named}.*$"):
+        cluster.drill("kill", operation)
+    assert [node.pid for node in cluster.nodes] == pids
+
+
+def test_an_application_on_sqlite_is_inconclusive_whatever_other_clients_do(cluster, careful):
+    careful.ping()
+    with closing(sqlite3.connect(":memory:")) as database, cluster.check("set") as clients:
+        wait_for_writes(cluster, clients)
+        with pytest.raises(Inconclusive, match="primary_url"):
+            cluster.drill("kill", lambda: database.execute("SELECT 1"))
+
+
+def test_an_operation_that_never_reaches_the_successor_is_inconclusive(cluster, careless):
+    def swallow_errors():
+        with suppress(redis.RedisError):
+            careless.incr("visits")
+
+    with pytest.raises(Inconclusive, match="without reaching"):
+        cluster.drill("switchover", swallow_errors)
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"event": "reboot"}, {"operation": 3}, {"within_real_s": 0}, {"callers": 0}]
+)
+def test_a_wrong_argument_is_quoted(cluster, wrong):
+    with pytest.raises((ValueError, TypeError), match=f"got {next(iter(wrong.values()))!r}$"):
+        cluster.drill(**{"event": "kill", "operation": print} | wrong)
+
+
+def test_a_system_with_one_server_or_without_a_primary_address_says_so(cluster_factory):
+    with pytest.raises(Unsupported, match="nodes="):
+        cluster_factory(program=Redis(1)).drill("kill", print)
+    with pytest.raises(Unsupported, match=r"cluster\.url"):
+        cluster_factory(program=Files()).primary_url  # noqa: B018 - the property raises
+
+
+def test_an_attempt_to_connect_stays_with_the_silent_server_until_it_is_restored(cluster, careful):
+    cluster.primary_delay_real_s = 3600
+    new = cluster.fail_over(by="silence")
+    with pytest.raises(Unsupported, match="restore"):
+        cluster.drill("kill", print)
+    with socket.socket() as early:
+        early.setblocking(False)
+        early.connect_ex(cluster.primary_address)
+        cluster.primary_delay_real_s = 0.3
+        cluster.wait_until(lambda: careful.set("color", "red"), True, within_s=60)
+        assert new.api.call("GET", "color") == "red"
+        assert select.select([], [early], [], 2.5)[1] == []  # The kernel sends the SYN again meanwhile.
+        cluster.restore()
+        assert select.select([], [early], [], 120)[1] == [early]
+
+
+def test_the_address_follows_the_switchovers_of_a_nemesis_also_for_a_client_host(cluster, careful):
+    old, host = cluster.leader(), cluster.host("client")
+    with cluster.nemesis(faults=["switchover"], for_s=1, dwell_s=1) as nemesis:
+        pass
+    assert [fault.kind for fault in nemesis.schedule.faults] == ["switchover"]
+    assert cluster.nemesis.done().faults[-1].kind == "switchover"
+    assert cluster.leader() is not old
+    argv = ["redis-cli", "-u", cluster.primary_url, "SET", "color", "blue"]
+    cluster.wait_until(lambda: host.run(argv).stdout, "OK\n", within_s=60)
+    with host.enter(), cluster.isolate(host, "refuse"), pytest.raises(redis.ConnectionError):
+        careful.ping()
+
+
+def make_counter(node):
+    address = node.primary_addresses["db"]
+    hosts = {"/by-name": address.host, "/resolved-once": socket.gethostbyname(address.host)}
+    clients = {path: redis.Redis(host, address.port, retry=None) for path, host in hosts.items()}
+
+    def count(environ, start_response):
+        visits = clients[environ["PATH_INFO"]].incr("visits")
+        start_response("200 OK", [])
+        return [b"%d" % visits]
+
+    return count
+
+
+def test_a_node_that_resolves_the_name_only_once_does_not_recover(cluster_factory):
+    migrate = [
+        "redis-cli",
+        "-h",
+        "{primary_address[db].host}",
+        "-p",
+        "{primary_address[db].port}",
+        "INCR",
+        "schema",
+    ]
+    app = ExternalProgram(Wsgi(make_counter, netns=True), before=migrate, boot_real_s=60)
+    cluster = cluster_factory(nodes={"db": Redis(), "app": app, "twin": app})
+    cluster["twin"].restart()
+    assert cluster.leader().api.call("GET", "schema") == "1"
+    with pytest.raises(NotRecovered, match="500"):
+        cluster.drill("kill", lambda: cluster["app"].api.post("/resolved-once"), within_real_s=1)
+    cluster.drill("kill", lambda: cluster["app"].api.post("/by-name"))
+
+
+def test_a_command_that_fails_before_a_start_is_shown_with_its_output(cluster_factory):
+    server = Command([sys.executable, "-m", "http.server", "{port}"], env={"REASON": "no table for {name}"})
+    with pytest.raises(ProgramError, match="no table for s1"):
+        cluster_factory(program=ExternalProgram(server, before=["sh", "-c", "echo $REASON; exit 3"]), nodes=1)
+
+
+TWO_DRILLS = """
+import pytest, redis
+from cutheal.systems import Redis
+
+@pytest.mark.cluster(program=Redis())
+@pytest.mark.parametrize(("event", "limit_s"), [("kill", 60), ("switchover", 1)])
+def test_it(cluster, event, limit_s):
+    client = redis.from_url(cluster.primary_url)
+    cluster.drill(event, lambda: client.incr("visits"), within_real_s=limit_s)
+"""
+
+
+def test_a_run_ends_with_one_table_under_xdist_and_in_the_job_summary(inner, monkeypatch, tmp_path):
+    require(Redis())
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary"))
+    result = inner("-n2", "--cutheal-bundles=kept", test=TWO_DRILLS)
+    result.assert_outcomes(passed=1, failed=1)
+    for text in (result.stdout.str(), (tmp_path / "summary").read_text().replace("|", " ")):
+        rows = re.findall(r"  (\w+) +((?:not )?recovered) +(?:over )?[\d.]+ s", text)
+        assert rows == [("kill", "recovered"), ("switchover", "not recovered")]
+    (report,) = inner.pytester.path.glob("kept/*/report.html")
+    assert re.search(r"<title>.*down for over [\d.]+ s", report.read_text())
