@@ -1,0 +1,59 @@
+"""Drills a FastAPI application as it is deployed: under uvicorn, with a password, and after its migration.
+
+Needs `apt install postgresql` and `pip install fastapi uvicorn asyncpg`.
+"""
+
+import asyncio
+import os
+import sys
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import asyncpg
+import pytest
+from fastapi import FastAPI
+
+from cutheal import Command, ExternalProgram
+from cutheal.systems import Postgres
+
+
+def open_pool():
+    """Without the first option, it stays on a standby. Without the others, it waits for a dead machine."""
+    options = {"target_session_attrs": "read-write", "timeout": 5, "command_timeout": 5}
+    return asyncpg.create_pool(os.environ["DATABASE_URL"], min_size=1, **options)
+
+
+@asynccontextmanager
+async def lifespan(app):
+    async with open_pool() as app.state.pool:
+        yield
+
+
+app = FastAPI(lifespan=lifespan)
+
+
+@app.post("/orders")
+async def place_order():
+    return await app.state.pool.fetchval("INSERT INTO orders DEFAULT VALUES RETURNING id")
+
+
+async def migrate():
+    async with open_pool() as pool:
+        await pool.execute("CREATE TABLE orders (id serial)")
+
+
+UVICORN = [sys.executable, "-m", "uvicorn", "--host=0.0.0.0", f"{Path(__file__).stem}:app"]
+SETTINGS = {"DATABASE_URL": "{primary_url[db]}", "PYTHONPATH": str(Path(__file__).parent)}
+SERVER = Command(UVICORN, env=SETTINGS, port=8000, netns=True)
+SHOP = ExternalProgram(SERVER, before=[sys.executable, __file__], boot_real_s=60)
+DATABASE = Postgres(user="shop", password="secret", database="shop")
+
+
+@pytest.mark.cluster(nodes={"db": DATABASE, "shop": SHOP})
+def test_the_shop_takes_orders_again(cluster):
+    for event in ("switchover", "silence"):
+        cluster.drill(event, lambda: cluster["shop"].api.post("/orders"))
+
+
+if __name__ == "__main__":
+    asyncio.run(migrate())

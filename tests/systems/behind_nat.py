@@ -1,0 +1,117 @@
+"""Puts the usual clients through each event twice at once: behind the primary address, and behind real NAT.
+
+It changes the firewall, so `test_against_nat.py` runs it in a network namespace of its own.
+"""
+
+import os
+import subprocess
+import threading
+from pathlib import Path
+
+import django
+import pytest
+from django.conf import settings
+
+from cutheal import DRILLS, systems
+from cutheal.harness.cluster.drills import recovery
+from cutheal.harness.cluster.drills.caller import Caller
+from cutheal.harness.cluster.drills.events import Stage
+from tests.pages import page
+from tests.systems.usual_clients import ROWS
+
+NAT_IP = "127.0.0.99"
+WITHIN_S = 120
+STAYS_BROKEN_S = 6
+
+
+class Nat:
+    """An address as kube-proxy makes it, which moves and falls silent together with cutheal's."""
+
+    def __init__(self, cluster, monkeypatch):
+        assert os.environ["OUTER_NETNS"] != str(Path("/proc/self/ns/net").readlink())
+        self.hosts = cluster.links.hosts
+        self.url = cluster.primary_url.replace(cluster.primary_address.host, NAT_IP)
+        self.run("add table service")
+        self.run("add chain service translate { type nat hook output priority -100; }")
+        self.run("add chain service dead { type filter hook input priority 0; }")
+        self.point_at(cluster.leader().name)
+        self.precede(monkeypatch, "move_primary", lambda _ip, _port, primary: self.point_at(primary.target))
+        self.precede(monkeypatch, "silence", self.drop)
+        self.precede(monkeypatch, "power_on", lambda _node: self.run("flush chain service dead"))
+
+    def precede(self, monkeypatch, name, step):
+        method = getattr(self.hosts, name)
+        monkeypatch.setattr(self.hosts, name, lambda *arguments: (step(*arguments), method(*arguments)))
+
+    def point_at(self, node):
+        rule = f"ip daddr {NAT_IP} dnat to {self.hosts.address(node)}"
+        self.run(f"flush chain service translate; add rule service translate {rule}")
+
+    def drop(self, node):
+        self.run(f"add rule service dead ct reply ip saddr {self.hosts.address(node)} drop")
+
+    def run(self, commands):
+        subprocess.run(["nft", "--", commands], check=True)
+
+
+def breaks(row, event):
+    """Return whether the guide says that an event breaks a client's defaults."""
+    (line,) = [line for line in page("guides/failover.md").splitlines() if line.startswith(f"| {row}")]
+    return f"`{event}`" in line.split("|")[2]
+
+
+@pytest.fixture(scope="module", params=ROWS)
+def system(request):
+    if not settings.configured:
+        settings.configure()
+        django.setup()
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def cluster(system, cluster_factory_module):
+    is_sql = system != "Redis"
+    program = getattr(systems, system)(settings={"max_connections": 400} if is_sql else {})
+    cluster = cluster_factory_module(program=program)
+    if is_sql:
+        cluster.leader().api.query("CREATE TABLE visits (n int)")
+    yield cluster
+    cluster.close()
+
+
+@pytest.mark.parametrize("event", DRILLS)
+def test_both_addresses_give_the_verdicts_of_the_guide(cluster, system, event, monkeypatch):
+    monkeypatch.setattr("cutheal.harness.cluster.drills.caller.PAUSE_REAL_S", 0.2)  # There are many callers.
+    # A pool that backs off has to try the old primary again before the address moves, on any machine.
+    cluster.primary_delay_real_s = 15 if (system, event) == ("Postgres", "switchover") else 1.5
+    urls = {"primary address": cluster.primary_url, "NAT": Nat(cluster, monkeypatch).url}
+    callers, expected, stopping = {}, set(), threading.Event()
+
+    def steady(since):
+        return {
+            name
+            for name, caller in callers.items()
+            if recovery.is_steady(recovery.streak(caller.calls, since))
+        }
+
+    with cluster.record() as recording:
+        for address, url in urls.items():
+            for row, (usual, careful) in ROWS[system].items():
+                for number, setup in enumerate([careful, *usual]):
+                    callers[address, row, number] = Caller(len(callers), setup(url), recording.writer)
+                    if setup is careful or not breaks(row, event):
+                        expected.add((address, row, number))
+        try:
+            for caller in callers.values():
+                threading.Thread(target=caller.run, args=[stopping], daemon=True).start()
+            cluster.wait_until(lambda: callers.keys() - steady(0), set(), within_s=WITHIN_S)
+            stage = Stage(
+                cluster.parts, cluster.parts.deployment.parts[""], None, (), uses_primary_address=True
+            )
+            ended = stage.run(event, stage.target()).ended
+            cluster.wait_until(lambda: expected - steady(ended), set(), within_s=WITHIN_S)
+            cluster.run_for(STAYS_BROKEN_S if callers.keys() - expected else 0)
+            assert steady(ended) <= expected
+        finally:
+            stopping.set()
+            cluster.restore()
