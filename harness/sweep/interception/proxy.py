@@ -12,6 +12,7 @@ from threading import get_native_id
 
 from cutheal.clock import monotonic_ns
 from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.machine.kernel.blocked_calls import read_memory
 from cutheal.harness.machine.kernel.seccomp import CallFilter, Notification
 from cutheal.harness.network.protocols.commands import CommandEffect
 from cutheal.harness.sweep.interception import journal_format
@@ -33,7 +34,6 @@ from cutheal.harness.sweep.interception.threads import (
     ThreadStatus,
     busy_ns,
     inode_of,
-    read_memory,
     runs_python,
     thread_status,
     write_memory,

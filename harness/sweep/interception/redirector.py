@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from cutheal.harness.machine.event_loop import WRITE, EventLoop
+from cutheal.harness.machine.kernel.blocked_calls import read_memory
 from cutheal.harness.machine.kernel.seccomp import Notification, syscall
 from cutheal.harness.sweep.interception.caller_sockets import CallerSockets
 from cutheal.harness.sweep.interception.destinations import (
@@ -29,7 +30,6 @@ from cutheal.harness.sweep.interception.socket_options import SocketOptions
 from cutheal.harness.sweep.interception.threads import (
     ThreadStatus,
     inode_of,
-    read_memory,
     shares_our_network,
     thread_status,
 )

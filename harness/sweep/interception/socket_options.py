@@ -4,8 +4,8 @@ import socket
 import struct
 from dataclasses import dataclass
 
+from cutheal.harness.machine.kernel.blocked_calls import read_memory
 from cutheal.harness.machine.kernel.seccomp import Notification
-from cutheal.harness.sweep.interception.threads import read_memory
 
 _TIMEVAL = struct.Struct("qq")
 

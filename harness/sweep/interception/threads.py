@@ -67,15 +67,6 @@ def shares_our_network(thread_id: int) -> bool:
     return os.readlink(f"/proc/{thread_id}/ns/net") == os.readlink("/proc/thread-self/ns/net")  # noqa: PTH115
 
 
-def read_memory(thread_id: int, address: int, size_bytes: int) -> bytes:
-    """Read from a thread's memory."""
-    descriptor = os.open(f"/proc/{thread_id}/mem", os.O_RDONLY)
-    try:
-        return os.pread(descriptor, size_bytes, address)
-    finally:
-        os.close(descriptor)
-
-
 def write_memory(thread_id: int, address: int, data: bytes) -> None:
     """Write to a thread's memory."""
     descriptor = os.open(f"/proc/{thread_id}/mem", os.O_WRONLY)

@@ -1,27 +1,17 @@
 """Finds the system call in which a process waits for a socket, from /proc/TID/syscall."""
 
 import ctypes
-import re
 import select
 import struct
 from contextlib import suppress
 from pathlib import Path
 
-from cutheal.harness.machine.kernel.seccomp import SYSCALL_NAMES
+from cutheal.harness.machine.kernel.blocked_calls import THREAD_MOVED_ON, blocked_call, read_memory
 from cutheal.harness.sweep.interception.records import BlockedWait
 from cutheal.harness.sweep.interception.socket_options import SocketOptions
-from cutheal.harness.sweep.interception.threads import inode_of, read_memory
+from cutheal.harness.sweep.interception.threads import inode_of
 
-_POLLFD = struct.Struct("ih2x")
 _TIME = struct.Struct("qq")
-_EPOLL_ENTRY = re.compile(r"^tfd:.* events:\s*([0-9a-f]+) .* ino:([0-9a-f]+)", re.MULTILINE)
-
-_KINDS = {
-    **dict.fromkeys(("read", "readv", "recvfrom", "recvmsg"), "recv"),
-    **dict.fromkeys(("poll", "ppoll"), "poll"),
-    **dict.fromkeys(("select", "pselect6"), "select"),
-    **dict.fromkeys(("epoll_wait", "epoll_pwait", "epoll_pwait2"), "epoll"),
-}
 _TIMEOUT_ARGUMENTS = {"poll": 2, "epoll": 3, "select": 4}
 _FRACTIONS_PER_SECOND = {"select": 1e6, "ppoll": 1e9, "pselect6": 1e9, "epoll_pwait2": 1e9}
 """These calls take a pointer to seconds and a fraction. The others take milliseconds."""
@@ -31,44 +21,28 @@ def blocked_wait(pid: int, inode: int, options: SocketOptions) -> BlockedWait | 
     """Return how a thread of this process waits for data on a socket, or None if none does at this moment."""
     with suppress(OSError):
         for thread in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(OSError, ValueError, struct.error):  # The thread is running, or has moved on.
-                if wait := _wait_of_thread(thread, inode, options):
+            with suppress(*THREAD_MOVED_ON):
+                if wait := _wait_of_thread(int(thread.name), inode, options):
                     return wait
     return None
 
 
-def _wait_of_thread(thread: Path, inode: int, options: SocketOptions) -> BlockedWait | None:
-    state = (thread / "syscall").read_text()
-    number, *registers = state.split()
-    name = SYSCALL_NAMES.get(int(number), "")
-    if name not in _KINDS:
+def _wait_of_thread(thread_id: int, inode: int, options: SocketOptions) -> BlockedWait | None:
+    call = blocked_call(thread_id)
+    if call is None or not any(_has_inode(thread_id, fd, inode) for fd in call.descriptors(select.POLLIN)):
         return None
-    kind, thread_id = _KINDS[name], int(thread.name)
-    arguments = [int(register, 16) for register in registers]
-    if inode not in _awaited_inodes(kind, thread_id, arguments):
-        return None
-    if kind == "recv":
+    if call.kind == "recv":
         timeout_s = options.receive_timeout_s
     else:
-        timeout_s = _timeout_s(name, thread_id, arguments[_TIMEOUT_ARGUMENTS[kind]])
-    is_unchanged = (thread / "syscall").read_text() == state
-    return BlockedWait(kind, timeout_s) if is_unchanged else None
+        timeout_s = _timeout_s(call.name, thread_id, call.arguments[_TIMEOUT_ARGUMENTS[call.kind]])
+    return BlockedWait(call.kind, timeout_s) if blocked_call(thread_id) == call else None
 
 
-def _awaited_inodes(kind: str, thread_id: int, arguments: list[int]) -> list[int]:
-    first_int = ctypes.c_int(arguments[0]).value
-    if kind == "epoll":
-        entries = _EPOLL_ENTRY.findall(Path(f"/proc/{thread_id}/fdinfo/{first_int}").read_text())
-        return [int(inode, 16) for events, inode in entries if int(events, 16) & select.POLLIN]
-    if kind == "poll":
-        table = read_memory(thread_id, arguments[0], _POLLFD.size * ctypes.c_uint(arguments[1]).value)
-        descriptors = [fd for fd, events in _POLLFD.iter_unpack(table) if fd >= 0 and events & select.POLLIN]
-    elif kind == "select":
-        read_set = int.from_bytes(read_memory(thread_id, arguments[1], (first_int + 7) // 8), "little")
-        descriptors = [fd for fd in range(first_int) if read_set >> fd & 1]
-    else:
-        descriptors = [first_int]
-    return [inode_of(thread_id, descriptor) for descriptor in descriptors]
+def _has_inode(thread_id: int, descriptor: int, inode: int) -> bool:
+    try:
+        return inode_of(thread_id, descriptor) == inode
+    except FileNotFoundError:  # epoll still lists a closed descriptor while a copy of it is open.
+        return False
 
 
 def _timeout_s(syscall_name: str, thread_id: int, argument: int) -> float | None:
