@@ -57,7 +57,7 @@ def test_a_kind_names_a_real_capability_state_and_methods(fault_type):
     owner = Node if issubclass(fault_type, NodeFault) else Cluster
     assert fault_type.needs in (None, *Capability)
     assert fault_type.leaves_node in (None, *ProcessState)
-    assert fault_type.ends_with is None or inspect.isfunction(getattr(owner, fault_type.ends_with))
+    assert not fault_type.ends_with or inspect.isfunction(getattr(owner, fault_type.ends_with))
     assert (fault_type in COMMAND_TYPES.values()) is fault_type.is_command
     assert not fault_type.is_command or hasattr(owner, fault_type.__struct_config__.tag)
 
