@@ -156,8 +156,8 @@ class DistributedSystem(ABC):
     def log_positions(self, leader: Any, others: Sequence[Any], key: str | None) -> Mapping[Any, int]:  # noqa: ARG002 - subclasses use them
         """Return how far the leader's log goes, and how much of it each of its replicas among `others` has.
 
-        While a node is down or cut off, the system cannot be formed. A failover then polls this instead,
-        until the replicas have the earlier writes. If writes wait for a majority, it is not needed.
+        A failover polls this until the replicas have the earlier writes, also while a node is down or cut off
+        and the system cannot be formed. If writes wait for a majority, it is not needed.
 
         Example:
             return {node: node.api.document("/status")["offset"] for node in (leader, *others)}

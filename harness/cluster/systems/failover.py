@@ -176,8 +176,7 @@ class Failover:
         )
         if problem:
             raise Unsupported(problem, call=CALL)
-        if not can_form:
-            self._wait_for_replicas(formation, old)
+        self._wait_for_replicas(formation, old)  # Even a replica that counts as in sync can be behind.
         return old
 
     def _require_leader_soon(self, reason: str) -> None:
