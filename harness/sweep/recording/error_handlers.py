@@ -14,6 +14,10 @@ _UNRELATED_EXCEPTION = re.compile(
     r"(Key|Value|Type|Attribute|Index|Import|Integrity|Validation|Decode|Assertion|Cancelled)Error$"
     r"|DoesNotExist$|Found(Error)?$|Returned$|Denied$|StopIteration$|Http404$|HTTPException$"
 )
+_KNOWN_MANAGER = re.compile(
+    r"\b(atomic|begin|closing|open|suppress)$|\.(cursor|connect|pipeline|transaction)$"
+)
+"""The context managers of libraries. Any other may handle an error, depending on the data."""
 _BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 
 
@@ -23,7 +27,7 @@ class Guard(NamedTuple):
     Attributes:
         position: Its number among the blocks of its function, which survives edits elsewhere.
         handler_line: The line that may catch a server's error and not pass it on, if there is one.
-        has_branch: Whether it has a handler with a condition, even one that ends by passing the error on.
+        has_branch: Whether it is an unknown context manager, or has a handler with a condition.
         is_suppress: Whether it is a `suppress` block, for any kind of error.
 
     """
@@ -94,10 +98,16 @@ def _visit(
 
 def _guard(position: int, node: ast.stmt) -> Guard:
     if isinstance(node, ast.With | ast.AsyncWith):
-        calls = (item.context_expr for item in node.items if isinstance(item.context_expr, ast.Call))
+        calls = [item.context_expr for item in node.items if isinstance(item.context_expr, ast.Call)]
         suppressed = [call.args for call in calls if "suppress" in ast.unparse(call.func)]
         is_handler = any(not types or _may_include_error(types) for types in suppressed)
-        return Guard(position, node.lineno if is_handler else None, is_suppress=bool(suppressed))
+        known = [call for call in calls if _KNOWN_MANAGER.search(ast.unparse(call.func))]
+        return Guard(
+            position,
+            node.lineno if is_handler else None,
+            has_branch=len(known) < len(node.items),
+            is_suppress=bool(suppressed),
+        )
     handlers = list(filter(_may_catch_error, vars(node)["handlers"]))
     handler = next(filter(_may_keep_error, handlers), None)
     parts = (part for clause in handlers for part in ast.walk(clause))

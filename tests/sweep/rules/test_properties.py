@@ -177,3 +177,33 @@ def test_a_changed_refusal_is_reported_whichever_other_calls_the_tests_make(tmp_
     reported = reported_for(project, alone)
     assert {function for _, function, _ in reported} == {f"is_banned_{n}" for n in range(len(alone))}
     assert reported <= reported_for(project, among_others)
+
+
+LENIENT_VIEW = """
+from contextlib import contextmanager
+
+@contextmanager
+def lenient_with(name):
+    try:
+        yield
+    except Exception:
+        if name != "guest":
+            raise
+
+@app.post("/<name>")
+def ban(name):
+    with lenient_with(name):
+        execute(f"INSERT INTO bans (name) VALUES ('{name}')")
+    return "banned"
+"""
+
+
+def test_a_context_manager_that_passes_an_error_on_in_one_test_is_tried_in_the_others(tmp_path):
+    project = project_in(tmp_path)
+    project.write("shop/own.py", GUARDED_HEAD + LENIENT_VIEW)
+    tests = "".join(
+        f"\ndef test_{name}():\n    app.test_client().post('/{name}')\n"
+        for name in ("admin", "guest", "user")
+    )
+    project.write("own_checks.py", GUARDED_TESTS + tests)
+    assert [finding["kind"] for finding in project.sweep("own_checks.py").findings] == ["lost_write"]
