@@ -115,6 +115,8 @@ class Coverage:
         )
         if execution is None or usual is None or not execution.has_failed or request.is_handled:
             return False
+        if execution.response and not (execution.call or execution.response.is_uncaught):
+            return False  # An error handler has chosen this status, and may choose another for other data.
         if usual.call and request.stack[position_of_call(request.stack) or 0].owner is Owner.LIBRARY:
             return False  # Class-based views that treat an error differently can have the same stack.
         writes = usual.applied_writes if candidate.follows_write else writes_of(request)

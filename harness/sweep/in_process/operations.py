@@ -2,6 +2,7 @@
 
 import gc
 import os
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
@@ -192,6 +193,7 @@ class Operations:
         """Mark the end of a request, whether the application has returned or raised."""
         if request is not self._request:
             return
+        request.response.is_uncaught |= sys.exception() is not None
         response = request.response.summarize(with_text=self.is_watching)
         has_failed = response.status >= 400
         with request.resources:

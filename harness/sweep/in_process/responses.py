@@ -34,6 +34,7 @@ class ResponseParts:
     headers: list[tuple[str, str]] = field(default_factory=list)
     body: bytes = b""
     flashed: str = ""
+    is_uncaught: bool = False
 
     def start(self, status: int, headers: Iterable[tuple[str, str]]) -> None:
         """Note the status and the headers."""
@@ -53,10 +54,10 @@ class ResponseParts:
         status, location = self.status or 500, self.header("location")
         path = path_template(urlsplit(location).path) if location and 300 <= status < 400 else None
         if not with_text:
-            return Response(status, path)
+            return Response(status, path, is_uncaught=self.is_uncaught)
         lines = [f"{name}: {value}" for name, value in sorted(self.headers) if name not in _DERIVED_HEADERS]
         head = "\n".join([*lines, self.flashed, ""]).encode(errors="replace")
-        return Response(status, path, head + self._decoded_body())
+        return Response(status, path, head + self._decoded_body(), self.is_uncaught)
 
     def _decoded_body(self) -> bytes:
         """An application that compresses has imported the library for that."""

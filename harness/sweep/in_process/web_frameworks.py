@@ -84,6 +84,7 @@ class FrameworkHooks:
         _around(module.BaseHandler, "get_response_async", partial(self._get_django_response, can_fork=False))
         _around(module.BaseHandler, "_get_response", self._run_view)
         _around(module.BaseHandler, "_get_response_async", self._run_view)
+        _around(sys.modules["django.core.handlers.exception"], "handle_uncaught_exception", _note_uncaught)
         hook(module.BaseHandler, "adapt_method_mode", self._wrap_middleware_loading)
 
     def _wrap_middleware_loading(self, original: Method) -> Method:
@@ -143,6 +144,7 @@ class FrameworkHooks:
 
         _around(module.Flask, "wsgi_app", enter)
         _around(module.Flask, "dispatch_request", self._run_view)
+        _around(module.Flask, "handle_exception", _note_uncaught)
         _around(module.Flask, "process_response", note_flashes)
 
     def _note_flashed(self, text: str) -> None:
@@ -173,6 +175,12 @@ class FrameworkHooks:
         """Hook the tasks that Starlette and Litestar run after the response."""
         _around(module.BackgroundTask, "__call__", partial(self._run_in_phase, Phase.BACKGROUND))
         _around(module.BackgroundTasks, "__call__", partial(self._run_in_phase, Phase.BACKGROUND))
+
+
+async def _note_uncaught(perform: Method, *_args: object) -> Any:
+    if (request := CURRENT_REQUEST.get()) is not None:
+        request.response.is_uncaught = True
+    return await perform()
 
 
 def _is_view_hook(method: MethodType) -> bool:

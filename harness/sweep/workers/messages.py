@@ -109,12 +109,14 @@ class Response(msgspec.Struct, frozen=True):
         status: The HTTP status.
         location: The path to which it redirects, without identifiers.
         text: Its headers, its flash messages and its decoded body, if the operation is watched.
+        is_uncaught: Whether it stands for an exception that no error handler of the application has taken.
 
     """
 
     status: int
     location: str | None = None
     text: bytes = b""
+    is_uncaught: bool = False
 
 
 class RequestStarted(msgspec.Struct, frozen=True, tag=True):

@@ -179,7 +179,19 @@ def test_a_changed_refusal_is_reported_whichever_other_calls_the_tests_make(tmp_
     assert reported <= reported_for(project, among_others)
 
 
-LENIENT_VIEW = """
+LENIENT_HANDLER = """
+from flask import request
+
+@app.errorhandler(Exception)
+def respond(error):
+    return "banned", 200 if request.path == "/guest" else 500
+
+@app.post("/<name>")
+def ban(name):
+    execute(f"INSERT INTO bans (name) VALUES ('{name}')")
+    return "banned"
+"""
+LENIENT_MANAGER = """
 from contextlib import contextmanager
 
 @contextmanager
@@ -198,9 +210,10 @@ def ban(name):
 """
 
 
-def test_a_context_manager_that_passes_an_error_on_in_one_test_is_tried_in_the_others(tmp_path):
+@pytest.mark.parametrize("view", [LENIENT_HANDLER, LENIENT_MANAGER], ids=["handler", "manager"])
+def test_code_that_reports_an_error_in_only_some_tests_is_tried_in_each(tmp_path, view):
     project = project_in(tmp_path)
-    project.write("shop/own.py", GUARDED_HEAD + LENIENT_VIEW)
+    project.write("shop/own.py", GUARDED_HEAD + view)
     tests = "".join(
         f"\ndef test_{name}():\n    app.test_client().post('/{name}')\n"
         for name in ("admin", "guest", "user")
