@@ -13,7 +13,7 @@ from cutheal.coroutines import running_loop, wait_in_thread
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.drills.caller import Caller
 from cutheal.harness.cluster.drills.examiner import Examiner
-from cutheal.harness.cluster.drills.results import DRILLS, HISTORY_NAME, DrillResult
+from cutheal.harness.cluster.drills.results import DRILLS, HISTORY_NAME, DrillResult, NotRecovered
 from cutheal.harness.cluster.nodes.host_sockets import from_this_host
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import step_timeout_s
@@ -108,6 +108,8 @@ class Drill:
                 while conductor.is_alive():
                     self._conductor.interrupt()
                     conductor.join(RETRY_REAL_S)
+        if any(isinstance(error, NotRecovered) for error in self._errors) and running_loop() is None:
+            _close_django_connections()
         return self._outcome()
 
     def _run_further_caller(self, caller: Caller) -> None:
@@ -176,7 +178,7 @@ class Drill:
 
 
 def _close_django_connections() -> None:
-    """Close those of this thread, because pytest-django cannot drop a database that is in use."""
+    """Close those of this thread. pytest-django cannot clean up with a broken one, or beside an open one."""
     if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
         sys.modules["django.db"].connections.close_all()
 
