@@ -74,6 +74,11 @@ class RedisSentinel(RedisServer):
     def _settings_problem(self) -> str | None:
         return super()._settings_problem() or self._missing_replicas(self.nodes - 1)
 
+    def _account_problem(self) -> str | None:
+        if isinstance(self.password, str) and set(self.password) & set(" '\""):
+            return "password: Sentinel stores it unquoted and could not restart; leave out spaces and quotes"
+        return super()._account_problem()
+
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         servers = self._names(prefix, "redis")
         sentinels = [f"{prefix}sentinel{number}" for number in range(1, SENTINELS + 1)]

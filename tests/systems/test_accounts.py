@@ -49,7 +49,11 @@ def log_in_to_rabbitmq(host, port, user):
         (MySQL(**ACCOUNT, database="my-shop"), applications.GaleraApplication, log_in_to_mysql),
         (Galera(**ACCOUNT, database="my-shop"), applications.GaleraApplication, log_in_to_mysql),
         (Redis(**ACCOUNT, database=3), applications.RedisApplication, log_in_to_redis),
-        (RedisSentinel(**ACCOUNT, database=3), applications.RedisApplication, log_in_to_redis),
+        (
+            RedisSentinel(user="shop", password="a{b}\\@/:$", database=3),
+            applications.RedisApplication,
+            log_in_to_redis,
+        ),
         (RedisCluster(**ACCOUNT), applications.RedisClusterApplication, log_in_to_redis),
         (RabbitMQ(1, **ACCOUNT, database="my-shop"), applications.RabbitApplication, log_in_to_rabbitmq),
     ],
@@ -64,6 +68,7 @@ def test_only_the_password_of_the_url_gets_a_client_in(cluster_factory, system, 
     if isinstance(system, RedisSentinel):  # Its servers and sentinels have rewritten their files by now.
         cluster["redis1"].restart()
         cluster["sentinel1"].restart()
+    cluster.restore()
     url = cluster.url if isinstance(system, RedisCluster) else cluster.primary_url
     parts = urlsplit(url)
     assert (parts.username, parts.path[1:]) == ("shop", str(system.database or ""))
@@ -84,6 +89,7 @@ def test_only_the_password_of_the_url_gets_a_client_in(cluster_factory, system, 
         (MySQL, {"user": "root"}),
         (Redis, {"database": "shop"}),
         (Redis, {"database": 16}),
+        (RedisSentinel, {"password": "a b"}),
         (RedisCluster, {"database": 1}),
     ],
 )
