@@ -140,13 +140,7 @@ class RedisSentinel(RedisServer):
             if sentinel.api.info("sentinel")["sentinel_tilt"] != "0":
                 return f"{sentinel.name} is in TILT mode"
             for kind, healthy in expected.items():
-                words = sentinel.api.call("SENTINEL", kind, *([] if kind == "MASTERS" else [SERVICE])).split(
-                    "\n"
-                )
-                flags = [
-                    value for name, value in zip(words[::2], words[1::2], strict=False) if name == "flags"
-                ]
-                if flags != healthy:
+                if (flags := _seen_by(sentinel, kind, "flags")) != healthy:
                     return f"{sentinel.name} sees these {kind.lower()}: {flags}"
         return None
 
@@ -178,13 +172,19 @@ class RedisSentinel(RedisServer):
     def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
         """Sentinel leaves the old primary writable for a while, so its writes are held back."""
         replicas = [node for node in others if not self.serves_clients(node.name)]
-        old.api.call("CLIENT", "PAUSE", HOLD_WRITES_MS, "WRITE")
+        sentinels = [node for node in others if node not in replicas]
         new = next((node for node in replicas if is_primary(node.api)), None)
         if new is None:
-            if len(set(replication_offsets(old, replicas).values())) == 1:
-                next(node for node in others if node not in replicas).api.call(
-                    "SENTINEL", "FAILOVER", SERVICE
+            for sentinel in sentinels:  # Such a one would undo the promotion as soon as it saw it.
+                seen = zip(
+                    *(_seen_by(sentinel, "REPLICAS", field) for field in ("ip", "role-reported")),
+                    strict=False,
                 )
+                if {(node.host, "master") for node in replicas}.intersection(seen):
+                    raise ServerError(f"{sentinel.name} still takes a replica for the primary that it was")
+            old.api.call("CLIENT", "PAUSE", HOLD_WRITES_MS, "WRITE")
+            if len(set(replication_offsets(old, replicas).values())) == 1:
+                sentinels[0].api.call("SENTINEL", "FAILOVER", SERVICE)
             raise ServerError("Sentinel has not promoted a replica yet")
         old.api.call("REPLICAOF", new.host, new.port)
         old.api.call("CONFIG", "REWRITE")
@@ -211,6 +211,12 @@ class RedisSentinel(RedisServer):
         no_retry = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
         return Clients(connect=connect, store={"set": elements})
+
+
+def _seen_by(sentinel: Node, kind: str, field: str) -> list[str]:
+    """Return one field for each of the "MASTERS", "REPLICAS" or "SENTINELS" that a sentinel knows."""
+    words = sentinel.api.call("SENTINEL", kind, *([] if kind == "MASTERS" else [SERVICE])).split("\n")
+    return [value for name, value in zip(words[::2], words[1::2], strict=False) if name == field]
 
 
 def _quorum_of(sentinel: RedisCli) -> int:
