@@ -1,5 +1,6 @@
 """PostgreSQL with streaming replication, and with cutheal in the role of its operator."""
 
+import os
 import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -34,13 +35,14 @@ if [ ! -e data ]; then
         until "$BASEBACKUP" --pgdata=new --checkpoint=fast --dbname="$PRIMARY"; do sleep 0.2; done
         touch new/standby.signal && sync new/standby.signal new
     fi
+    echo "primary_conninfo = '$PRIMARY'" >> new/postgresql.auto.conf && sync new/postgresql.auto.conf
     mv new data && sync .
 fi
 if [ -e demoted ]; then  # It has stopped cleanly, so its successor has all of its log.
     touch data/standby.signal && sync data/standby.signal data && rm demoted
 fi
 echo "cutheal: the data directory is ready"
-exec "$@" -D data -c hba_file="$PWD/pg_hba.conf" -c primary_conninfo="$PRIMARY"
+exec "$@" -D data -c hba_file="$PWD/pg_hba.conf"
 """
 
 FENCE = (
@@ -144,7 +146,10 @@ class Postgres(PostgresServer):
         (old.data_dir / ("demoted" if old.condition == "terminated" else "replaced")).touch()
         for statement in FENCE if old.is_running else ():
             old.api.query(statement)
-        _promote_one(others)
+        new = _promote_one(others)
+        for node in others:
+            if node is not new:
+                _follow(node, new)
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if others:
@@ -167,14 +172,26 @@ def _needs_new_copy(node: Node) -> bool:
     return (node.data_dir / "replaced").exists() and node.has_logged(HAS_STARTED)
 
 
-def _promote_one(servers: Sequence[Node]) -> None:
-    if any(node.api.is_primary() for node in servers):
-        return
+def _promote_one(servers: Sequence[Node]) -> Node:
+    if primary := next((node for node in servers if node.api.is_primary()), None):
+        return primary
     standbys = list(filter(_is_standby, servers))
     if not standbys:
         raise ServerError("no standby is running")
     best = max(standbys, key=lambda node: int(node.api.value(OWN_RULES + RECEIVED_BYTES) or 0))
     best.api.query(OWN_RULES + "SELECT pg_promote()")
+    return best
+
+
+def _follow(standby: Node, primary: Node) -> None:
+    """Put a primary first in a standby's list. It would wait for minutes for one that has fallen silent."""
+    hosts, _, options = standby.api.value(OWN_RULES + "SHOW primary_conninfo").partition(" ")
+    ordered = sorted(hosts.removeprefix("host=").split(","), key=lambda host: host != primary.host)
+    # ALTER SYSTEM fails on a standby whose transactions are serializable by default.
+    with (standby.data_dir / "data" / "postgresql.auto.conf").open("a", encoding="utf-8") as file:
+        print(f"primary_conninfo = 'host={','.join(ordered)} {options}'", file=file, flush=True)
+        os.fsync(file)
+    standby.api.query(OWN_RULES + "SELECT pg_reload_conf()")
 
 
 def _is_standby(node: Node) -> bool:
