@@ -8,6 +8,7 @@ from tests.systems import applications
 from tests.systems.contract import Contract, within_s
 
 
+@pytest.mark.takes_long
 class TestKafka(Contract):
     system = Kafka(settings={"log.flush.interval.messages": 1})
     speed = 2

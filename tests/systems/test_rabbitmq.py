@@ -17,6 +17,7 @@ DISTRIBUTION_PORT = 25672
 TIME_WAIT = "06"
 
 
+@pytest.mark.takes_long
 class TestRabbitMQ(Contract):
     system = RabbitMQ()
     speed = 5
