@@ -14,10 +14,10 @@ from cutheal.harness.faults.schedule import Kill, Pause
 def test_a_pause_followed_by_a_kill_does_not_overlap_after_rounding(
     begin_s: float, paused_s: float, killed_s: float
 ) -> None:
-    moments = [0.0, begin_s, begin_s + paused_s, begin_s + paused_s + killed_s]
-    conditions = list(zip(moments, ["running", "paused", "killed", "running"], strict=True))
-    state = SimpleNamespace(power_seeds=[], upgrade_times=[])
-    node = SimpleNamespace(name="s1", conditions=conditions, state=state)
+    kill_s = begin_s + paused_s
+    outages = [("paused", begin_s, kill_s), ("killed", kill_s, kill_s + killed_s)]
+    state = SimpleNamespace(power_seeds=[], upgrade_times=[], outages=outages.copy)
+    node = SimpleNamespace(name="s1", state=state)
     cluster = SimpleNamespace(faults=SimpleNamespace(injected=[]), nodes=[node], time_scale=0.05)
     assert [type(fault) for fault in applied_schedule(cluster, since=0.0).faults] == [Pause, Kill]
 
