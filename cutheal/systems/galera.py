@@ -10,7 +10,7 @@ from typing import Any
 from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
 from cutheal.systems.accounts import WithAccount, literally
 from cutheal.systems.admin.sql_tools import MariaDbCli
-from cutheal.systems.mysql_dialects import account_statements
+from cutheal.systems.mysql_dialects import NODE_SETTINGS, account_statements
 from cutheal.systems.ready_made import (
     BRING_BACK,
     UNPRIVILEGED_USER,
@@ -89,11 +89,7 @@ class Galera(WithAccount):
         found.tool("rsync")  # It copies the data to a node that joins.
         settings = {
             "port": port,
-            "bind-address": "0.0.0.0",
-            "skip-name-resolve": True,
-            "datadir": "{data_dir}/data",
-            "socket": "socket",
-            "tmpdir": "{data_dir}/tmp",  # A starting server deletes the temporary tables of other servers.
+            **NODE_SETTINGS,
             "binlog_format": "ROW",
             "innodb_autoinc_lock_mode": 2,
             "innodb_log_file_size": "8M",

@@ -21,7 +21,7 @@ from cutheal import (
 from cutheal.systems.accounts import WithAccount, literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import MariaDbCli
-from cutheal.systems.mysql_dialects import MARIADB, MYSQL, Dialect, account_statements
+from cutheal.systems.mysql_dialects import MARIADB, MYSQL, NODE_SETTINGS, Dialect, account_statements
 from cutheal.systems.operated import READ_PRIMARY, Operated
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port, host_of
 from cutheal.systems.settings import as_lines, is_on
@@ -128,11 +128,7 @@ class MySQL(WithAccount, Operated):
         dialect = self._dialect
         settings = {
             "port": port,
-            "bind-address": "0.0.0.0",
-            "skip-name-resolve": True,
-            "datadir": "{data_dir}/data",
-            "socket": "socket",
-            "tmpdir": "{data_dir}/tmp",  # A starting server deletes the temporary tables of other servers.
+            **NODE_SETTINGS,
             "log-bin": "binlog",
             **dialect.settings,
             **self.settings,

@@ -1,9 +1,17 @@
-"""Where MySQL and MariaDB differ in setting up replication, and the accounts that both get."""
+"""Where MySQL and MariaDB differ in setting up replication, and the settings and accounts that both get."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
+
+NODE_SETTINGS: Mapping[str, Any] = {
+    "bind-address": "0.0.0.0",
+    "skip-name-resolve": True,
+    "datadir": "{data_dir}/data",
+    "socket": "socket",
+    "tmpdir": "{data_dir}/tmp",  # A starting server deletes the temporary tables of other servers.
+}
 
 
 @dataclass(frozen=True, kw_only=True)
