@@ -37,10 +37,10 @@ static i64 remote_syscall(int pid, const struct registers *saved, i64 number, i6
     registers.r8 = 0;
     registers.r9 = 0;
     set_registers(pid, &registers);
-    if (!run_to_trap(pid)) {
+    // SIGKILL also wakes a thread that has already stopped at the trap.
+    if (!run_to_trap(pid) || get_registers(pid, &registers) != 0) {
         return -ESRCH;
     }
-    get_registers(pid, &registers);
     return registers.rax;
 }
 

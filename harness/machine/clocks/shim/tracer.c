@@ -42,12 +42,10 @@ static void handle_filtered_call(int tid) {
 static void handle_exec(int pid) {
     // The event arrives inside execve, whose result would overwrite rax. So first run to the end of that call.
     ptrace_request(PTRACE_SYSCALL, pid, 0, NULL);
-    if (!wait_for_stop(pid)) {
-        return;
-    }
     struct registers registers;
-    get_registers(pid, &registers);
-    inject_payload(pid, &registers, JUST_EXECUTED);
+    if (wait_for_stop(pid) && get_registers(pid, &registers) == 0) {
+        inject_payload(pid, &registers, JUST_EXECUTED);
+    }
 }
 
 // Handles what wait4 has reported for a thread, and resumes the thread.
