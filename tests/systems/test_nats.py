@@ -7,7 +7,7 @@ class TestNats(Contract):
     system = Nats()
     speed = 5
     syncs_each_write = False  # That needs `sync_interval`, which 2.9 lacks.
-    nemesis_seed = 2  # This only kills a node. In a partition, 2.9.10 can lose messages.
+    survived_faults = ("kill",)  # 2.9.10 can lose messages when a node is cut off.
     application = applications.NatsApplication
     setting = ("max_connections", 500)
     rejected = {"max_conections": 500}
