@@ -192,7 +192,7 @@ class Contract:
         self.wait_for_numbers(cluster, client, number)
 
     def test_the_default_workload_passes_under_each_fault_of_a_nemesis(self, cluster):
-        """Random or overlapping faults would sometimes meet a server's own bug, such as ZOOKEEPER-4785."""
+        """Random or overlapping faults would sometimes meet a server's own bug, as in ZooKeeper 3.8."""
         model = "register" if self.is_linearizable else "set"
         with cluster.check(model, within_s=within_s(cluster)) as clients:
             for seed, kind in enumerate(self.survived_faults):
