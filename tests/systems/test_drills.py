@@ -101,6 +101,21 @@ def test_an_asynchronous_test_awaits_a_drill_in_its_own_loop(cluster):
     asyncio.run(test())
 
 
+def test_a_silence_is_marked_if_the_server_releases_the_write_just_before_it(cluster, careful, monkeypatch):
+    old, replies = cluster.leader(), []
+    silence = old.injector.silence
+
+    def release_and_silence(_injector):
+        before = len(replies)
+        old.api.call("CLIENT", "UNPAUSE")
+        cluster.wait_until(lambda: len(replies) > before + 1, True, within_s=600)
+        silence()
+
+    monkeypatch.setattr(type(old.injector), "silence", release_and_silence)
+    cluster.drill("silence", lambda: replies.append(careful.incr("visits")), within_real_s=60)
+    assert cluster.parts.drills[-1].unchecked == SILENCE_IN_MID_CALL
+
+
 @pytest.fixture(scope="module")
 def postgres(cluster_factory_module):
     return cluster_factory_module(program=Postgres())

@@ -31,6 +31,13 @@ class Usage(NamedTuple):
     """Whether it runs in a namespace, where the primary address is a name in /etc/hosts."""
 
 
+class Hold(NamedTuple):
+    """The CLOCK_MONOTONIC times between which a leader that was holding writes fell silent."""
+
+    all_waiting_at: float
+    silent_at: float
+
+
 class Staged(NamedTuple):
     """An event that is over. `description` follows "after", and the times are CLOCK_MONOTONIC."""
 
@@ -41,8 +48,8 @@ class Staged(NamedTuple):
     system_downtime_real_s: float
     old: Node
     new: Node
-    held_until: float | None = None
-    """When a silence began, if it has caught all callers waiting for a write."""
+    hold: Hold | None = None
+    """It is set if all callers were waiting for a write just before a silence."""
 
 
 class Stage:
@@ -88,7 +95,7 @@ class Stage:
         failover, leader = self._prepare(by, target)
         old = target if self._part.any_node_takes_writes else leader
         began = monotonic()
-        held_until = self._catch_writes(old) if by is FailoverKind.SILENCE else None
+        all_waiting_at = self._catch_writes(old) if by is FailoverKind.SILENCE else None
         new = failover.replace(old)
         ended = self._wait_for_address()
         descriptions = {
@@ -96,7 +103,8 @@ class Stage:
             FailoverKind.SILENCE: f"{new.name} took over from the silent {old.name}",
             FailoverKind.SWITCHOVER: f"a switchover from {old.name} to {new.name}",
         }
-        return Staged(descriptions[by], began, ended, ended - began, old, new, held_until)
+        hold = None if all_waiting_at is None else Hold(all_waiting_at, failover.removed_at)
+        return Staged(descriptions[by], began, ended, ended - began, old, new, hold)
 
     def _catch_writes(self, leader: Node) -> float | None:
         """Return the time at which all callers are waiting for a write, if the server can make them.

@@ -32,7 +32,7 @@ def explain(caller: Caller, staged: Staged, within_real_s: float, connections: C
         lines.append(failures)
     if hangs:
         lines.append(f"For {busy_real_s:.1f} s, a call has been {describe_blocked(caller.stack())}")
-        if staged.held_until and busy_since < staged.held_until:
+        if staged.hold and busy_since < staged.hold.all_waiting_at:
             lines.append(IN_MID_WRITE)
     elif not failures and calls:
         lines.append(f"A call took {max(call.ended - call.began for call in calls):.1f} s.")

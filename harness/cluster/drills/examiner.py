@@ -9,7 +9,7 @@ from cutheal.clock import monotonic, monotonic_ns
 from cutheal.harness.checkers.verdict import Inconclusive
 from cutheal.harness.cluster.drills import recovery
 from cutheal.harness.cluster.drills.caller import Caller
-from cutheal.harness.cluster.drills.events import Stage, Staged, Usage
+from cutheal.harness.cluster.drills.events import Hold, Stage, Staged, Usage
 from cutheal.harness.cluster.drills.evidence import explain
 from cutheal.harness.cluster.drills.results import DrillRecord, DrillResult, NotRecovered
 from cutheal.harness.cluster.parts import ClusterParts
@@ -160,6 +160,14 @@ class Examiner:
 
         wait_for(name, holds, bool, inf)
 
+    def _has_caught_all(self, hold: Hold | None) -> bool:
+        """A server may end its hold in the last moment, and that caller then meets the silence by chance."""
+        return hold is not None and not any(
+            not call.failure and hold.all_waiting_at - WAITING_REAL_S < call.ended < hold.silent_at
+            for caller in self._callers
+            for call in caller.calls
+        )
+
     def _record(self, verdict: str, staged: Staged) -> DrillResult:
         now = monotonic()
         streaks = [recovery.streak(caller.calls, staged.ended) for caller in self._callers]
@@ -176,7 +184,8 @@ class Examiner:
                 )
             ),
         )
-        may_be_luck = (self._event, verdict) == ("silence", "recovered") and staged.held_until is None
+        has_survived_silence = (self._event, verdict) == ("silence", "recovered")
+        may_be_luck = has_survived_silence and not self._has_caught_all(staged.hold)
         self._cluster.drills.append(
             DrillRecord(
                 event=self._event,

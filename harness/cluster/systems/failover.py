@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from enum import StrEnum
+from math import inf
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.cut_scope import CutScope
@@ -72,6 +73,8 @@ class Failover:
         part = self._group[0].state.part
         self._formation = Formation(self._roster, cluster.leaders, part) if part else None
         self._primary = self._roster.primaries.get(part.key) if part else None
+        self.removed_at = inf
+        """By this CLOCK_MONOTONIC time, `replace` had removed the node."""
 
     def run(self) -> Node:
         """Remove the leader, and return its successor once that accepts writes."""
@@ -101,6 +104,7 @@ class Failover:
         """Remove a node, and return the leader of the others. `on_return` is called when the node is back."""
         with self._primary.held() if self._primary else nullcontext():
             self._remove(old, on_return)
+            self.removed_at = monotonic()
             new = self._wait_for_successor(old)
             self._cluster.leaders.note_failover(old, new, self._key)
             if self._by is FailoverKind.SWITCHOVER:
