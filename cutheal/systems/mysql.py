@@ -1,6 +1,7 @@
 """MySQL or MariaDB with asynchronous replication, and with cutheal in the role of its operator."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
@@ -180,7 +181,13 @@ class MySQL(WithAccount, Operated):
         return True
 
     def hold_writes(self, leader: Node) -> bool:
-        leader.api.query(self._dialect.delay_commits)
+        dialect = self._dialect
+        if dialect.load_hold_plugin:
+            with suppress(ServerError):  # It may be loaded already, or not be installed.
+                leader.api.query(dialect.load_hold_plugin)
+            if not leader.api.query("SHOW VARIABLES LIKE 'rpl_semi_sync_source_enabled'"):
+                return False
+        leader.api.query(dialect.hold_commits)
         return True
 
     def clients(self) -> Clients:

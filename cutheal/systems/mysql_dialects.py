@@ -53,8 +53,10 @@ class Dialect:
     count_transactions: Callable[[str], int]
     wait_for_gtids: str
     """Selects 0 if the server gets some GTIDs within two seconds."""
-    delay_commits: str
-    """Makes each commit wait for others to share its write to the binary log, for as long as possible."""
+    hold_commits: str
+    """Makes each commit wait for ten seconds, for replicas or for other commits that do not exist."""
+    load_hold_plugin: str | None = None
+    """Loads what `hold_commits` needs. MySQL would wait for other commits for only one second."""
 
 
 def _sum_intervals(gtids: str) -> int:
@@ -86,7 +88,11 @@ MYSQL = Dialect(
     executed="SELECT @@global.gtid_executed",
     count_transactions=_sum_intervals,
     wait_for_gtids="SELECT WAIT_FOR_EXECUTED_GTID_SET(%s, 2)",
-    delay_commits="SET GLOBAL binlog_group_commit_sync_delay = 1000000",
+    hold_commits=(
+        "SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 100, rpl_semi_sync_source_timeout = 10000, "
+        "rpl_semi_sync_source_wait_no_replica = ON, rpl_semi_sync_source_enabled = ON"
+    ),
+    load_hold_plugin="INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
 )
 
 MARIADB = Dialect(
@@ -108,7 +114,7 @@ MARIADB = Dialect(
     executed="SELECT @@gtid_current_pos",
     count_transactions=_sum_sequence_numbers,
     wait_for_gtids="SELECT MASTER_GTID_WAIT(%s, 2)",
-    delay_commits="SET GLOBAL binlog_commit_wait_count = 100000, binlog_commit_wait_usec = 10000000",
+    hold_commits="SET GLOBAL binlog_commit_wait_count = 100000, binlog_commit_wait_usec = 10000000",
 )
 
 
