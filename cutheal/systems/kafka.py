@@ -57,6 +57,7 @@ SOFTWARE = Jars(
 CONTROLLER_PORT = 9093
 CLUSTER_ID = "Y3V0aGVhbC1jbHVzdGVyMQ"
 RESPONSE_WITHIN_REAL_S = 3
+REGISTRATION_WITHIN_MS = 3_600_000
 
 START = """#!/bin/sh
 set -e
@@ -134,6 +135,8 @@ class Kafka(ReadyMade):
             "listeners": f"PLAINTEXT://:{port},CONTROLLER://:{CONTROLLER_PORT}",
             "advertised.listeners": "PLAINTEXT://{address}",
             "log.dirs": "log",
+            # A broker would exit after a minute without a quorum, and a slow start can take longer.
+            "initial.broker.registration.timeout.ms": REGISTRATION_WITHIN_MS,
             "default.replication.factor": self._replicas,  # With 1, no topic would survive a failure.
             "offsets.topic.replication.factor": self._replicas,
             "transaction.state.log.replication.factor": self._replicas,
