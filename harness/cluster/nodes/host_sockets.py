@@ -181,14 +181,15 @@ def _parts_of(client: object) -> set[int]:
     parts = {id(client)}
     level = [client]
     for _ in range(PARTS_DEPTH):
-        level = [part for part in gc.get_referents(*level)[:PARTS_MAX] if not _is_shared(part)]
+        referents = gc.get_referents(*level)[:PARTS_MAX]
+        shared_kinds = set(filter(_is_shared, set(map(type, referents))))
+        level = [part for part in referents if type(part) not in shared_kinds]
         parts.update(map(id, level))
     return parts
 
 
-def _is_shared(part: object) -> bool:
-    """Return whether an object that a client refers to may just as well run the test's own clients."""
-    kind = type(part)
+def _is_shared(kind: type) -> bool:
+    """Return whether a client's part of this type may just as well run the test's own clients."""
     package = kind.__module__.partition(".")[0]
     if package in ("asyncio", "_asyncio", "_pytest", "concurrent", "uvloop"):
         return True

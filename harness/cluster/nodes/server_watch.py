@@ -45,6 +45,10 @@ ACTIVITIES_OF_AN_EXIT = 2
 LOOK_EVERY_REAL_S = 0.1
 """Looking for the server takes a few milliseconds, and waits check the nodes far more often."""
 
+LOOK_EVERY_MAX_REAL_S = 1.0
+LOOK_FRACTION = 0.03
+"""A node that has no server yet, such as a worker, is looked at after this fraction of its age."""
+
 _SHELLS = frozenset({"sh", "ash", "bash", "busybox", "dash", "ksh", "zsh"})
 
 
@@ -91,6 +95,7 @@ class ServerWatch:
         """How often the node has been seen active since its server was last found."""
         self._limit_real_s = IDLE_REAL_S
         self._state = ServerState.FINE
+        self._started_at = monotonic()
         self._looked_at = 0.0
         self.is_port_optional = False
         """Whether the node has been ready without the port, as a server for UDP is. It may open it later."""
@@ -114,7 +119,7 @@ class ServerWatch:
         """
         if any(map(_is_alive, self._server)):
             return ServerState.FINE
-        if is_urgent or monotonic() - self._looked_at >= LOOK_EVERY_REAL_S:
+        if is_urgent or monotonic() - self._looked_at >= self._look_every_real_s():
             self._looked_at = monotonic()
             self._state = self._look(may_wait_for_peers=may_wait_for_peers)
         return self._state
@@ -127,6 +132,12 @@ class ServerWatch:
         """Return what is missing, and what is left."""
         left = describe(without_tracers(self._process.live_pids))
         return f"nothing listens on port {self._port}, and what is left is {left}"
+
+    def _look_every_real_s(self) -> float:
+        if self._server or self._idle_since:
+            return LOOK_EVERY_REAL_S
+        age_real_s = monotonic() - self._started_at
+        return min(max(LOOK_EVERY_REAL_S, LOOK_FRACTION * age_real_s), LOOK_EVERY_MAX_REAL_S)
 
     def _look(self, *, may_wait_for_peers: bool) -> ServerState:
         left = list(filter(None, map(status_of, without_tracers(self._process.live_pids))))
