@@ -20,7 +20,8 @@ from cutheal.harness.cluster.drills.events import Stage, Usage
 from tests.pages import page
 from tests.systems.usual_clients import ROWS
 
-NAT_IP = "127.0.0.99"
+NAT_IPS = (f"127.0.0.{number}" for number in range(99, 255))
+"""Each event gets a new one, or a connection could inherit what the kernel remembers of an earlier one."""
 WITHIN_S = 120
 STAYS_BROKEN_S = 6
 
@@ -30,9 +31,9 @@ class Nat:
 
     def __init__(self, cluster, monkeypatch):
         assert os.environ["OUTER_NETNS"] != str(Path("/proc/self/ns/net").readlink())
-        self.cluster = cluster
+        self.cluster, self.ip = cluster, next(NAT_IPS)
         self.forwarder = cluster.links.forwarder_of(cluster.nodes[0].name, "NAT")
-        self.url = cluster.primary_url.replace(cluster.primary_address.host, NAT_IP)
+        self.url = cluster.primary_url.replace(cluster.primary_address.host, self.ip)
         self.run("add table service")
         self.run("add chain service translate { type nat hook output priority -100; }")
         self.run("add chain service dead { type filter hook input priority 0; }")
@@ -51,7 +52,7 @@ class Nat:
         return self.cluster[node].state.local_plan.host
 
     def point_at(self, node):
-        rule = f"ip daddr {NAT_IP} dnat to {self.address_of(node)}"
+        rule = f"ip daddr {self.ip} dnat to {self.address_of(node)}"
         self.run(f"flush chain service translate; add rule service translate {rule}")
 
     def drop(self, node):
@@ -65,6 +66,10 @@ def breaks(row, event):
     """Return whether the guide says that an event breaks a client's defaults."""
     (line,) = [line for line in page("guides/failover.md").splitlines() if line.startswith(f"| {row}")]
     return f"`{event}`" in line.split("|")[2]
+
+
+def last_seen(caller):
+    return {"calls": len(caller.calls), "last": caller.calls[-1:], "busy_since": caller.busy_since}
 
 
 @pytest.fixture(scope="module", params=ROWS)
@@ -102,6 +107,12 @@ def test_both_addresses_give_the_verdicts_of_the_guide(cluster, system, event, m
             if recovery.is_steady(recovery.streak(caller.calls, since))
         }
 
+    def wait_until_steady(names, since):
+        def unsteady():
+            return {name: last_seen(callers[name]) for name in names - steady(since)}
+
+        cluster.wait_until(unsteady, {}, within_s=WITHIN_S)
+
     with cluster.record() as recording:
         for address, url in urls.items():
             for row, (usual, careful) in ROWS[system].items():
@@ -112,11 +123,11 @@ def test_both_addresses_give_the_verdicts_of_the_guide(cluster, system, event, m
         try:
             for caller in callers.values():
                 threading.Thread(target=caller.run, args=[stopping], daemon=True).start()
-            cluster.wait_until(lambda: callers.keys() - steady(0), set(), within_s=WITHIN_S)
+            wait_until_steady(callers.keys(), since=0)
             part, usage = cluster.parts.deployment.parts[""], Usage(set(), is_by_primary_address=True)
             stage = Stage(cluster.parts, part, None, usage, are_callers_waiting=lambda: False)
             ended = stage.run(event, stage.target()).ended
-            cluster.wait_until(lambda: expected - steady(ended), set(), within_s=WITHIN_S)
+            wait_until_steady(expected, since=ended)
             cluster.run_for(STAYS_BROKEN_S if callers.keys() - expected else 0)
             assert steady(ended) <= expected
         finally:
