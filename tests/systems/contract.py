@@ -28,6 +28,7 @@ from cutheal import (
     ProgramError,
     Unsupported,
 )
+from cutheal.harness.cluster.checks import check_plan
 from cutheal.harness.cluster.drills.evidence import IN_MID_WRITE
 from cutheal.systems import ReadyMade
 from tests.fixtures.warm_pytest import DISABLED_PLUGINS
@@ -35,6 +36,7 @@ from tests.systems import applications
 from tests.systems.user_setup import variables_with_home
 
 WITHIN_REAL_S = 180
+PACED_CALLS_PER_REAL_S = 50
 NUMBERS = count(1)
 FIRST_NUMBER = 0
 
@@ -191,6 +193,14 @@ class Contract:
         assert not (old.data_dir / "trace").exists()
         self.wait_for_numbers(cluster, client, number)
 
+    @pytest.fixture
+    def paced_clients(self, monkeypatch):
+        """At full speed, they would use both CPUs for as long as the servers' timers take."""
+        speed = self.speed or 1  # It multiplies the number of clients, and divides their pauses.
+        think_real_s = check_plan.MIN_CLIENTS * speed**2 / PACED_CALLS_PER_REAL_S
+        monkeypatch.setattr(check_plan, "THINK_REAL_S", think_real_s)
+
+    @pytest.mark.usefixtures("paced_clients")
     def test_the_default_workload_passes_under_each_fault_of_a_nemesis(self, cluster):
         """Random or overlapping faults would sometimes meet a server's own bug, as in ZooKeeper 3.8."""
         model = "register" if self.is_linearizable else "set"

@@ -13,6 +13,8 @@ __tracebackhide__ = True  # pytest shows an error at the test's own line, unless
 MIN_CLIENTS = 8
 """A small cluster that responds quickly still gets this many clients."""
 
+THINK_REAL_S = 0.01
+
 APPENDS_PER_KEY = 16
 """Transactions then move on to a new key, because many bugs need a row that was just inserted."""
 
@@ -38,7 +40,9 @@ def plan_for(
         names = ", ".join(FUNCTION_NAMES)
         raise ValueError(f"cluster.check: expected functions named {names}, got {unknown[0]!r}")
     if plan is None:
-        plan = WorkloadPlan(clients=max(MIN_CLIENTS, 2 * nodes), begin_with=2 * nodes, think_real_s=0.01)
+        plan = WorkloadPlan(
+            clients=max(MIN_CLIENTS, 2 * nodes), begin_with=2 * nodes, think_real_s=THINK_REAL_S
+        )
     full_mix: Mapping[str, float] = MIXES[model] if plan.mix == DEFAULT_MIX else plan.mix
     mix = {operation: weight for operation, weight in full_mix.items() if operation in functions}
     if not mix:
