@@ -142,7 +142,7 @@ class Contract:
     def test_an_application_can_write_as_soon_as_it_starts(self, cluster, client):
         assert all(node.name.startswith("db-") for node in cluster["db"].nodes)
         assert cluster["db"].url == cluster.url
-        assert FIRST_NUMBER in client.numbers()
+        self.wait_for_numbers(cluster, client)  # The node "app" has made one attempt to store the first.
 
     def test_the_leader_is_known_or_the_system_says_that_it_has_none(self, cluster):
         if self.has_leader:
