@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import os
 import re
 import select
 import socket
@@ -10,6 +11,7 @@ import subprocess
 import sys
 import threading
 from contextlib import closing, suppress
+from time import monotonic
 from types import SimpleNamespace
 
 import psycopg2
@@ -26,6 +28,7 @@ from cutheal import (
     Unsupported,
     Wsgi,
 )
+from cutheal.harness.cluster.drills.events import Stage
 from cutheal.harness.cluster.drills.examiner import SILENCE_IN_MID_CALL
 from cutheal.systems import Postgres, Redis
 from tests.systems.contract import require, wait_for_writes
@@ -114,6 +117,80 @@ def test_a_silence_is_marked_if_the_server_releases_the_write_just_before_it(clu
     monkeypatch.setattr(type(old.injector), "silence", release_and_silence)
     cluster.drill("silence", lambda: replies.append(careful.incr("visits")), within_real_s=60)
     assert cluster.parts.drills[-1].unchecked == SILENCE_IN_MID_CALL
+
+
+GATED_SERVER = """#!/bin/sh
+case "$*" in *--replicaof*) [ ! -e gate ] || read -r _ <gate ;; esac
+exec SERVER "$@"
+"""
+"""A replica that finds a named pipe in its directory starts only when a line arrives there."""
+
+REPLICA_DELAY_REAL_S = 8
+
+
+@pytest.fixture
+def drill_with_a_slow_replica(cluster_factory, tmp_path):
+    """Once the primary is back, `succeeds` decides each call from whether the replica is still delayed."""
+    server = require(Redis()).installation().server
+    (tmp_path / "redis-server").write_text(GATED_SERVER.replace("SERVER", str(server)))
+    (tmp_path / "redis-server").chmod(0o755)
+    (tmp_path / "redis-cli").symlink_to(server.with_name("redis-cli"))
+    cluster = cluster_factory(program=Redis(bin_dir=tmp_path))
+    stalled_s_since = cluster.parts.deployment.timeouts.stalled_s_since
+
+    def drill(event, succeeds):
+        replica = cluster["redis2" if event == "outage" else "redis1"]
+        first_process, back_at = replica.process, None
+
+        def visit():
+            nonlocal back_at
+            client.incr("visits")
+            if replica.process is first_process:
+                return True
+            back_at = back_at or monotonic()
+            is_delayed = monotonic() < back_at + REPLICA_DELAY_REAL_S + stalled_s_since(back_at)
+            if not is_delayed:
+                gate.write(b"\n")
+            return succeeds(is_delayed)
+
+        os.mkfifo(replica.data_dir / "gate")
+        with (
+            (replica.data_dir / "gate").open("r+b", buffering=0) as gate,
+            redis.from_url(cluster.primary_url, **CAREFUL) as client,
+        ):
+            return cluster.drill(event, visit, within_real_s=2)
+
+    return drill
+
+
+@pytest.mark.parametrize("event", ["outage", "rolling_restart"])
+def test_a_slow_replica_does_not_extend_the_limit(drill_with_a_slow_replica, event):
+    with pytest.raises(NotRecovered, match="False"):
+        drill_with_a_slow_replica(event, lambda is_delayed: not is_delayed)
+
+
+def test_one_error_as_a_slow_replica_returns_does_not_undo_a_recovery(drill_with_a_slow_replica):
+    results = iter([False])
+    result = drill_with_a_slow_replica("outage", lambda is_delayed: is_delayed or next(results, True))
+    assert result.errors["False"] == 1
+
+
+def test_an_operation_that_breaks_as_a_slow_replica_returns_has_not_recovered(drill_with_a_slow_replica):
+    with pytest.raises(NotRecovered, match="False"):
+        drill_with_a_slow_replica("outage", lambda is_delayed: is_delayed)
+
+
+def test_a_client_that_follows_a_further_change_of_leader_has_recovered(cluster, careful, monkeypatch):
+    old, run = cluster.leader(), Stage.run
+
+    def switch_over_and_back(stage, event, target):
+        staged = run(stage, event, target)
+        run(stage, event, staged.new)
+        return staged
+
+    monkeypatch.setattr(Stage, "run", switch_over_and_back)
+    cluster.drill("switchover", lambda: careful.incr("visits"), within_real_s=120)
+    assert (cluster.leader(), cluster.parts.drills[-1].verdict) == (old, "recovered")
 
 
 @pytest.fixture(scope="module")

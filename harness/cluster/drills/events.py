@@ -84,7 +84,7 @@ class Stage:
         return self._used[0] if self._part.any_node_takes_writes and leader not in self._used else leader
 
     def run(self, event: str, target: Node) -> Staged:
-        """Stage an event, and return when the system takes writes again."""
+        """Stage an event, and return when it is over and the system takes writes again."""
         if event == "outage":
             return self._outage(target)
         if event == "rolling_restart":
@@ -136,18 +136,14 @@ class Stage:
         began = monotonic()
         for node in self._formation.nodes:
             if node is not target:
-                self._restart(node)
+                node.injector.shut_down()
+                restore_system(self._cluster, self._part)
         switchover = self._fail_over(FailoverKind.SWITCHOVER, target)
         if self._usage.is_from_host and self._part.key in self._cluster.deployment.primaries:
             self._waits.run_for(NAME_CACHE_S)  # Otherwise its clients would return to it as a replica.
-        self._restart(target)
-        return switchover._replace(
-            description="a rolling restart", began=began, new=self._wait_for_writes(), ended=monotonic()
-        )
-
-    def _restart(self, node: Node) -> None:
-        node.injector.shut_down()
-        restore_system(self._cluster, self._part)
+        target.injector.shut_down()
+        new, ended = self._start_again(lambda: restore_system(self._cluster, self._part))
+        return switchover._replace(description="a rolling restart", began=began, new=new, ended=ended)
 
     def _outage(self, target: Node) -> Staged:
         began = monotonic()
@@ -155,12 +151,27 @@ class Stage:
         for node in sorted(self._formation.nodes, key=lambda node: node is not target):
             node.injector.shut_down()
         self._waits.run_for(OUTAGE_REAL_S / self._cluster.time_scale)
+        new, ended = self._start_again(self._wait_until_all_are_ready)
+        return Staged(f"an outage of {self._part}", began, ended, ended - began, target, new)
+
+    def _start_again(self, wait_for_all: Callable[[], None]) -> tuple[Node, float]:
+        """Start the stopped nodes. Return the leader, and since when the application has been able to work.
+
+        A slow replica must not extend the limit of an application that needs only the leader. Where any node
+        takes writes, a client may choose the last one to return, and a node that joins may block its peers.
+        """
         start_all(self._cluster, self._part)
+        writable_since: dict[Node, float] = {}
+        if len(self._used) == 1 and not self._part.any_node_takes_writes:
+            first = self._wait_for_writes()
+            writable_since[first] = self._wait_for_address()
+        wait_for_all()
+        leader = self._wait_for_writes()
+        return leader, writable_since.get(leader) or self._wait_for_address()
+
+    def _wait_until_all_are_ready(self) -> None:
         for node in self._formation.nodes:
             self._waits.wait_back(node, self._within_s)
-        new = self._wait_for_writes()
-        ended = self._wait_for_address()
-        return Staged(f"an outage of {self._part}", began, ended, ended - began, target, new)
 
     def _wait_for_writes(self) -> Node:
         formation = self._formation

@@ -95,17 +95,22 @@ class Examiner:
                 raise Inconclusive(f"before the event, the operation is {where}; {remedy}")
 
     def _await_recovery(self, stage: Stage, staged: Staged) -> DrillResult:
+        over_at = monotonic()
+        # The return of the last replica may disturb a caller that had recovered. Its limit then begins anew.
+        limit_since = {
+            caller: over_at if self._has_recovered_once(caller, staged.ended) else staged.ended
+            for caller in self._callers
+        }
+
         def require_in_time() -> None:
             for caller in self._callers:
-                if self._is_late(caller, staged.ended):
+                if self._is_late(caller, limit_since[caller]):
                     message = explain(caller, staged, self._within_real_s, self._traffic.open_connections())
                     self._record("not recovered", staged)
                     raise NotRecovered(message)
 
         def are_steady() -> bool:
-            return all(
-                recovery.is_steady(recovery.streak(caller.calls, staged.ended)) for caller in self._callers
-            )
+            return all(recovery.is_steady(recovery.streak(caller.calls, over_at)) for caller in self._callers)
 
         usage = None
         while usage is None or not are_steady():
@@ -120,12 +125,19 @@ class Examiner:
             )
         return self._record("recovered", staged)
 
+    def _has_recovered_once(self, caller: Caller, since: float) -> bool:
+        steady_at = recovery.first_steady_at(caller.calls, since)
+        return steady_at is not None and steady_at <= self._deadline(since)
+
+    def _deadline(self, since: float) -> float:
+        return since + self._within_real_s + self._stalled_s_since(since)
+
     def _is_late(self, caller: Caller, since: float) -> bool:
         """A streak of successes that has begun within the limit may take longer to prove steady."""
         successes = recovery.streak(caller.calls, since)
         if not successes:
             return self._is_past(since, self._within_real_s)
-        has_begun_late = successes[0].ended > since + self._within_real_s + self._stalled_s_since(since)
+        has_begun_late = successes[0].ended > self._deadline(since)
         return has_begun_late or self._is_past(caller.busy_since, self._within_real_s)
 
     def _is_past(self, since: float | None, real_s: float) -> bool:

@@ -1,7 +1,7 @@
 """Decides from the calls of one caller whether it has recovered, and how long it was down."""
 
 from collections.abc import Sequence
-from itertools import takewhile
+from itertools import groupby, takewhile
 
 from cutheal.harness.cluster.drills.caller import EndedCall
 
@@ -18,6 +18,13 @@ def streak(calls: Sequence[EndedCall], since: float) -> list[EndedCall]:
 def is_steady(successes: Sequence[EndedCall]) -> bool:
     """Return whether a streak is long enough."""
     return len(successes) >= STEADY_CALLS and successes[-1].ended - successes[0].ended >= STEADY_REAL_S
+
+
+def first_steady_at(calls: Sequence[EndedCall], since: float) -> float | None:
+    """Return when the first steady streak after a time began, even if calls have failed again later."""
+    runs = groupby((call for call in calls if call.ended >= since), key=lambda call: bool(call.failure))
+    streaks = (list(run) for has_failed, run in runs if not has_failed)
+    return next((successes[0].ended for successes in streaks if is_steady(successes)), None)
 
 
 def downtime_real_s(calls: Sequence[EndedCall], since: float, until: float) -> float:
