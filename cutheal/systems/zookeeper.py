@@ -28,7 +28,8 @@ SOFTWARE = Software(
     install="apt install zookeeper",
     oldest=(3, 6),
     directories=["/usr/share/zookeeper/bin", "/opt/*zookeeper*/bin"],
-    version_arguments=["version"],
+    # Without an empty configuration, the script would create the `dataDir` of the default one.
+    version_arguments=["version", "/dev/null"],
 )
 
 DEBIAN_LOGGING = "-Xbootclasspath/a:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-simple.jar"

@@ -1,8 +1,11 @@
 import re
+import shutil
+
+import pytest
 
 from cutheal.systems import ZooKeeper
 from tests.systems import applications
-from tests.systems.contract import Contract
+from tests.systems.contract import Contract, require
 
 
 class TestZooKeeper(Contract):
@@ -15,3 +18,17 @@ class TestZooKeeper(Contract):
 
     def read_setting(node):
         return re.search(r"maxSessionTimeout=(.*)", node.api.command("conf"))[1]
+
+
+@pytest.mark.slow
+@pytest.mark.systems
+def test_asking_for_the_version_does_not_create_the_data_directory_of_the_machine(tmp_path):
+    installed = require(ZooKeeper()).installation()
+    script, config = installed.server.resolve(), tmp_path / "zoo.cfg"
+    shutil.copy(script, tmp_path)
+    config.write_text(f"dataDir={tmp_path}/data\n")
+    (tmp_path / "zkEnv.sh").write_text(
+        f'ZOOBINDIR="{script.parent}"\n. "$ZOOBINDIR/zkEnv.sh"\nZOOCFGDIR="{tmp_path}"\nZOOCFG="{config}"\n'
+    )
+    assert ZooKeeper(bin_dir=tmp_path).installation().version == installed.version
+    assert not (tmp_path / "data").exists()
