@@ -9,7 +9,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import Failover, FailoverKind, step_timeout_s
 from cutheal.harness.cluster.systems.formation import Formation
-from cutheal.harness.cluster.systems.restoration import restore_system, start_all
+from cutheal.harness.cluster.systems.restoration import restore_system, start_all, wait_all_back
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs.part import Part
 
@@ -142,7 +142,7 @@ class Stage:
         if self._usage.is_from_host and self._part.key in self._cluster.deployment.primaries:
             self._waits.run_for(NAME_CACHE_S)  # Otherwise its clients would return to it as a replica.
         target.injector.shut_down()
-        new, ended = self._start_again(lambda: restore_system(self._cluster, self._part))
+        new, ended = self._start_again(restore_system)
         return switchover._replace(description="a rolling restart", began=began, new=new, ended=ended)
 
     def _outage(self, target: Node) -> Staged:
@@ -151,10 +151,10 @@ class Stage:
         for node in sorted(self._formation.nodes, key=lambda node: node is not target):
             node.injector.shut_down()
         self._waits.run_for(OUTAGE_REAL_S / self._cluster.time_scale)
-        new, ended = self._start_again(self._wait_until_all_are_ready)
+        new, ended = self._start_again(wait_all_back)
         return Staged(f"an outage of {self._part}", began, ended, ended - began, target, new)
 
-    def _start_again(self, wait_for_all: Callable[[], None]) -> tuple[Node, float]:
+    def _start_again(self, wait_for_all: Callable[[ClusterParts, Part], None]) -> tuple[Node, float]:
         """Start the stopped nodes. Return the leader, and since when the application has been able to work.
 
         A slow replica must not extend the limit of an application that needs only the leader. Where any node
@@ -165,13 +165,9 @@ class Stage:
         if len(self._used) == 1 and not self._part.any_node_takes_writes:
             first = self._wait_for_writes()
             writable_since[first] = self._wait_for_address()
-        wait_for_all()
+        wait_for_all(self._cluster, self._part)
         leader = self._wait_for_writes()
         return leader, writable_since.get(leader) or self._wait_for_address()
-
-    def _wait_until_all_are_ready(self) -> None:
-        for node in self._formation.nodes:
-            self._waits.wait_back(node, self._within_s)
 
     def _wait_for_writes(self) -> Node:
         formation = self._formation

@@ -127,21 +127,21 @@ class Examiner:
 
     def _has_recovered_once(self, caller: Caller, since: float) -> bool:
         steady_at = recovery.first_steady_at(caller.calls, since)
-        return steady_at is not None and steady_at <= self._deadline(since)
+        return steady_at is not None and steady_at <= self._deadline(since, self._within_real_s)
 
-    def _deadline(self, since: float) -> float:
-        return since + self._within_real_s + self._stalled_s_since(since)
+    def _deadline(self, since: float, real_s: float) -> float:
+        return since + real_s + self._stalled_s_since(since)
 
     def _is_late(self, caller: Caller, since: float) -> bool:
         """A streak of successes that has begun within the limit may take longer to prove steady."""
         successes = recovery.streak(caller.calls, since)
         if not successes:
             return self._is_past(since, self._within_real_s)
-        has_begun_late = successes[0].ended > self._deadline(since)
+        has_begun_late = successes[0].ended > self._deadline(since, self._within_real_s)
         return has_begun_late or self._is_past(caller.busy_since, self._within_real_s)
 
     def _is_past(self, since: float | None, real_s: float) -> bool:
-        return since is not None and monotonic() > since + real_s + self._stalled_s_since(since)
+        return since is not None and monotonic() > self._deadline(since, real_s)
 
     def _sample_usage(self, check: Callable[[], None]) -> Usage:
         """Return the nodes that get traffic during the next few calls, for which checks pause."""

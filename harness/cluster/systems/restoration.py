@@ -17,12 +17,17 @@ def start_all(cluster: ClusterParts, part: Part | None) -> None:
             node.injector.start_again()
 
 
+def wait_all_back(cluster: ClusterParts, part: Part) -> None:
+    """Wait until each node of a system is ready after its start."""
+    for node in cluster.deployment.nodes_of(part):
+        cluster.waits.wait_back(node, step_timeout_s(cluster))
+
+
 def restore_system(cluster: ClusterParts, part: Part) -> None:
     """Start its nodes, and wait until it is formed and its primary address leads to the leader."""
     start_all(cluster, part)
+    wait_all_back(cluster, part)
     within_s = step_timeout_s(cluster)
-    for node in cluster.deployment.nodes_of(part):
-        cluster.waits.wait_back(node, within_s)
     cluster.waits.wait_formed(part, within_s)
     cluster.waits.wait_primary(part, within_s)
 
