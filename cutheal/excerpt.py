@@ -3,7 +3,8 @@
 Whenever text is left out, the excerpt says how much.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from os.path import commonprefix
 
 LINES_MAX = 40
 LINE_CHARS_MAX = 600
@@ -25,6 +26,15 @@ def excerpt(text: str, chars_max: int = TEXT_CHARS_MAX) -> str:
     half = chars_max // 2
     omission = f" [... {len(text) - 2 * half} more characters ...] "
     return _printable_lines(text[:half]) + omission + _printable_lines(text[-half:])
+
+
+def excerpts_at_difference(texts: Sequence[str], chars_max: int) -> list[str]:
+    """Shorten texts to the part at which they begin to differ. Dots mark what is left out."""
+    start = 0
+    if len(texts) > 1 and max(map(len, texts)) > chars_max:
+        start = max(0, len(commonprefix(texts)) - chars_max // 2)
+    end = start + chars_max
+    return [("..." if start else "") + text[start:end] + ("..." if text[end:] else "") for text in texts]
 
 
 def pluralize(number: int, noun: str) -> str:

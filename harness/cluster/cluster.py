@@ -546,6 +546,9 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def wait_converged(self, *, within_s: float) -> list[Node]:
         """Wait until the running nodes are ready, see each other, have nothing to send, and have equal data.
 
+        With `cp=True`, that includes all data that Raft replicates. If a fault keeps Raft from replicating,
+        as in a minority, the wait leaves that data out, and the summary of the run says so.
+
         Example:
             assert cluster.wait_converged(within_s=60) == cluster.nodes
 

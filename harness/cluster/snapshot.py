@@ -12,7 +12,7 @@ from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.roster import ClientProcess, Roster
-from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements
+from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements, log_differences
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.programs.protocol import Capability, View, metrics_of, ports_of, version_of
@@ -141,6 +141,7 @@ def take_snapshot(roster: Roster, *, in_full: bool = False) -> ClusterReport:
     views = {node.name: _view_or_problem(node) for node in running}
     converges = Capability.CONVERGENCE in roster.spec.program.capabilities
     differences = disagreements(views, {node.name: node.address for node in running}) if converges else []
+    differences += log_differences(views)
     return ClusterReport(
         nodes=tuple(_node_report(node, views, roster, with_metrics=in_full) for node in roster.nodes),
         agents=tuple(_endpoint_report(client, client.instance, ()) for client in roster.clients),

@@ -1,6 +1,6 @@
 """The built-in program, nodecore, which cutheal controls only through its command line and its HTTP API."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any, ClassVar
@@ -9,6 +9,7 @@ from cutheal.dependencies import require
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.nodecore_program.client import IDENTITY_HEADER, NodeApi
+from cutheal.harness.nodecore_program.state_view import full_view, outline_view
 from cutheal.harness.nodecore_program.variants import DEFAULT_PROFILE, PROFILES, nodecore_variant
 from cutheal.harness.programs.plan import Address, NodePlan
 from cutheal.harness.programs.protocol import (
@@ -125,13 +126,11 @@ class Nodecore:
 
     def view(self, node: Observed) -> View:
         """Read a node's state from `GET /cutheal/state`."""
-        state = node.api.state()
-        data = {key: list(map(_describe_instance, instances)) for key, instances in state["services"].items()}
-        return replace(_view(state, data), digest=state["digest"])
+        return full_view(node.api.state(), runs_raft=runs_raft(node.plan))
 
     def outline(self, node: Observed) -> View:
         """Read a node's state without its data, which can be too large to send within the timeout."""
-        return _view(node.api.state(data=False), {})
+        return outline_view(node.api.state(data=False))
 
     def metrics(self, node: Observed) -> str:
         """Read a node's `/metrics` page."""
@@ -205,31 +204,3 @@ def _raft_arguments(plan: NodePlan) -> list[str]:
     if not plan.disk:
         arguments.append("--no-raft-sync")  # only a simulated disk can lose unsynced writes in a test
     return arguments
-
-
-def _view(state: Mapping[str, Any], data: Mapping[str, Sequence[str]]) -> View:
-    members = state["members"]
-    return View(
-        ready=state["loaded"],
-        sees=tuple(sorted(member["address"] for member in members if member["state"] == "UP")),
-        knows=tuple(member["address"] for member in members),
-        pending=state["pending"],
-        at_work=state["calls"] + state["requests"],
-        data=data,
-        lines=_describe_state(state, data),
-    )
-
-
-def _describe_instance(instance: Mapping[str, Any]) -> str:
-    address = f"{instance['ip']}:{instance['port']}"
-    return address if instance["healthy"] else f"{address} unhealthy"
-
-
-def _describe_state(state: Mapping[str, Any], data: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
-    members = " ".join(f"{member['address']}={member['state']}" for member in state["members"])
-    flags = " ".join(name for name in ("loaded", "stalled") if state[name]) or "not loaded"
-    return (
-        f"members {members}",
-        f"ring {' '.join(state['ring'])}; {flags}; {state['pending']} changes pending",
-        *(f"{key}: {', '.join(instances) or '-'}" for key, instances in data.items()),
-    )

@@ -171,6 +171,24 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LogView:
+    """One node's position in a consensus log, such as Raft's, and the data that it has applied from it."""
+
+    is_reported: bool = True
+    """False if the node has a log, but its version cannot report the other fields."""
+    member: str = ""
+    """How the node appears in `members`."""
+    members: tuple[str, ...] = ()
+    is_leader: bool = False
+    term: int = 0
+    last_index: int = 0
+    applied_index: int = 0
+    problem: str | None = None
+    """Why the node cannot store entries, such as a full disk."""
+    data: Mapping[str, Sequence[str]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class View:
     """A snapshot of the state that one node reports."""
 
@@ -194,6 +212,10 @@ class View:
     """The group of nodes with the same program that it belongs to. Only nodes of one group are compared."""
     awaits: tuple[str, ...] = ()
     """The nodes that it is waiting for before it is started."""
+    details: Mapping[str, Sequence[str]] | None = field(default=None, repr=False, compare=False)
+    """`data` with every field of its entries, if `data` only summarizes them. Not meant for tests."""
+    log: LogView | None = field(default=None, repr=False, compare=False)
+    """What a consensus log replicates besides `data`. Not meant for tests."""
 
 
 class Observed(Protocol):

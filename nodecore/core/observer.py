@@ -25,6 +25,8 @@ def state_of(parts: NodeParts, now: float, *, with_data: bool) -> answers.StateA
         data=data,
         checksums=tuple(store.checksum(datum.key) or "" for datum in data),
         persistent=tuple((key, parts.persistent_view.get(key) or records.Instances()) for key in persistent),
+        services=tuple(parts.services.metadata.values()) if with_data else (),
+        switches=tuple(parts.switches.cluster_wide.items()),
     )
 
 

@@ -303,5 +303,6 @@ def _status_of(raft: Raft) -> RaftStatus:
         members=state.members,
         commit_index=state.commit_index,
         applied_index=state.commit_index,
+        last_index=state.log.last_index,
         problem="the disk has no room for a long record" if state.is_disk_full else "",
     )

@@ -13,7 +13,7 @@ from cutheal.nodecore.errors import BadRequest, Forbidden
 from cutheal.nodecore.runtime.wire import parameters
 from cutheal.nodecore.runtime.wire.http_messages import HttpResponse, json_response
 from cutheal.nodecore.runtime.wire.json_codec import decode_json
-from cutheal.nodecore.runtime.wire.status_json import state_body, state_summary_body
+from cutheal.nodecore.runtime.wire.status_json import raft_body, state_body, state_summary_body
 from cutheal.nodecore.web.admin_calls import run_command, run_query
 from cutheal.nodecore.web.backend import offload_if_large
 from cutheal.nodecore.web.wsgi_request import Request
@@ -25,9 +25,12 @@ def node_state(request: Request) -> HttpResponse:
     """Return the complete state of this node. `requests` counts the other requests in flight."""
     other_requests = max(0, request.backend.requests_in_flight() - 1)
     with_data = parameters.flag(request.query_parameters(), "data", default=True)
+    raft = request.backend.raft_status()  # Read first, so that the data is at least as new as its indexes.
     state = run_query(request, operations.ReadState(with_data), answers.StateAnswer)
     offload_if_large(count_instances(*state.data))
     body = state_body(state) if with_data else state_summary_body(state)
+    if with_data and raft is not None:
+        body["raft"] = raft_body(state, raft)
     return json_response(body | {"requests": other_requests})
 
 

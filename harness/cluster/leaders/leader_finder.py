@@ -364,8 +364,12 @@ class LeaderFinder:
         names = {node.name for node in nodes}
         return all(node.is_running for node in nodes) and not any(edge <= names for edge in self._cut_edges())
 
+    def active_cuts(self) -> list[ActiveCut]:
+        """Return the network faults that have not been healed."""
+        return [fault for fault in list(self.faults) if isinstance(fault, ActiveCut) and fault.ended is None]
+
     def _cut_edges(self, ignored: Collection[str] = ()) -> set[frozenset[str]]:
-        cuts = [fault for fault in list(self.faults) if isinstance(fault, ActiveCut) and fault.ended is None]
+        cuts = self.active_cuts()
         return {frozenset(edge) for fault in cuts if fault.cut.kind not in ignored for edge in fault.edges}
 
     def _cut_off(self, group: Collection[str]) -> set[str]:

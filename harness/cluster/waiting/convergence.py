@@ -1,14 +1,20 @@
 """Decides whether the nodes of a cluster have converged, and describes how they differ if they have not."""
 
-from collections.abc import Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from functools import reduce
+from operator import and_
 
 from msgspec import Struct, field
 
-from cutheal.excerpt import excerpt_of_lines, pluralize
-from cutheal.harness.programs.protocol import View
+from cutheal.excerpt import excerpt_of_lines, excerpts_at_difference, pluralize
+from cutheal.harness.programs.protocol import LogView, View
 
 NodeViews = Mapping[str, View | str]
 """For each node's name, its view, or the reason why it has none. The node's `Program` defines the view."""
+
+_ENTRIES_CHARS_MAX = 60
+"""How much of one node's value a difference shows."""
 
 
 class _DataDifference(str):
@@ -21,7 +27,7 @@ def disagreements(views: NodeViews, members: Mapping[str, str]) -> list[str]:
     """Return one line for everything that keeps the nodes from having converged.
 
     The nodes have converged when each of them responds, is ready, considers all members healthy (if its view
-    says), and has no changes left to send, and when their digests are equal.
+    says), and has no changes left to send, and when their data is equal. Consensus logs are compared separately.
 
     Args:
         views: The view of every node that should be running.
@@ -39,9 +45,36 @@ def disagreements(views: NodeViews, members: Mapping[str, str]) -> list[str]:
     # The nodes may form several independent clusters, and only those of the same one must agree.
     for cluster in dict.fromkeys(view.cluster for view in available.values()):
         peers = {name: view for name, view in available.items() if view.cluster == cluster}
-        if len({view.digest for view in peers.values()}) > 1:
-            lines += _differing_keys(peers) or ["digests differ though all keys look the same"]
+        lines += _differing_views(peers)
     return lines
+
+
+def log_differences(views: NodeViews) -> list[str]:
+    """Return one line for each key that a consensus log replicates, and whose value differs at present."""
+    return [
+        line
+        for logs in logs_by_group(views).values()
+        for line in differing_keys({name: log.data for name, log in logs.items() if log.is_reported})
+    ]
+
+
+def logs_by_group(views: NodeViews) -> dict[str, dict[str, LogView]]:
+    """Return the consensus log of each node that has one, by the node's group and then by its name."""
+    groups: dict[str, dict[str, LogView]] = defaultdict(dict)
+    for name, view in views.items():
+        if isinstance(view, View) and view.log:
+            groups[view.cluster][name] = view.log
+    return groups
+
+
+def _differing_views(views: Mapping[str, View]) -> list[str]:
+    details = {name: view.details for name, view in views.items() if view.details is not None}
+    if len(details) == len(views) and (lines := differing_keys(details)):
+        return lines
+    if len({view.digest for view in views.values()}) == 1:
+        return []
+    data = {name: view.data for name, view in views.items()}
+    return differing_keys(data) or ["digests differ though all keys look the same"]
 
 
 def _unhealthy_members(views: Mapping[str, View], members: Mapping[str, str]) -> Iterator[str]:
@@ -53,20 +86,34 @@ def _unhealthy_members(views: Mapping[str, View], members: Mapping[str, str]) ->
             yield f"{name} considers {', '.join(unhealthy)} unhealthy"
 
 
-def _differing_keys(views: Mapping[str, View]) -> list[str]:
+def differing_keys(data_by_node: Mapping[str, Mapping[str, Sequence[str]]]) -> list[str]:
+    """Return one line for each key whose entries differ between the nodes."""
     lines: list[str] = []
-    for key in sorted({key for view in views.values() for key in view.data}):
-        values = {name: _describe_entries(view, key) for name, view in views.items()}
-        if len(set(values.values())) > 1:
-            per_node = "; ".join(f"{name} has {value}" for name, value in values.items())
-            lines.append(_DataDifference(f"{key}: {per_node}"))
+    for key in sorted({key for data in data_by_node.values() for key in data}):
+        holders: dict[tuple[str, ...] | None, list[str]] = defaultdict(list)
+        for name, data in data_by_node.items():
+            holders[tuple(data[key]) if key in data else None].append(name)
+        if len(holders) > 1:
+            lines.append(_DataDifference(f"{key}: {_describe_holders(holders)}"))
     return lines
 
 
-def _describe_entries(view: View, key: str) -> str:
-    if key not in view.data:
-        return "no such key"
-    return ", ".join(view.data[key]) or "an empty list"
+def _describe_holders(holders: Mapping[tuple[str, ...] | None, Sequence[str]]) -> str:
+    """Say which nodes hold which value. Long values are shown without the entries that they all have."""
+    values = [value for value in holders if value is not None]
+    shared: Counter[str] = reduce(and_, map(Counter, values))
+    own = {value: ", ".join((Counter(value) - shared).elements()) for value in values}
+    texts = {value: ", ".join(value) for value in values}
+    is_long = max(map(len, texts.values())) > _ENTRIES_CHARS_MAX
+    omits_shared = is_long and bool(shared) and len(set(own.values())) == len(values) > 1
+    shortened = excerpts_at_difference(list((own if omits_shared else texts).values()), _ENTRIES_CHARS_MAX)
+    shown = dict(zip(values, shortened, strict=True))
+    empty = "nothing" if omits_shared else "an empty list"
+    clauses = []
+    for value, names in holders.items():
+        held = "no such key" if value is None else shown[value] or empty
+        clauses.append(f"{', '.join(names)} {'has' if len(names) == 1 else 'have'} {held}")
+    return "; ".join(clauses) + (f" (besides {shared.total()} in common)" if omits_shared else "")
 
 
 class DisagreementAges(Struct):

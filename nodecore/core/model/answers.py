@@ -93,6 +93,9 @@ class StateAnswer(Struct, frozen=True, kw_only=True):
     checksums: tuple[str, ...]
     persistent: tuple[tuple[str, records.Instances], ...] = ()
     """The persistent instances by key, with their health as this node knows it."""
+    services: tuple[records.Service, ...] = ()
+    switches: tuple[tuple[str, object], ...] = ()
+    """The switches that CP has replicated, by name."""
 
 
 class RefusedAnswer(Struct, frozen=True):

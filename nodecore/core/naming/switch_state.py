@@ -20,6 +20,8 @@ class SwitchState:
             default_push_cache_ms=_to_ms(timings.push_cache_s),
             service_status_period_ms=_to_ms(timings.health_period_s),
         )
+        self.cluster_wide: dict[str, object] = {}
+        """The switches that CP has replicated, by name. Local changes are not among them."""
 
     @property
     def push_cache_s(self) -> float:
@@ -35,6 +37,7 @@ class SwitchState:
         """Apply the switches that CP has replicated. This discards any local changes."""
         values = {name: getattr(changed.switches, name) for name in changed.names}
         self.current = replace(self.defaults, **values)
+        self.cluster_wide = {name: getattr(self.current, name) for name in changed.names}
 
     def change_locally(self, operation: operations.ChangeSwitches) -> None:
         """Change switches on this node only."""

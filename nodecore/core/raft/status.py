@@ -30,5 +30,7 @@ class RaftStatus(Struct, frozen=True, kw_only=True):
     """The sorted advertised addresses of the latest configuration."""
     commit_index: int = 0
     applied_index: int = 0
+    last_index: int = 0
+    """The index of the last entry in its log, which may not be committed yet."""
     problem: str = ""
     """Why Raft is not running or is refusing writes on this node. Empty if it is healthy."""

@@ -4,9 +4,15 @@ import hashlib
 import os
 from collections.abc import Iterable
 
+from msgspec import to_builtins
+
 from cutheal.nodecore.core.model import answers, operations
 from cutheal.nodecore.core.model.datum_keys import namespace_of, service_of
-from cutheal.nodecore.core.model.records import Datum, Instances
+from cutheal.nodecore.core.model.records import Datum, Instance, Instances, Service
+from cutheal.nodecore.core.raft.status import RaftStatus
+
+_RARE_FIELD_DEFAULTS = {"marked": False, "app": "DEFAULT", "said_healthy": None}
+"""The fields of an instance that a state shows only if they have another value."""
 
 
 def metrics_body(metrics: operations.MetricsAnswer) -> dict[str, object]:
@@ -61,6 +67,33 @@ def state_body(state: answers.StateAnswer) -> dict[str, object]:
     }
 
 
+def raft_body(state: answers.StateAnswer, status: RaftStatus) -> dict[str, object]:
+    """Return the status of Raft, and the records that it replicates besides the persistent instances."""
+    services = {f"{service.namespace}##{service.name}": _service_body(service) for service in state.services}
+    return {**to_builtins(status), "services": services, "switches": dict(state.switches)}
+
+
+def _service_body(service: Service) -> dict[str, object]:
+    checks = {checks.name: to_builtins(checks) for checks in service.checks}
+    for checker in (cluster["checker"] for cluster in checks.values()):
+        if checker["password"]:  # States end up in reports, which only have to tell passwords apart.
+            password = checker["password"].encode("utf-8", "surrogatepass")
+            checker["password"] = hashlib.sha256(password).hexdigest()[:8]
+    return {
+        "protect_threshold": service.protect_threshold,
+        "metadata": dict(service.metadata),
+        "checks": checks,
+    }
+
+
+def _rare_fields(instance: Instance) -> dict[str, object]:
+    return {
+        name: value
+        for name, default in _RARE_FIELD_DEFAULTS.items()
+        if (value := getattr(instance, name)) != default
+    }
+
+
 def _load_average() -> float:
     try:
         return os.getloadavg()[0]
@@ -91,6 +124,7 @@ def _instances_body(instances: Instances) -> list[dict[str, object]]:
             "enabled": instance.enabled,
             "weight": instance.weight,
             "metadata": dict(instance.metadata),
+            **_rare_fields(instance),
         }
         for instance in sorted(instances.instances, key=lambda instance: instance.identity)
     ]

@@ -1,0 +1,54 @@
+"""The polls of one `wait_converged`, and what they could not compare."""
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping
+
+from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements, logs_by_group
+from cutheal.harness.cluster.waiting.log_convergence import LogComparison
+from cutheal.harness.faults.active import ActiveCut
+from cutheal.harness.programs.protocol import View
+
+
+class ConvergencePoll:
+    """Combines the comparison of the nodes' views with that of their consensus logs."""
+
+    def __init__(self) -> None:
+        self._comparisons: dict[str, LogComparison] = defaultdict(LogComparison)
+        self._have_views_agreed = False
+        self._left_out: dict[str, str] = {}
+        self.is_excused = False
+        """Whether a correct system could have all of the last poll's differences."""
+
+    def differences(
+        self, views: NodeViews, members: Mapping[str, str], cuts: Collection[ActiveCut]
+    ) -> list[str]:
+        """Return one line for everything that is still worth waiting for."""
+        lines = disagreements(views, members) if views else ["no node is running"]
+        self._have_views_agreed |= not lines
+        # While a log catches up across a cut, the nodes may notice that cut, and then never agree again.
+        if cuts and self._have_views_agreed and all(isinstance(view, View) for view in views.values()):
+            lines = []
+        self.is_excused = not lines
+        self._left_out = {}
+        for group, logs in logs_by_group(views).items():
+            if not all(log.is_reported for log in logs.values()):
+                self._left_out |= dict.fromkeys(logs, "a node's version is too old to report it")
+                continue
+            result = self._comparisons[group].compare(logs, cuts)
+            lines += result.differences
+            if result.differences and result.excuse:
+                self._left_out |= dict.fromkeys(logs, f"{result.excuse}; {next(iter(result.differences))}")
+            elif result.differences:
+                self.is_excused = False
+            self._left_out |= result.left_out
+        return lines
+
+    def unchecked(self) -> list[str]:
+        """Return one line for each reason for which the last poll could not confirm some nodes' data."""
+        names_by_reason = defaultdict(list)
+        for name, reason in self._left_out.items():
+            names_by_reason[reason].append(name)
+        return [
+            f"wait_converged() could not compare the persistent data of {', '.join(names)}: {reason}"
+            for reason, names in names_by_reason.items()
+        ]
