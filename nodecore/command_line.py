@@ -59,8 +59,10 @@ def _add_node_options(parser: argparse.ArgumentParser) -> None:
         "--set",
         action="append",
         default=[],
-        metavar="timings.NAME=NUMBER",
-        help="set a timing or limit, such as timings.verify_s=10 or limits.client_threads=8; repeatable",
+        metavar="NAME=VALUE",
+        help="set a timing or limit, such as timings.verify_s=10 or limits.client_threads=8, or set "
+        "verify_by=checksums to replicate by the owner's checksums as Nacos does (default: versions); "
+        "repeatable",
     )
 
 

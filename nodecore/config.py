@@ -65,6 +65,13 @@ class Profile(StrEnum):
     CORRECTED = "corrected"
 
 
+class VerifyBy(StrEnum):
+    """Whether members merge versioned lists, or pull the owner's list when its checksum differs (R13)."""
+
+    VERSIONS = "versions"
+    CHECKSUMS = "checksums"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timings:
     """The durations of the protocol, in scaled seconds.
@@ -228,6 +235,8 @@ class NodeConfig:
     """Maps an instance's `ip:port` to the address for its health checks. More can be added at run time."""
     time_scale: float = 1.0
     profile: Profile = Profile.DOCUMENTED
+    verify_by: VerifyBy = VerifyBy.VERSIONS
+    """Two members exchange versions only if both are set to do so."""
     timings: Timings = field(default_factory=Timings)
     limits: Limits = field(default_factory=Limits)
     identity_header: str | None = None

@@ -9,7 +9,7 @@ from dataclasses import fields, replace
 from typing import Any, TypeVar
 
 from cutheal.errors import CuthealError
-from cutheal.nodecore.config import TIME_SCALE_MIN, Limits, Profile, Timings, parse_address
+from cutheal.nodecore.config import TIME_SCALE_MIN, Limits, Profile, Timings, VerifyBy, parse_address
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
 
@@ -122,5 +122,6 @@ _PARSERS: Mapping[str, Callable[[str, object], object]] = {
     "identity_value": _parse_string,
     "time_scale": _parse_time_scale,
     "profile": lambda name, value: Profile(_parse_choice(name, value, tuple(Profile))),
+    "verify_by": lambda name, value: VerifyBy(_parse_choice(name, value, tuple(VerifyBy))),
     "log_level": lambda name, value: _parse_choice(name, value, LOG_LEVELS),
 }

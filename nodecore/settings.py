@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from cutheal.nodecore.command_line import build_parser
-from cutheal.nodecore.config import Limits, NodeConfig, Timings
+from cutheal.nodecore.config import Limits, NodeConfig, Profile, Timings, VerifyBy
 from cutheal.nodecore.setting_values import SettingsError, override_numbers, parse_host_port, parse_setting
 from cutheal.text_files import UnreadableFile, read_toml
 
@@ -47,7 +47,10 @@ def parse(argv: Sequence[str]) -> NodeConfig:
     arguments = _PARSER.parse_args(argv)
     settings = _read_file(arguments.config) if arguments.config else {}
     settings |= _read_arguments(arguments)
-    config = _build_config(settings, arguments.set)
+    assignments = dict(_split_assignment(text, "--set") for text in arguments.set)
+    if "verify_by" in assignments:
+        settings["verify_by"] = assignments.pop("verify_by")
+    config = _build_config(settings, assignments)
     _check_consistency(config)
     if config.address:
         return replace(config, address=parse_host_port("address", config.address))
@@ -108,7 +111,7 @@ def _split_assignment(text: str, option: str) -> tuple[str, str]:
     return left, right
 
 
-def _build_config(settings: Mapping[str, object], assignments: Sequence[str]) -> NodeConfig:
+def _build_config(settings: Mapping[str, object], assignments: Mapping[str, str]) -> NodeConfig:
     tables = _read_tables(settings, assignments)
     values: dict[str, Any] = {"name": "node"}
     for name, value in settings.items():
@@ -119,7 +122,9 @@ def _build_config(settings: Mapping[str, object], assignments: Sequence[str]) ->
     return NodeConfig(**values, timings=timings, limits=limits)
 
 
-def _read_tables(settings: Mapping[str, object], assignments: Sequence[str]) -> dict[str, dict[str, object]]:
+def _read_tables(
+    settings: Mapping[str, object], assignments: Mapping[str, str]
+) -> dict[str, dict[str, object]]:
     """Return the `timings` and `limits` tables of the file, with the `--set` assignments applied."""
     tables = {}
     for section in ("timings", "limits"):
@@ -127,11 +132,10 @@ def _read_tables(settings: Mapping[str, object], assignments: Sequence[str]) -> 
         if not isinstance(table, dict):
             raise SettingsError(f"{section}: expected a table of numbers, got {table!r}")
         tables[section] = dict(table)
-    for assignment in assignments:
-        name, value = _split_assignment(assignment, "--set")
+    for name, value in assignments.items():
         section, _, field_name = name.partition(".")
         if section not in tables:
-            raise SettingsError(f"--set: expected timings.NAME or limits.NAME, got {name}")
+            raise SettingsError(f"--set: expected timings.NAME, limits.NAME or verify_by, got {name}")
         try:
             tables[section][field_name] = float(value)
         except ValueError as error:
@@ -143,6 +147,10 @@ def _check_consistency(config: NodeConfig) -> None:
     for name in ("name", "host"):
         if not getattr(config, name):
             raise SettingsError(f"{name} must not be empty")
+    if config.verify_by is VerifyBy.CHECKSUMS and config.profile is Profile.CORRECTED:
+        raise SettingsError(
+            "verify_by=checksums requires the profile documented: corrected needs versions to merge lists"
+        )
     member_sources = (
         bool(config.members),
         config.members_file is not None,

@@ -39,7 +39,7 @@ LOOPBACK = IPv4Address("127.0.0.1")
 
 @dataclass(frozen=True)
 class Nodecore(ReadyMade):
-    """Three nodecore nodes with Raft. `settings` are its timings and limits. See `ReadyMade` for the rest.
+    """Three nodecore nodes with Raft. `settings` are those of `config=`. See `ReadyMade` for the rest.
 
     `bin_dir` is that of a Python environment with another release of cutheal, which `version` checks. A
     cluster that names no program runs the same nodes behind proxies.
@@ -59,7 +59,7 @@ class Nodecore(ReadyMade):
 
     name = "nodecore"
     any_node_takes_writes = True
-    rejection = r"(?<=^nodecore: )(timings\.|limits\.|--set).*"
+    rejection = r"(?<=^nodecore: )(timings\.|limits\.|verify_by|--set).*"
 
     def installation(self) -> Installation:
         if self.bin_dir is not None:

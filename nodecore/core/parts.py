@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from cutheal.nodecore.config import NodeConfig, Profile
+from cutheal.nodecore.config import NodeConfig, Profile, VerifyBy
 from cutheal.nodecore.core.distro.initial_load import InitialLoad
 from cutheal.nodecore.core.distro.merging import ListMerger
 from cutheal.nodecore.core.distro.service_status import ServiceStatusReporter
@@ -35,9 +35,12 @@ class NodeParts:
         limits = config.limits
         address = config.address or f"{config.host}:{config.client_port}"
         is_corrected = config.profile is Profile.CORRECTED
+        uses_versions = config.verify_by is VerifyBy.VERSIONS
 
         self.effects = effects = EffectBuffer()
-        self.members = members = MemberTable(address, config.members, limits.reports_failed_until_down)
+        self.members = members = MemberTable(
+            address, config.members, limits.reports_failed_until_down, uses_versions=uses_versions
+        )
         self.switches = switches = SwitchState(timings)
 
         # Distro. `InitialLoad` changes this list in place, and the replica and the sender read it.

@@ -15,11 +15,15 @@ DEAF_TOXIPROXY = Path(__file__).parent.parent / "doubles" / "deaf_toxiproxy"
 
 
 @pytest.mark.requirement("R22", "R23", "R24")
-def test_json_output_has_nodes_phases_and_link_matrices(capsys: pytest.CaptureFixture[str]) -> None:
-    assert cli.main(["demo", "--json", "--seed", "5"]) == 0
+@pytest.mark.parametrize(("flags", "verify_by"), [([], "versions"), (["--verify-by=checksums"], "checksums")])
+def test_json_output_has_nodes_phases_and_link_matrices(
+    capsys: pytest.CaptureFixture[str], flags: list[str], verify_by: str
+) -> None:
+    assert cli.main(["demo", "--json", "--seed", "5", *flags]) == 0
     output = capsys.readouterr()
     assert output.err == ""
     document = json.loads(output.out)
+    assert document["verify_by"] == verify_by
     assert document["links"]["backend"] == "toxiproxy"
     assert [node["name"] for node in document["nodes"]] == ["s1", "s2", "s3"]
     assert all(node["pid"] > 0 and node["address"].startswith("127.0.0.1:") for node in document["nodes"])

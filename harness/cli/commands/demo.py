@@ -1,6 +1,7 @@
 """`cutheal demo`: partition and heal a real nodecore cluster, and print what each node reports."""
 
 import argparse
+import json
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
@@ -31,6 +32,12 @@ PHASE_TITLES = {
     HEALED_PHASE: "3. After the heal",
 }
 
+REPAIR_METHODS = {
+    "versions": "nodes compare digests, and merge versioned lists",
+    "checksums": "each owner sends checksums, and its peers pull",
+}
+DEFAULT_VERIFY_BY = "versions"
+
 BROWSER_TIMEOUT_REAL_S = 3600.0
 
 
@@ -43,6 +50,12 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         "clients. Partition the network, heal it, and check each node's state after every step.",
     )
     parser.add_argument("--live", action="store_true", help="show the web UI, and keep the cluster running")
+    parser.add_argument(
+        "--verify-by",
+        choices=REPAIR_METHODS,
+        default=DEFAULT_VERIFY_BY,
+        help="how nodes repair their lists; checksums is the method of Nacos (default: %(default)s)",
+    )
     add_cluster_options(parser)
     parser.set_defaults(run=run)
 
@@ -51,12 +64,14 @@ def run(arguments: argparse.Namespace) -> int:
     """Run the demo. Return 0 if all tables match, 1 if one differs, and 2 if a fault was not applied."""
     if arguments.live:
         arguments.node_log_level = "debug"  # The web UI shows messages, which nodes log only at this level.
+    verify_by = arguments.verify_by
+    config = {} if verify_by == DEFAULT_VERIFY_BY else {"verify_by": verify_by}
     with command_session(arguments) as session, ExitStack() as stack:
-        cluster = session.cluster(ClusterSpec(nodes=3), owner="cutheal demo")
+        cluster = session.cluster(ClusterSpec(nodes=3, config=config), owner="cutheal demo")
         if not arguments.json:
-            _print_introduction(session, cluster)
+            _print_introduction(session, cluster, verify_by)
         if arguments.live:
-            stack.enter_context(_web_ui(cluster))
+            stack.enter_context(_web_ui(cluster, config))
         try:
             result = run_scenario(cluster, on_phase=(lambda _: None) if arguments.json else _print_phase)
         except FaultNotApplied as error:
@@ -76,17 +91,21 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 @contextmanager
-def _web_ui(cluster: Cluster) -> Iterator[None]:
+def _web_ui(cluster: Cluster, config: dict[str, str]) -> Iterator[None]:
     """Serve the web UI. Enter the block once a browser connects, and afterwards keep serving until Ctrl-C."""
     from cutheal.harness.interactive.control_api import serve_control_api  # noqa: PLC0415 - takes 0.1 s, and only --live needs it
     from cutheal.harness.interactive.recorded_session import ClusterSetup  # noqa: PLC0415
 
+    mark_arguments, command_line = {"nodes": "3"}, "cutheal demo --live"
+    if config:
+        mark_arguments["config"] = json.dumps(config)
+        command_line += f" --verify-by {config['verify_by']}"
     setup = ClusterSetup(
-        mark_arguments={"nodes": "3"},
+        mark_arguments=mark_arguments,
         agents=dict.fromkeys(AGENTS, SERVICES),
         netns=False,
         time_scale=cluster.time_scale,
-        command_line="cutheal demo --live",
+        command_line=command_line,
     )
     with serve_control_api(cluster, setup) as (console, url):
         print_diagnostic(f"open {url}/ in a browser; the demo starts when the page has loaded")
@@ -97,10 +116,11 @@ def _web_ui(cluster: Cluster) -> Iterator[None]:
             wait_for_signal()
 
 
-def _print_introduction(session: Session, cluster: Cluster) -> None:
+def _print_introduction(session: Session, cluster: Cluster, verify_by: str) -> None:
     print("Started three nodes of nodecore, a service registry:")
     for node in cluster.nodes:
         print(f"  {node.name}  {node.address}  pid {node.pid}")
+    print(f"Verify by: {verify_by} ({REPAIR_METHODS[verify_by]})")
     print(f"Proxy: {cluster.links.title}")
     if session.link_backend.hint:
         print(f"  {session.link_backend.hint}")
@@ -134,6 +154,7 @@ def _as_json(session: Session, cluster: Cluster, result: DemoResult) -> dict[str
     return {
         "links": {"backend": session.link_server.backend, "version": session.link_server.version},
         "time_scale": cluster.time_scale,
+        "verify_by": cluster.nodes[0].plan.config.get("verify_by", DEFAULT_VERIFY_BY),
         "nodes": [{"name": node.name, "address": node.address, "pid": node.pid} for node in cluster.nodes],
         "agents": [
             {"name": agent.name, "instance": str(agent.instance), "pid": agent.pid}

@@ -1,7 +1,9 @@
 """The messages between cluster members, and their answers.
 
 A member is either a nodecore peer, which replicates versioned lists, or a Nacos server, which has no versions
-and exchanges plain datums and checksums. `core.replica` explains what "settled" means.
+and exchanges plain datums and checksums. A node with `verify_by=checksums` replicates as a Nacos server does,
+so what Distro's modules say about Nacos servers applies to such a node too. `core.replica` explains what
+"settled" means.
 
 Class names appear in logs and metrics, and the field names of `VerifyDigest` and `DigestAnswer` are sent as
 JSON, so renaming them changes the protocol.
@@ -88,6 +90,9 @@ class PullLists(Struct, frozen=True):
 class FetchSnapshot(Struct, frozen=True):
     """GET /distro/datums: a request for all of a member's data (R14)."""
 
+    supports_versions: bool = True
+    """Whether the sender wants versioned lists."""
+
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):
     """POST /service/status: the checksums of some services in one namespace (R15)."""
@@ -120,6 +125,7 @@ class Forward(Struct, frozen=True):
 SyncMessage = SyncData | SyncDelete | SyncLists
 VerifyMessage = Verify | VerifyDigest | ListDigests
 FetchMessage = Pull | PullLists | FetchSnapshot
+VersionedMessage = SyncLists | VerifyDigest | ListDigests | PullLists
 
 PeerMessage = Report | SyncMessage | VerifyMessage | FetchMessage | ServiceStatus | InstanceHealth | Forward
 
@@ -134,7 +140,7 @@ class ReportAnswer(Struct, frozen=True):
     known: bool = True
     """Whether the peer has the sender on its member list."""
     supports_versions: bool = False
-    """True for a nodecore peer, and False for a Nacos server."""
+    """False for a Nacos server, and for a node with `verify_by=checksums`."""
     ring: tuple[str, ...] | None = None
     """The members that the peer considers UP. Nacos servers do not send it."""
 
@@ -157,7 +163,7 @@ class NotLoadedAnswer(Struct, frozen=True):
     unloaded: tuple[str, ...] | None = None
     """The members that have just given the peer the same answer.
 
-    It is None if the peer is a node that sends reports before it has loaded.
+    It is None if the peer's next report must not be taken to mean "loaded, and supports versions".
     """
 
 

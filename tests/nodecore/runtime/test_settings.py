@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.nodecore.config import Profile
+from cutheal.nodecore.config import Profile, VerifyBy
 from cutheal.nodecore.runtime.member_lookup import LookupKind, create_lookup, fetch_initial_members
 from cutheal.nodecore.setting_values import SettingsError
 from cutheal.nodecore.settings import parse
@@ -41,6 +41,13 @@ def test_flags_cover_every_setting_that_the_harness_uses() -> None:
     assert (settings.timings.verify_s, settings.limits.client_threads) == (10.0, 8)
 
 
+def test_verify_by_comes_from_the_file_unless_the_command_line_sets_it(tmp_path: Path) -> None:
+    (tmp_path / "node.toml").write_text('verify_by = "checksums"')
+    flags = ["--config", str(tmp_path / "node.toml")]
+    assert parse(flags).verify_by is VerifyBy.CHECKSUMS
+    assert parse([*flags, "--set", "verify_by=versions"]).verify_by is VerifyBy.VERSIONS
+
+
 def test_config_file_may_be_utf16_with_crlf(tmp_path: Path) -> None:
     (tmp_path / "node.toml").write_bytes("name = 's1'\r\n".encode("utf-16"))
     assert parse(["--config", str(tmp_path / "node.toml")]).name == "s1"
@@ -74,6 +81,8 @@ def test_flags_override_the_config_file(tmp_path: Path) -> None:
         ("--set timings.verify_s=nan", "timings.verify_s above nan"),
         ("--set timings.verify_s=inf", "timings.verify_s finite inf"),
         ("--set limits.client_threads=1.5", "limits.client_threads integer 1.5"),
+        ("--set verify_by=md5", "verify_by versions checksums 'md5'"),
+        ("--set verify_by=checksums --profile corrected", "verify_by checksums corrected documented"),
         ("--set other.x=1", "--set timings.NAME other.x"),
         ("--identity-header a:b", "identity_header HTTP 'a:b'"),
         ("--name=", "name empty"),
