@@ -2,7 +2,8 @@
 
 It shares no code with nodecore; its data formats are in nacos_formats.py. It is passive: the test triggers
 each report, verify and load, and finds the received requests in `received`. Unlike nodecore, it replicates no
-deletes, sends no ring, and aborts a verify that contains a key which it believes it owns.
+deletes, sends no ring, and aborts a verify that contains a key which it believes it owns. As the only
+Nacos server of its cluster, it has no Raft majority, and fails writes of services and persistent instances.
 """
 
 import json
@@ -16,7 +17,7 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 import requests
 
 from cutheal.harness.faults.node_links import socket_address
-from tests.doubles.nacos_formats import instance_of, key_of, md5_of, name_of, owner_of
+from tests.doubles.nacos_formats import instance_of, key_of, md5_of, name_of, owner_of, stored_weight
 
 DISTRO = "/nacos/v1/ns/distro"
 REPORT = "/nacos/v1/core/cluster/report"
@@ -115,6 +116,12 @@ class FakeNacos(ThreadingHTTPServer):
             response = self._call("POST", member, STATUS, json=params, headers=_PEER)
             assert (response.status_code, response.text) == (200, "ok")
 
+    def time_out_clients(self, service: str) -> None:
+        """Mark a service's instances unhealthy and tell no member, as Nacos does while it is isolated."""
+        with self._lock:
+            for entry in self.data[key_of(service)]:
+                entry["healthy"] = False
+
     def load_from(self, member: str) -> None:
         """Load a snapshot from a member, as Nacos does at startup."""
         headers = _PEER | {"Request-Source": self.address, "Content-Type": _FORM}
@@ -152,6 +159,8 @@ class FakeNacos(ThreadingHTTPServer):
                 params = dict(request.query) | {name: values[0] for name, values in form.items()}
                 status, text = self._write(request.method, params, request.headers)
                 return status, _TEXT, text.encode()
+            case "POST" | "DELETE", "/nacos/v1/ns/service":
+                return 500, _TEXT, _NO_MAJORITY.encode()
             case _:
                 return 501, _JSON, b'{"status":501,"message":"no such api"}'
 
@@ -189,6 +198,8 @@ class FakeNacos(ThreadingHTTPServer):
         )
         owner = self.owner(service)
         if owner == self.address:
+            if params.get("ephemeral") == "false":
+                return 500, _NO_MAJORITY
             self._change(method, service, params)
             return 200, "ok"
         if "Nacos-Server" in headers.get("user-agent", ""):
@@ -218,6 +229,8 @@ class FakeNacos(ThreadingHTTPServer):
                 known = {e["instanceId"]: e["healthy"] for e in self.data.get(key, [])}
                 listed = datum["value"]["instanceList"]
                 self.data[key] = [e | {"healthy": known.get(e["instanceId"], e["healthy"])} for e in listed]
+                for entry in self.data[key]:
+                    entry["weight"] = stored_weight(entry["weight"])
 
     def _on_status(self, source: str, params: dict[str, Any]) -> None:
         """Request each service's statuses, as Nacos does because our checksums never match its own."""
@@ -256,6 +269,7 @@ class FakeNacos(ThreadingHTTPServer):
         return self._session.request(method, f"http://{member}{target}", timeout=CALL_REAL_S, **options)
 
 
+_NO_MAJORITY = "caused: no Raft leader;"
 _FORM = "application/x-www-form-urlencoded;charset=UTF-8"
 _JSON = "application/json;charset=UTF-8"
 _TEXT = "text/plain;charset=UTF-8"

@@ -43,6 +43,10 @@ def name_of(key: str) -> str:
     return key.partition("##")[2]
 
 
+def stored_weight(weight: float) -> float:
+    return 0.01 if 0 < weight < 0.01 else weight
+
+
 def instance_of(service: str, params: dict[str, str]) -> dict[str, Any]:
     """Return an instance in wire format, including the fields that only Nacos uses."""
     cluster = params.get("clusterName", "DEFAULT")
@@ -50,7 +54,7 @@ def instance_of(service: str, params: dict[str, str]) -> dict[str, Any]:
         "instanceId": f"{params['ip']}#{params['port']}#{cluster}#{service}",
         "ip": params["ip"],
         "port": int(params["port"]),
-        "weight": float(params.get("weight", 1)),
+        "weight": stored_weight(float(params.get("weight", 1))),
         "healthy": True,
         "enabled": True,
         "ephemeral": True,

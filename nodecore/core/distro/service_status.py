@@ -1,5 +1,6 @@
 """Sends service statuses to Nacos servers, so that they learn the health of ephemeral instances (R15)."""
 
+from collections.abc import Sequence
 from functools import partial
 
 from msgspec import Struct, field
@@ -11,15 +12,18 @@ from cutheal.nodecore.core.model.datum_keys import namespace_of, service_of
 from cutheal.nodecore.core.replica import Replica
 
 ROUNDS = 3
-"""A service is included until this many rounds after it was last unhealthy, in case a message is lost."""
+"""A service is included until this many rounds after it was unhealthy or pulled, as messages get lost."""
 
 
 class ServiceStatusReporter(Struct):
-    """Reports the services that have, or recently had, unhealthy instances to each Nacos server.
+    """Reports the services whose health a Nacos server may have wrong.
 
     When a Nacos 1.4 server pulls a list, it keeps its own health flags. Only a service status makes it fetch
     the health. The server sends its own status every 5 s, and this node replies to each one unless the
     previous reply is still in flight.
+
+    The server fetches the health of every service in the reply, so the reply has only the services that
+    recently had unhealthy instances or were pulled.
     """
 
     _effects: EffectBuffer
@@ -46,12 +50,21 @@ class ServiceStatusReporter(Struct):
             callback = partial(self._on_sent, member)
             self._effects.call_peer(member, message, callback, events.Lane.CONTROL, self._timeout_s)
 
+    def on_pulled(self, keys: Sequence[str]) -> None:
+        """Report these services next, to every server, because a pull does not name its sender.
+
+        A partitioned server marks clients unhealthy that this node has only ever seen healthy. The only sign
+        of that is that the server keeps pulling their list.
+        """
+        for rounds_left in self._rounds_left.values():
+            rounds_left.update(dict.fromkeys(keys, ROUNDS))
+
     def _on_sent(self, member: str, _outcome: events.CallOutcome, _now: float) -> None:
         """Count a message as finished. A lost one is repeated after the member's next status."""
         self._in_flight[member] -= 1
 
     def reset(self) -> None:
-        """Forget which services were unhealthy."""
+        """Forget which services were unhealthy or pulled."""
         self._rounds_left.clear()
 
     def _keys_to_report(self, member: str) -> list[str]:

@@ -52,7 +52,7 @@ PARAMETER_BY_FIELD = {
     "cluster": Parameter(
         "clusterName", parameters.validate_cluster, records.DEFAULT_CLUSTER, alias="cluster"
     ),
-    "weight": Parameter("weight", partial(parameters.parse_number, "weight", maximum=parameters.MAX_WEIGHT)),
+    "weight": Parameter("weight", parameters.parse_weight),
     "healthy": Parameter("healthy", parameters.parse_boolean),
     "enabled": Parameter("enabled", parameters.parse_boolean, alias="enable"),
     "ephemeral": Parameter("ephemeral", parameters.parse_boolean),

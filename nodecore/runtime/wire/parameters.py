@@ -18,6 +18,7 @@ from cutheal.nodecore.runtime.wire.bodies import BeatBody
 from cutheal.nodecore.runtime.wire.json_codec import decode_json, to_metadata
 
 MAX_WEIGHT = 10000
+_MIN_POSITIVE_WEIGHT = 0.01
 MAX_PORT = 65535
 _MAX_NAME_LENGTH = 512
 
@@ -86,7 +87,7 @@ def parse_full_beat(text: str, service: str) -> records.Instance:
         port=validate_port(int(beat.port)),
         service=service,
         cluster=validate_cluster(beat.cluster or records.DEFAULT_CLUSTER),
-        weight=_validate_range("weight", 1.0 if beat.weight is None else beat.weight, MAX_WEIGHT),
+        weight=1.0 if beat.weight is None else parse_weight(str(beat.weight)),
         ephemeral=beat.ephemeral is not False,
         metadata=to_metadata(beat.metadata, "beat.metadata"),
     )
@@ -113,6 +114,12 @@ def parse_number(name: str, text: str, maximum: int) -> float:
     if not math.isfinite(number):
         raise BadRequest(f"{name}: expected a number, got {_truncate(text)}")
     return _validate_range(name, number, maximum)
+
+
+def parse_weight(text: str) -> float:
+    """Parse a weight, and raise a tiny one as Nacos does. The checksums of the two would otherwise differ."""
+    weight = parse_number("weight", text, MAX_WEIGHT)
+    return max(weight, _MIN_POSITIVE_WEIGHT) if weight > 0 else weight
 
 
 def parse_consistency(text: str) -> operations.Consistency:

@@ -3,21 +3,25 @@
 import pytest
 
 from cutheal.nodecore.config import Limits
+from cutheal.nodecore.core.model.answers import RefusedAnswer
 from cutheal.nodecore.core.model.messages import (
     Accepted,
     CallFailure,
     DataAnswer,
     Pull,
     Report,
+    ReportAnswer,
     SyncData,
     SyncDelete,
     Verify,
+    VerifyDigest,
 )
 from cutheal.nodecore.core.model.operations import PutRecord, RemoveRecord
 from cutheal.nodecore.core.model.records import Datum, Instances
 from cutheal.nodecore.core.nacos_checksum import instances_checksum
 from tests.nodecore.core.builders import A0, B1, C5, S1, S2, S3, key, make_datum, make_instance
 from tests.nodecore.core.driver import Driver, run_fault_free, steady_node
+from tests.nodecore.core.nodecore_peers import node_with_nodecore_peers
 
 pytestmark = pytest.mark.requirement("R13")
 RING = (S1, S2, S3)
@@ -45,8 +49,32 @@ def test_checksums_of_owned_keys_are_sent_every_5_s() -> None:
     assert sent[0][1] == Verify(checksums=checksums(make_datum(A0, "10.0.0.1")), ring=RING)
 
 
-def test_down_member_gets_checksums_one_call_at_a_time() -> None:
+def test_nacos_server_gets_no_checksums_for_a_ring_that_lacks_it() -> None:
+    """A server that has just restarted would drop lists, because its own ring is complete."""
     driver = steady_node()
+    driver.run_to(5.0)
+    driver.fail(driver.take_calls(Report, S3)[0][0], CallFailure.REFUSED)
+    driver.fail(driver.take_calls(Verify, S3)[0][0], CallFailure.REFUSED)
+    driver.run(5.0)
+    assert driver.take_calls(Verify, S3) == []
+    driver.become_up(S3)
+    driver.run(5.0)
+    assert [message.ring for _, message in driver.take_calls(Verify, S3)] == [RING]
+
+
+def test_member_that_refuses_a_digest_gets_checksums_only_if_it_is_in_the_ring() -> None:
+    driver = node_with_nodecore_peers()
+    driver.run(5.0)
+    driver.fail(driver.take_calls(Report, S3)[0][0], CallFailure.REFUSED)
+    for call, _ in driver.take_calls(VerifyDigest):
+        driver.respond(call, RefusedAnswer(501, "no such api"))
+    assert [call.target for call, _ in driver.take_calls(Verify)] == [S2]
+
+
+def test_down_nodecore_member_gets_checksums_one_call_at_a_time() -> None:
+    driver = Driver()
+    driver.load_from(S2)
+    driver.become_up(S2, S3, kind=ReportAnswer(ring=RING))
     driver.run_to(5.0)
     driver.fail(driver.take_calls(Report, S3)[0][0], CallFailure.REFUSED)
     (first, *_) = driver.take_calls(Verify, S3)

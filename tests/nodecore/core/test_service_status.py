@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal.nodecore.core.model.answers import RefusedAnswer
-from cutheal.nodecore.core.model.messages import Accepted, ServiceStatus
+from cutheal.nodecore.core.model.messages import Accepted, Pull, ServiceStatus
 from tests.nodecore.core.builders import A0, S1, S2, S3, beat, key, make_instance, register
 from tests.nodecore.core.driver import Driver, run_fault_free, steady_node
 
@@ -47,6 +47,14 @@ def test_unhealthy_service_is_reported_until_two_rounds_after_it_recovers() -> N
     driver.ask(beat())
     assert driver.health(A0) == [True]
     assert [len(exchange_statuses(driver)) for _ in range(4)] == [1, 1, 0, 0]
+
+
+def test_healthy_service_is_reported_for_two_rounds_after_a_pull() -> None:
+    driver = steady_node()
+    driver.ask(register(make_instance()))
+    assert exchange_statuses(driver) == []
+    driver.receive("", Pull((key(A0),)))
+    assert [len(exchange_statuses(driver)) for _ in range(3)] == [1, 1, 0]
 
 
 def test_only_one_status_per_member_is_in_flight() -> None:

@@ -275,7 +275,7 @@ WRITES: list[InstanceWrite] = [
     Beat(**INSTANCE_KEY, instance=replace(INSTANCE_1, weight=3.0, metadata=AWKWARD_METADATA)),
     PatchInstance(**INSTANCE_KEY),
     PatchInstance(
-        **INSTANCE_KEY, weight=1e-7, healthy=True, enabled=False, metadata=AWKWARD_METADATA, app="shop"
+        **INSTANCE_KEY, weight=1 / 3, healthy=True, enabled=False, metadata=AWKWARD_METADATA, app="shop"
     ),
     PatchInstance(**INSTANCE_KEY, metadata=()),
     ChangeMetadata(**SERVICE_KEY, metadata=AWKWARD_METADATA, remove=False, instances=None),

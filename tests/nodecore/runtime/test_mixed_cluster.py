@@ -162,14 +162,14 @@ def test_second_forwarding_hop_is_rejected_in_both_directions(mixed: MixedCluste
 
 @pytest.mark.requirement("R13")
 def test_checksums_match_those_of_nacos(mixed: MixedCluster) -> None:
-    """They cover health, weight and metadata, so that Nacos has no reason to pull."""
+    """They cover health, weight and metadata, so that Nacos has no reason to pull. It raises tiny weights."""
     service = mixed.service_of(mixed.addresses[0])
-    for number, weight in [(1, "1"), (2, "2.5"), (10, "0.5")]:
+    for number, weight in [(1, "1"), (2, "2.5"), (10, "0.005"), (3, "0")]:
         sent = instance_params(service, f"10.0.0.{number}") | {"weight": weight}
         assert mixed.nodes[0].request("POST", INSTANCE, params=sent).text == "ok"
-    mixed.wait_ips(service, ["10.0.0.1", "10.0.0.10", "10.0.0.2"])
+    mixed.wait_ips(service, ["10.0.0.1", "10.0.0.10", "10.0.0.2", "10.0.0.3"])
     sums = wait_for(
-        "a checksum of three instances",
+        "a checksum of four instances",
         lambda: last_checksums(mixed, mixed.addresses[0]),
         lambda sums: sums.get(key_of(service)) == md5_of(mixed.nacos.data[key_of(service)]),
         START_REAL_S,
@@ -213,6 +213,21 @@ def test_health_changes_propagate_to_nacos(mixed: MixedCluster) -> None:
     long_lived = instance_params(service, "10.0.0.1")
     mixed.nodes[0].request("POST", INSTANCE, params=long_lived)
     wait_health(mixed, service, {"10.0.0.1": True, "10.0.0.2": True})
+
+
+@pytest.mark.requirement("R24")
+def test_client_that_only_nacos_has_timed_out_becomes_healthy_there(mixed: MixedCluster) -> None:
+    service = mixed.service_of(mixed.addresses[0])
+    mixed.nodes[0].request("POST", INSTANCE, params=instance_params(service, "10.0.0.1"))
+    mixed.wait_ips(service, ["10.0.0.1"])
+    mixed.nacos.time_out_clients(service)
+    wait_health(mixed, service, {"10.0.0.1": True})
+
+
+def test_service_writes_succeed_although_their_nacos_owner_has_no_majority(mixed: MixedCluster) -> None:
+    params = {"serviceName": mixed.service_of(mixed.nacos.address)}
+    for method in ("POST", "DELETE"):
+        assert mixed.nodes[0].request(method, "/nacos/v1/ns/service", params=params).text == "ok"
 
 
 @pytest.mark.requirement("R14")
