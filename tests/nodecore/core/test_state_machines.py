@@ -200,3 +200,17 @@ def _random_command(rng: random.Random) -> LogCommand:
             switch_command(SwitchDomain(check_times=rng.randrange(1, 9)), "check_times"),
         ]
     )
+
+
+def test_restored_snapshot_removes_the_records_that_it_lacks(
+    lists: PersistentLists, services: ServiceRecords
+) -> None:
+    """A follower that has missed a delete learns of the delete only through the record's absence."""
+    switches = SwitchRecord()
+    services.apply(service_command(CommandKind.CREATE))
+    lists.apply(list_command(CommandKind.REGISTER, instance()))
+    switches.apply(switch_command(SwitchDomain()))
+    for group in (lists, services, switches):
+        assert len(group.records()) == 1
+        group.restore(())
+        assert group.records() == ()
