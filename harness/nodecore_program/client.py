@@ -5,8 +5,8 @@ It connects directly to the node, so cuts do not affect it. Its methods raise `A
 
 import json
 import math
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Container, Iterable, Mapping
+from dataclasses import dataclass, field, fields
 from typing import Any
 
 from cutheal.harness.http.client import TIMEOUT_REAL_S, HttpClient
@@ -26,6 +26,8 @@ STALE = "stale"
 @dataclass(frozen=True, slots=True, order=True)
 class Instance:
     """An instance of a service. Two instances are equal if their `ip`, `port` and `cluster` are.
+
+    To compare their other fields too, use `exactly`.
 
     The three timeouts are in scaled seconds. `NodeApi.register` converts them to wall-clock milliseconds and
     sends them as `preserved.*` metadata, as Nacos clients do.
@@ -53,6 +55,40 @@ class Instance:
     def __str__(self) -> str:
         return f"{self.ip}:{self.port}" + ("" if self.healthy else " unhealthy")
 
+    def exactly(self) -> "Instance":
+        """Return a copy that is equal only to instances with the same health, weight, `enabled` and metadata.
+
+        The order of the metadata does not matter. The three timeouts are not compared, and neither is the
+        metadata that carries them, because its values depend on the time scale.
+
+        Example:
+            assert node.api.instances("web") == [Instance("10.0.0.1", 8080, weight=2.0).exactly()]
+        """
+        return _ExactInstance(*(getattr(self, member.name) for member in fields(Instance)))
+
+
+class _ExactInstance(Instance):
+    """The result of `Instance.exactly`. Python prefers a subclass's `__eq__` on either side of `==`."""
+
+    __slots__ = ()
+    __hash__ = Instance.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Instance):
+            return NotImplemented
+        timeouts = _timeouts_s(self) | _timeouts_s(other)
+        return _compared_fields(self, timeouts) == _compared_fields(other, timeouts)
+
+    def __repr__(self) -> str:
+        # A failed assertion shows a diff of two reprs, which should differ only in their values.
+        return super().__repr__().removeprefix("_Exact")
+
+
+def _compared_fields(instance: Instance, ignored_metadata: Container[str]) -> tuple[object, ...]:
+    metadata = {key: value for key, value in dict(instance.metadata).items() if key not in ignored_metadata}
+    identity = instance.ip, instance.port, instance.cluster
+    return identity, instance.healthy, instance.weight, instance.enabled, metadata
+
 
 def instance_from_json(entry: dict[str, Any]) -> Instance:
     """Parse one entry of an instance list or of a node's state."""
@@ -69,6 +105,8 @@ def instance_from_json(entry: dict[str, Any]) -> Instance:
 
 class NodeApi(HttpClient):
     """The keep-alive client of one nodecore node. This is `node.api` in a nodecore cluster.
+
+    The name of a service may include its group and its namespace, as in `dev##shop@@web` or `dev##web`.
 
     Example:
         s1, s2, s3 = cluster.nodes
@@ -96,10 +134,35 @@ class NodeApi(HttpClient):
         parameters = _service_query(service) | _instance_query(instance)
         parameters |= {"weight": instance.weight, "healthy": _format_bool(instance.healthy)}
         parameters |= {"enabled": _format_bool(instance.enabled), "ephemeral": _format_bool(ephemeral)}
-        metadata = dict(instance.metadata) | _timeout_metadata(instance, self._time_scale)
+        metadata = dict(instance.metadata) | self._timeout_metadata(instance)
         if metadata:
-            parameters["metadata"] = ",".join(f"{name}={value}" for name, value in metadata.items())
+            parameters["metadata"] = _format_metadata(metadata)
         self.ask("POST", "/nacos/v1/ns/instance", parameters | more)
+
+    def update(
+        self,
+        service: str,
+        instance: Instance,
+        *,
+        ephemeral: bool = True,
+        weight: float | None = None,
+        enabled: bool | None = None,
+        metadata: Mapping[str, str] | None = None,
+    ) -> None:
+        """Replace the given fields of a registered instance. If there is no such instance, the status is 400.
+
+        Example:
+            node.api.update("web", Instance("10.0.0.1", 8080), weight=0.5)
+        """
+        parameters = _service_query(service) | _instance_query(instance)
+        parameters["ephemeral"] = _format_bool(ephemeral)
+        if weight is not None:
+            parameters["weight"] = weight
+        if enabled is not None:
+            parameters["enabled"] = _format_bool(enabled)
+        if metadata is not None:
+            parameters["metadata"] = _format_metadata({**metadata, **self._timeout_metadata(instance)})
+        self.ask("PATCH", "/nacos/v1/ns/instance", parameters)
 
     def deregister(self, service: str, instance: Instance, *, ephemeral: bool = True) -> None:
         """Deregister an instance (R27).
@@ -112,13 +175,19 @@ class NodeApi(HttpClient):
             "DELETE", "/nacos/v1/ns/instance", _service_query(service) | _instance_query(instance) | lifetime
         )
 
-    def beat(self, service: str, instance: Instance) -> dict[str, Any]:
-        """Send one light heartbeat. The response's `code` is 20404 if the instance is unknown.
+    def beat(self, service: str, instance: Instance, *, full: bool = False) -> dict[str, Any]:
+        """Send one heartbeat.
+
+        If the instance is unknown, a light heartbeat gets the `code` 20404, and a `full` one registers it.
 
         Example:
             node.api.beat("web", Instance("10.0.0.1", 8080))
         """
         parameters = _service_query(service) | _instance_query(instance)
+        if full:
+            identity = {"ip": instance.ip, "port": instance.port, "cluster": instance.cluster}
+            metadata = dict(instance.metadata) | self._timeout_metadata(instance)
+            parameters["beat"] = json.dumps(identity | {"weight": instance.weight, "metadata": metadata})
         return dict(json.loads(self.ask("PUT", "/nacos/v1/ns/instance/beat", parameters).body))
 
     def instances(self, service: str, **more: Any) -> list[Instance]:
@@ -162,8 +231,7 @@ class NodeApi(HttpClient):
         Example:
             node.api.update_service("web", owner="payments")
         """
-        text = ",".join(f"{name}={value}" for name, value in metadata.items())
-        changes = {"protectThreshold": protect_threshold} | ({"metadata": text} if text else {})
+        changes = {"protectThreshold": protect_threshold, "metadata": _format_metadata(metadata)}
         self.ask("PUT", "/nacos/v1/ns/service", _service_query(service) | changes)
 
     def service(self, service: str, *, consistency: str = LINEARIZABLE) -> dict[str, Any]:
@@ -219,30 +287,38 @@ class NodeApi(HttpClient):
         """Return the node's metrics in the Prometheus text format (`GET /metrics`)."""
         return self.ask("GET", "/metrics", {}).text
 
+    def _timeout_metadata(self, instance: Instance) -> dict[str, str]:
+        """Return the metadata that carries an instance's timeouts, in wall-clock milliseconds."""
+        metadata = {}
+        for name, timeout_s in _timeouts_s(instance).items():
+            if not 0 < timeout_s < math.inf:
+                raise ValueError(f"{instance}: expected scaled seconds above 0, got {timeout_s}")
+            metadata[name] = str(math.ceil(timeout_s * self._time_scale * 1000))
+        return metadata
+
 
 def _service_query(service: str) -> dict[str, Any]:
-    return {"serviceName": grouped_name(service), "namespaceId": DEFAULT_NAMESPACE}
+    namespace, _, name = service.rpartition("##")
+    return {"serviceName": grouped_name(name), "namespaceId": namespace or DEFAULT_NAMESPACE}
 
 
 def _instance_query(instance: Instance) -> dict[str, Any]:
     return {"ip": instance.ip, "port": instance.port, "clusterName": instance.cluster}
 
 
-def _timeout_metadata(instance: Instance, time_scale: float) -> dict[str, int]:
-    """Return the metadata that carries an instance's timeouts, in wall-clock milliseconds."""
+def _timeouts_s(instance: Instance) -> dict[str, float]:
+    """Return the timeouts that an instance sets, by the metadata keys that carry them."""
     timeouts_s = {
         "preserved.heart.beat.timeout": instance.unhealthy_after_s,
         "preserved.ip.delete.timeout": instance.remove_after_s,
         "preserved.heart.beat.interval": instance.beat_every_s,
     }
-    metadata = {}
-    for name, timeout_s in timeouts_s.items():
-        if timeout_s is None:
-            continue
-        if not 0 < timeout_s < math.inf:
-            raise ValueError(f"{instance}: expected scaled seconds above 0, got {timeout_s}")
-        metadata[name] = math.ceil(timeout_s * time_scale * 1000)
-    return metadata
+    return {name: timeout_s for name, timeout_s in timeouts_s.items() if timeout_s is not None}
+
+
+def _format_metadata(metadata: Mapping[str, object]) -> str:
+    """Use JSON, because the form `key=value,key=value` cannot hold a comma or an equals sign."""
+    return json.dumps({name: str(value) for name, value in metadata.items()})
 
 
 def _consistency_query(consistency: str) -> dict[str, str]:
