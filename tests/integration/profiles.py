@@ -13,3 +13,8 @@ both_profiles = pytest.mark.parametrize(
 
 The scope is the module, so pytest groups the tests by profile and they can reuse one cluster.
 """
+
+
+def in_both_profiles(test):
+    """Like `both_profiles`, for a test that does not need the name."""
+    return both_profiles(pytest.mark.usefixtures("profile")(test))

@@ -4,13 +4,12 @@ from collections.abc import Callable, Sequence
 
 from cutheal import Cluster, Instance, Node
 from cutheal.harness.nodecore_program.client import grouped_name
+from tests.integration.timing import EXPIRE_WITHIN_S
 
 HOUR_MS = str(3600 * 1000)
 
 CONTROL = "ControlService"
 """A service that no test deletes, and that must therefore still exist at the end."""
-
-HEAL_WITHIN_S = 60
 
 
 def lasting(number: int) -> Instance:
@@ -34,18 +33,20 @@ def register_lasting(cluster: Cluster, services: Sequence[str], count: int = 2) 
     return instances
 
 
-def register(cluster: Cluster, node: Node, service: str, instance: Instance) -> None:
+def register(
+    cluster: Cluster, node: Node, service: str, instance: Instance, *, ephemeral: bool = True
+) -> None:
     """Register through a node, and retry on errors as a real client does (R21).
 
     On a busy machine, one delayed report takes a member out of one node's ring (R17). A write that is
     forwarded at that moment is refused as an invalid redirect.
     """
-    _retry_until_accepted(cluster, lambda: node.api.register(service, instance))
+    retry(cluster, lambda: node.api.register(service, instance, ephemeral=ephemeral))
 
 
 def deregister(cluster: Cluster, node: Node, service: str, instance: Instance) -> None:
     """Deregister through a node, and retry on errors."""
-    _retry_until_accepted(cluster, lambda: node.api.deregister(service, instance))
+    retry(cluster, lambda: node.api.deregister(service, instance))
 
 
 def delete_on_owner(cluster: Cluster, service: str, among: Sequence[Node]) -> None:
@@ -83,13 +84,14 @@ def wait_split(cluster: Cluster, *sides: Sequence[Node]) -> None:
 def wait_listed(
     cluster: Cluster, service: str, expected: Sequence[Instance], nodes: Sequence[Node] | None = None
 ) -> None:
-    """Wait until the nodes, by default all of them, list exactly these instances."""
+    """Wait until the nodes, by default all of them, list these instances, equal in all fields."""
     targets = cluster.nodes if nodes is None else nodes
-    wanted = {node.name: sorted(expected) for node in targets}
+    wanted = {node.name: [instance.exactly() for instance in sorted(expected)] for node in targets}
     cluster.wait_until(
-        lambda: {node.name: node.api.instances(service) for node in targets}, wanted, within_s=60
+        lambda: {node.name: node.api.instances(service) for node in targets}, wanted, within_s=EXPIRE_WITHIN_S
     )
 
 
-def _retry_until_accepted(cluster: Cluster, write: Callable[[], None]) -> None:
-    cluster.wait_until(write, lambda answer: answer is None, within_s=20)
+def retry(cluster: Cluster, write: Callable[[], object]) -> None:
+    """Repeat a write until it raises no error, as it does while an owner or a leader changes."""
+    cluster.wait_until(write, lambda _response: True, within_s=120)

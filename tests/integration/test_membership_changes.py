@@ -1,5 +1,6 @@
 """Adding nodes to a running cluster, and removing them (R16)."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
@@ -7,9 +8,12 @@ import pytest
 
 from cutheal import Cluster
 from cutheal.harness.machine.processes.process import ProcessState
+from tests.integration.address_server import AddressServer, NodecoreWithAddressServer
+from tests.integration.local_server import serving
+from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.profiles import in_both_profiles
 from tests.integration.registrations import (
     CONTROL,
-    HEAL_WITHIN_S,
     delete_on_owner,
     deregister,
     knowing,
@@ -19,6 +23,9 @@ from tests.integration.registrations import (
     wait_listed,
     wait_split,
 )
+from tests.integration.timing import HEAL_WITHIN_S, SETTLE_S
+
+pytestmark = pytest.mark.takes_long
 
 
 def rings(cluster: Cluster) -> list[list[str]]:
@@ -109,3 +116,64 @@ def test_nodes_join_and_leave_during_a_partition(cluster: Cluster) -> None:
     assert knowing(cluster.nodes, "Doomed") == []
     wait_listed(cluster, "Shortened", [second])
     wait_listed(cluster, CONTROL, [first, second])
+
+
+@pytest.mark.requirement("R14", "R16")
+@in_both_profiles
+@model_cluster(grow_to=4)
+def test_every_write_survives_a_join_and_its_owners_departure(cluster: Cluster, model: RegistryModel) -> None:
+    s1, s2, s3 = cluster.nodes
+    before = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    model.play(before)
+    model.wait_held(before, by=cluster.nodes)
+    s4 = cluster.add_node()
+    model.assert_held(by=[s4])
+    wait_split(cluster, cluster.nodes)
+    after = model.prepare(through=s4, elsewhere=s1, owner=s3)
+    cluster.remove_node(s3)
+    wait_split(cluster, cluster.nodes)
+    model.play(after)
+    model.check()
+
+
+@pytest.mark.requirement("R16", "R28")
+@model_cluster()
+def test_a_node_that_was_off_the_list_brings_no_deleted_data_back(
+    cluster: Cluster, model: RegistryModel
+) -> None:
+    """The others have discarded their tombstones without waiting for it."""
+    s1, s2, s3 = cluster.nodes
+    cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    for node in (s1, s2):
+        replace(node.plan, members=(s1.address, s2.address)).write_members_file()
+    wait_split(cluster, [s1, s2])
+    model.play(cases)
+    model.wait_held(cases, by=[s1, s2])
+    cluster.run_for(SETTLE_S)
+    for node in (s1, s2):
+        node.plan.write_members_file()
+    model.check()
+
+
+@pytest.fixture
+def address_server() -> Iterator[AddressServer]:
+    server = AddressServer()
+    with serving(server.respond) as server.port:
+        yield server
+
+
+@pytest.mark.requirement("R16")
+def test_nodes_follow_an_address_server_and_outlast_its_failure(address_server, cluster_factory) -> None:
+    cluster = cluster_factory(program=NodecoreWithAddressServer(server=address_server), nodes=2, grow_to=3)
+    s1, s2 = cluster.nodes
+    removed, kept = register_lasting(cluster, ["orders"])
+    s3 = cluster.add_node()
+    wait_split(cluster, [s1, s2, s3])
+    cluster.remove_node(s1)
+    members = {s2.address: "UP", s3.address: "UP"}
+    cluster.wait_until(lambda: [s2.api.members(), s3.api.members()], [members] * 2, within_s=60)
+    address_server.is_broken = True
+    cluster.run_for(15)  # Three requests to the address server fail.
+    deregister(cluster, s3, "orders", removed)
+    wait_listed(cluster, "orders", [kept])
+    assert s2.api.members().keys() == s3.api.members().keys() == members.keys()

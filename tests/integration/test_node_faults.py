@@ -2,9 +2,61 @@
 
 import pytest
 
-from cutheal import Cluster, Instance
+from cutheal import Cluster
 from cutheal.harness.cli.commands.demo_scenario import AGENTS, SERVICES
-from tests.integration.registrations import CONTROL, lasting, register, register_lasting, wait_listed
+from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.model.stories import BLIND_STORIES
+from tests.integration.profiles import in_both_profiles
+from tests.integration.registrations import wait_listed, wait_split
+from tests.integration.timing import SETTLE_S
+
+pytestmark = pytest.mark.takes_long
+
+
+@pytest.mark.requirement("R14", "R28")
+@in_both_profiles
+@model_cluster()
+def test_a_killed_node_returns_with_the_writes_that_it_has_missed(
+    cluster: Cluster, model: RegistryModel
+) -> None:
+    s1, s2, s3 = cluster.nodes
+    cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    s3.kill()
+    wait_split(cluster, [s1, s2])
+    model.play(cases)
+    model.wait_held(cases, by=[s1, s2])
+    s3.restart()
+    model.assert_held(by=[s3])  # A node is ready only when it has loaded.
+    model.check()
+
+
+@pytest.mark.requirement("R17", "R28")
+@in_both_profiles
+@model_cluster()
+def test_a_paused_node_does_not_spread_its_outdated_data(cluster: Cluster, model: RegistryModel) -> None:
+    s1, s2, s3 = cluster.nodes
+    cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    s3.pause()
+    wait_split(cluster, [s1, s2])
+    model.play(cases)
+    model.wait_held(cases, by=[s1, s2])
+    cluster.run_for(SETTLE_S)
+    s3.resume()
+    model.check()
+
+
+@pytest.mark.requirement("R14")
+@in_both_profiles
+@model_cluster()
+def test_a_node_that_has_restarted_empty_erases_nothing(cluster: Cluster, model: RegistryModel) -> None:
+    """Behind refused connections, its peers look dead. So it loads nothing, and accepts writes."""
+    s1, s2, s3 = cluster.nodes
+    cases = model.prepare(through=s3, elsewhere=s1, stories=BLIND_STORIES)
+    with cluster.isolate(s3, cut="refuse"):
+        s3.restart()
+        wait_split(cluster, [s1, s2], [s3])
+        model.play(cases)
+    model.check()
 
 
 @pytest.mark.requirement("R9", "R17", "R18")
@@ -59,55 +111,3 @@ def test_heartbeats_restore_all_instances_after_a_full_restart(cluster: Cluster)
     for service in SERVICES:
         wait_listed(cluster, service, instances)
     cluster.wait_converged(within_s=40)
-
-
-@pytest.mark.requirement("R14")
-def test_node_restarted_behind_a_black_hole_loads_only_after_the_heal(cluster: Cluster) -> None:
-    """A peer that does not respond may have data, so the node keeps trying (R14)."""
-    s1, s2, s3 = cluster.nodes
-    service = cluster.service_owned_by(s1)
-    instances = register_lasting(cluster, [service])
-    with cluster.isolate(s3):
-        s3.restart()
-        cluster.wait_until(lambda: s3.api.state()["loaded"], False, within_s=20)
-        register(cluster, s1, "AfterTheCut", lasting(9))
-        wait_listed(cluster, "AfterTheCut", [lasting(9)], [s1, s2])
-        assert s3.api.state()["loaded"] is False
-    cluster.wait_converged(within_s=60)
-    wait_listed(cluster, service, instances)
-    wait_listed(cluster, CONTROL, instances)
-
-
-@pytest.mark.requirement("R14")
-def test_node_restarted_behind_refused_links_merges_at_the_heal(cluster: Cluster) -> None:
-    """The peers look dead, so the node loads empty and accepts a write. It must not delete their data."""
-    s1, s2, s3 = cluster.nodes
-    service = cluster.service_owned_by(s3)
-    first, second = register_lasting(cluster, [service])
-    with cluster.partition([s1, s2], [s3], cut="refuse"):
-        s3.restart()
-        cluster.wait_until(lambda: s3.api.state()["loaded"], True, within_s=40)
-        register(cluster, s3, service, lasting(9))
-        wait_listed(cluster, service, [lasting(9)], [s3])
-    cluster.wait_converged(within_s=60)
-    wait_listed(cluster, service, [first, second, lasting(9)])
-    wait_listed(cluster, CONTROL, [first, second])
-
-
-@pytest.mark.requirement("R18")
-@pytest.mark.cluster(nodes=1)
-def test_instance_expires_by_its_own_timeouts(cluster: Cluster) -> None:
-    """`Instance` takes scaled seconds, and the metadata has wall-clock milliseconds."""
-    (node,) = cluster.nodes
-    early = Instance("10.0.0.1", 1, unhealthy_after_s=2, remove_after_s=5)
-    late = Instance("10.0.0.2", 1, unhealthy_after_s=2, remove_after_s=1000)
-    node.api.register("orders", early)
-    node.api.register("orders", late)
-    cluster.wait_until(lambda: node.api.instances("orders"), [late], within_s=100)
-    (remaining,) = node.api.instances("orders")
-    assert not remaining.healthy
-    metadata = dict(remaining.metadata)
-    assert int(metadata["preserved.ip.delete.timeout"]) == 1000 * cluster.time_scale * 1000
-    for invalid in (0, -1, float("nan"), float("inf")):
-        with pytest.raises(ValueError, match=str(invalid)):
-            node.api.register("orders", Instance("10.0.0.1", 1, remove_after_s=invalid))

@@ -1,83 +1,103 @@
-"""The partition-and-heal scenario of R22-R24, with three servers and three clients."""
+"""Every kind of write to ephemeral data converges after every shape of partition."""
 
-from contextlib import nullcontext
-from runpy import run_path
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from cutheal import Cluster
-from cutheal.harness.cli.commands.demo_scenario import Tables, await_phase
-from cutheal.harness.nodecore_program.ownership import owner_of
-from tests.integration.profiles import CORRECTED, both_profiles
-from tests.messages import in_order
-from tests.pages import ROOT
+from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.profiles import CORRECTED, DOCUMENTED, in_both_profiles
+from tests.integration.registrations import wait_split
+from tests.integration.timing import FAULTS_GO_UNNOTICED, SETTLE_S
 
-SERVICES = ("ServiceA0", "ServiceB1", "ServiceC5")
-
-
-def row(*cells: str) -> dict[str, str]:
-    return dict(zip(SERVICES, cells, strict=True))
+pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R10", "R20", "R24", "R28")]
 
 
-EVERYONE = row("C1, C2, C3", "C1, C2, C3", "C1, C2, C3")
-CONNECTED = Tables(
-    healthy={"s1": "s1, s2, s3", "s2": "s1, s2, s3", "s3": "s1, s2, s3"},
-    owners={"s1": row("s1", "s2", "s3"), "s2": row("s1", "s2", "s3"), "s3": row("s1", "s2", "s3")},
-    lists={"s1": EVERYONE, "s2": EVERYONE, "s3": EVERYONE},
+def split(nodes: int, cut: str, profile: str):
+    marks = model_cluster(nodes=nodes, profile=profile)
+    return pytest.param(cut, marks=marks, id=f"{nodes} nodes-{cut}-{profile}")
+
+
+@pytest.mark.requirement("R23", "R25", "R26", "R27")
+@pytest.mark.parametrize(
+    "cut",
+    [
+        split(3, "blackhole", DOCUMENTED),
+        split(3, "reset", CORRECTED),
+        split(4, "refuse", DOCUMENTED),
+        split(4, "hold", CORRECTED),
+        split(5, "hold", DOCUMENTED),
+        split(5, "blackhole", CORRECTED),
+    ],
 )
-PARTITIONED = Tables(
-    healthy={"s1": "s1, s2", "s2": "s1, s2", "s3": "s3"},
-    owners={"s1": row("s2", "s2", "s1"), "s2": row("s2", "s2", "s1"), "s3": row("s3", "s3", "s3")},
-    lists={
-        "s1": row("C1, C2", "C1, C2", "C1, C2"),
-        "s2": row("C1, C2", "C1, C2", "C1, C2"),
-        "s3": row("C3", "C3", "C3"),
-    },
-)
+def test_writes_on_both_sides_survive_the_heal(cluster: Cluster, model: RegistryModel, cut: str) -> None:
+    half = len(cluster.nodes) // 2
+    left, right = cluster.nodes[:half], cluster.nodes[half:]
+    on_the_left = model.prepare_side(left, elsewhere=right[-1])
+    on_the_right = model.prepare_side(right, elsewhere=left[-1])
+    with cluster.partition(left, right, cut=cut):
+        wait_split(cluster, left, right)
+        model.play(on_the_left + on_the_right)
+        model.wait_held(on_the_left, by=left)
+        model.wait_held(on_the_right, by=right)
+        cluster.run_for(SETTLE_S)  # Neither side may discard its tombstones without the other.
+    model.check()
 
 
-def check(cluster: Cluster, name: str, expected: Tables, within_s: float) -> None:
-    phase = await_phase(cluster, name, expected, within_s)
-    assert phase.matches, f"{name}: got\n{phase.seen and phase.seen.text()}"
-
-
-@pytest.mark.cluster(profile=CORRECTED)
-@pytest.mark.requirement("R22", "R23", "R24", "R9", "R17", "R18", "R21")
-def test_lists_and_owners_match_the_specification_through_partition_and_heal(cluster: Cluster) -> None:
-    """The test checks all lists, owners and member states before, during and after the partition.
-
-    R23 partitions {S1, S2, C1, C2} from {S3, C3}, and R24 requires recovery without a client restart.
-    `cutheal demo` runs the same scenario under `documented`.
-    """
+@in_both_profiles
+@model_cluster(FAULTS_GO_UNNOTICED)
+def test_writes_before_the_nodes_notice_a_partition(cluster: Cluster, model: RegistryModel) -> None:
+    """The isolated owner acknowledges writes that it cannot send, and forwarded writes fail."""
     s1, s2, s3 = cluster.nodes
-    c1, c2, c3 = (cluster.agent(name, SERVICES) for name in ("C1", "C2", "C3"))
-    check(cluster, "steady (R22)", CONNECTED, within_s=200)
-    with cluster.partition([s1, s2, c1, c2], [s3, c3]):
-        check(cluster, "cut (R23)", PARTITIONED, within_s=300)
-    check(cluster, "healed (R24)", CONNECTED, within_s=200)
-    cluster.wait_converged(within_s=20)
+    at_the_owner = model.prepare(through=s3, elsewhere=s3)
+    forwarded = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    with cluster.isolate(s3):
+        model.play(at_the_owner)
+        model.attempt(forwarded)
+    model.check()
 
 
-@pytest.mark.requirement("R9")
-def test_nodes_and_harness_compute_the_same_owners(cluster: Cluster) -> None:
-    """An empty ring has no owner, and a node outside the ring owns nothing."""
+@model_cluster(FAULTS_GO_UNNOTICED, profile=CORRECTED)
+def test_forwarded_writes_whose_responses_are_lost(cluster: Cluster, model: RegistryModel) -> None:
+    """The owner executes them, so the forwarding node must not report that they had no effect."""
     s1, s2, s3 = cluster.nodes
-    with pytest.raises(ValueError, match="empty ring"):
-        owner_of("ServiceA0", [])
-    with pytest.raises(ValueError, match=in_order(s3.address)):
-        cluster.service_owned_by(s3, alive=[s1, s2])
-    ring = [node.address for node in cluster.nodes]
-    services = [f"Asked{number}" for number in range(40)]
-    expected = {service: owner_of(service, ring) for service in services}
-    for node in cluster.nodes:
-        assert {service: node.api.responsible(service) for service in services} == expected
+    forwarded = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    with cluster.cut(s1, s3, cut="lose_replies"):
+        model.attempt(forwarded)
+    model.check()
 
 
-@both_profiles
-def test_the_readmes_partition_bug_exists_only_in_the_documented_protocol(
-    cluster: Cluster, profile: str
-) -> None:
-    example = run_path(str(ROOT / "examples" / "bugs" / "nodecore_lost_registration.py"))
-    with nullcontext() if profile == CORRECTED else pytest.raises(AssertionError) as caught:
-        example["test_registrations_on_both_sides_of_a_partition_survive_the_heal"](cluster)
-    assert caught is None or caught.type is AssertionError  # A wait that times out raises a subclass.
+@model_cluster(profile=CORRECTED)
+def test_writes_while_the_owners_change(cluster: Cluster, model: RegistryModel) -> None:
+    """Clients retry from the start of the partition, and others write at the moment of the heal."""
+    s1, s2, s3 = cluster.nodes
+    at_the_cut = model.prepare(through=s1, elsewhere=s3, owner=s3)
+    at_the_heal = model.prepare(through=s3, elsewhere=s2, owner=s1)
+    with ThreadPoolExecutor() as background, cluster.isolate(s3, cut="hold"):
+        model.play(at_the_cut)
+        playing = background.submit(model.play, at_the_heal)
+    playing.result()
+    model.check()
+
+
+@model_cluster(profile=CORRECTED)
+def test_writes_while_one_node_can_call_but_not_be_called(cluster: Cluster, model: RegistryModel) -> None:
+    s1, s2, s3 = cluster.nodes
+    cases = model.prepare(through=s3, elsewhere=s1) + model.prepare(through=s1, elsewhere=s3, owner=s3)
+    with cluster.cut(s1, s3, cut="refuse"), cluster.cut(s2, s3, cut="refuse"):
+        cluster.wait_members({s1: [s1, s2], s2: [s1, s2], s3: [s1, s2, s3]}, within_s=60)
+        model.play(cases)
+    model.check()
+
+
+@pytest.mark.requirement("R23b")
+@model_cluster(profile=CORRECTED)
+def test_writes_cross_a_bridge_without_a_heal(cluster: Cluster, model: RegistryModel) -> None:
+    """s2 and s3 cannot reach each other, so their writes travel through the verifications of s1."""
+    s1, s2, s3 = cluster.nodes
+    cases = model.prepare(through=s2, elsewhere=s3, ring=[s1, s2])
+    with cluster.partition([s2], [s3], cut="refuse"):
+        cluster.wait_members({s2: [s1, s2], s3: [s1, s3]}, within_s=60)
+        model.play(cases)
+        model.wait_held(cases, by=cluster.nodes)
+    model.check()

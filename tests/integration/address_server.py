@@ -1,0 +1,32 @@
+"""Runs nodecore with an address server in place of its members files (R16)."""
+
+from dataclasses import dataclass, field, replace
+from http.server import BaseHTTPRequestHandler
+from pathlib import Path
+
+from cutheal import Nodecore, NodePlan
+
+
+@dataclass(eq=False)
+class AddressServer:
+    """Serves the member lists that the harness writes, so that `add_node` and `remove_node` still work."""
+
+    port: int = 0
+    is_broken: bool = False
+    files: dict[str, Path] = field(default_factory=dict)
+
+    def respond(self, request: BaseHTTPRequestHandler) -> tuple[int, str]:
+        return (500, "") if self.is_broken else (200, self.files[request.path].read_text())
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodecoreWithAddressServer(Nodecore):
+    server: AddressServer
+
+    def start(self, plan: NodePlan):
+        self.server.files[f"/{plan.name}"] = Path(plan.members_file)
+        start = super().start(plan)
+        kept = [argument for argument in start.argv if not argument.startswith("--members-file")]
+        return replace(
+            start, argv=(*kept, f"--address-server=http://127.0.0.1:{self.server.port}/{plan.name}")
+        )

@@ -1,0 +1,74 @@
+"""Every kind of write to persistent data survives crashes, pauses and changes of the members (R3)."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from cutheal import Cluster
+from tests.integration.cp.roles import by_role
+from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.timing import FREQUENT_SNAPSHOTS, STEADY_LEADER
+
+pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R3")]
+
+
+@model_cluster(STEADY_LEADER, cp=True)
+def test_writes_while_the_leader_is_killed(cluster: Cluster, model: RegistryModel) -> None:
+    leader, first, second = by_role(cluster)
+    cases = model.prepare(through=first, elsewhere=second)
+    committed = leader.raft.commit_index
+    with ThreadPoolExecutor() as background, cluster.isolate(leader, cut="slow(20)"):
+        playing = background.submit(model.play, cases)
+        cluster.wait_until(lambda: leader.raft.commit_index > committed, True, within_s=60)
+        leader.kill()
+    playing.result()
+    leader.restart()
+    model.read(cases, leader)
+    model.check()
+
+
+@model_cluster(STEADY_LEADER, cp=True)
+def test_a_leader_serves_no_stale_read_after_a_pause(cluster: Cluster, model: RegistryModel) -> None:
+    leader, first, second = by_role(cluster)
+    cases = model.prepare(through=first, elsewhere=second)
+    leader.pause()
+    model.play(cases)
+    leader.resume()
+    model.read(cases, leader)
+    model.check()
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        pytest.param("raft.journal", marks=model_cluster(cp=True)),
+        pytest.param("raft.snapshot", marks=model_cluster(FREQUENT_SNAPSHOTS, cp=True)),
+    ],
+)
+def test_all_nodes_recover_from_their_files(cluster: Cluster, model: RegistryModel, source: str) -> None:
+    leader, follower, _ = by_role(cluster)
+    model.play(model.prepare(through=follower, elsewhere=leader))
+    for node in cluster.nodes:
+        node.kill()
+    assert (leader.data_dir / source).exists()
+    for node in cluster.nodes:
+        node.restart()
+    model.check()
+
+
+@pytest.mark.requirement("R16")
+@model_cluster(FREQUENT_SNAPSHOTS, cp=True, grow_to=4)
+def test_a_node_that_replaces_the_leader_counts_for_the_majority(
+    cluster: Cluster, model: RegistryModel
+) -> None:
+    leader, first, second = by_role(cluster)
+    model.play(model.prepare(through=leader, elsewhere=first))
+    added = cluster.add_node()
+    cluster.remove_node(leader)
+    members = {first.name, second.name, added.name}
+    cluster.wait_until(lambda: [set(node.raft.members) for node in cluster.nodes], [members] * 3, within_s=60)
+    cases = model.prepare(through=added, elsewhere=first)
+    second.kill()
+    model.play(cases)
+    second.restart()
+    model.check()

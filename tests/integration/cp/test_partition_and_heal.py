@@ -1,0 +1,91 @@
+"""Every kind of write to persistent data needs a majority, and reaches every node after the heal (R3)."""
+
+import pytest
+
+from cutheal import Cluster
+from tests.integration.cp.roles import by_role
+from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.model.operations import Deregister
+from tests.integration.model.stories import Story
+from tests.integration.profiles import CORRECTED
+from tests.integration.timing import FAULTS_GO_UNNOTICED, FREQUENT_SNAPSHOTS, STEADY_LEADER
+
+pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R3")]
+
+STALE_LEADER = STEADY_LEADER | FAULTS_GO_UNNOTICED
+
+
+@model_cluster(STEADY_LEADER, cp=True)
+def test_a_slow_follower_serves_no_stale_read(cluster: Cluster, model: RegistryModel) -> None:
+    leader, fast, slow = by_role(cluster)
+    cases = model.prepare(through=leader, elsewhere=slow) + model.prepare(through=fast, elsewhere=slow)
+    with cluster.isolate(slow, cut="slow(40)"):
+        model.play(cases)
+    model.check()
+
+
+@pytest.mark.parametrize(
+    "minority_size",
+    [
+        pytest.param(1, marks=model_cluster(STALE_LEADER, cp=True), id="1 of 3"),
+        pytest.param(
+            1, marks=model_cluster(STALE_LEADER | FREQUENT_SNAPSHOTS, cp=True), id="1 of 3-with snapshots"
+        ),
+        pytest.param(2, marks=model_cluster(STALE_LEADER, cp=True, nodes=5, profile=CORRECTED), id="2 of 5"),
+    ],
+)
+def test_a_leader_in_the_minority_serves_nothing_and_its_log_is_replaced(
+    cluster: Cluster, model: RegistryModel, minority_size: int
+) -> None:
+    """The old leader keeps appending to its log, which so diverges from that of the majority."""
+    nodes = by_role(cluster)
+    old, minority, majority = nodes[0], nodes[:minority_size], nodes[minority_size:]
+    in_the_minority = model.prepare(through=old, elsewhere=minority[-1])
+    in_the_majority = model.prepare(through=majority[0], elsewhere=majority[1])
+    model.read(in_the_majority, old)
+    with cluster.partition(minority, majority):
+        model.assert_unreadable(in_the_majority, old)
+        model.assert_unavailable(in_the_minority)
+        model.play(in_the_majority)
+        model.wait_held(in_the_majority, by=majority)
+    model.read(in_the_majority, old)
+    model.check()
+
+
+@model_cluster(STALE_LEADER, cp=True, nodes=4)
+def test_two_nodes_of_four_are_no_majority(cluster: Cluster, model: RegistryModel) -> None:
+    leader, near, *far = by_role(cluster)
+    with_the_leader = model.prepare(through=near, elsewhere=leader)
+    without_it = model.prepare(through=far[0], elsewhere=far[1])
+    with cluster.partition([leader, near], far):
+        model.assert_unreadable(with_the_leader, leader)
+        model.assert_unavailable(with_the_leader + without_it)
+        assert "leader" not in [node.raft.state for node in far]
+    model.play(without_it)
+    model.check()
+
+
+@model_cluster(STEADY_LEADER | FREQUENT_SNAPSHOTS, cp=True)
+def test_a_follower_learns_of_deletes_from_a_snapshot(cluster: Cluster, model: RegistryModel) -> None:
+    leader, follower, isolated = by_role(cluster)
+    cases = model.prepare(through=leader, elsewhere=follower)
+    with cluster.isolate(isolated):
+        model.play(cases)
+    model.read(cases, isolated)
+    model.check()
+
+
+@model_cluster(STALE_LEADER, cp=True)
+def test_a_longer_log_of_an_older_term_wins_no_election(cluster: Cluster, model: RegistryModel) -> None:
+    """The first leader returns just as its successor dies. Only the third node has the committed write."""
+    first, *others = by_role(cluster)
+    uncommitted = model.prepare(through=first, elsewhere=first)
+    committed = model.prepare(others[0], others[1], stories=[Story([Deregister("a")])])
+    with cluster.isolate(first):
+        model.assert_unavailable(uncommitted)
+        model.play(committed)
+        second = cluster.wait_leader(among=others, within_s=60)
+        second.kill()
+    model.read(committed, first)
+    second.restart()
+    model.check()
