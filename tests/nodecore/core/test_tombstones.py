@@ -5,11 +5,13 @@ from msgspec.structs import replace
 
 from cutheal.nodecore.config import Profile
 from cutheal.nodecore.core.model.messages import (
+    CallFailure,
     DigestAnswer,
     FetchSnapshot,
     ListDigests,
     ListsAnswer,
     PullLists,
+    Report,
     SnapshotAnswer,
     VerifyDigest,
 )
@@ -42,6 +44,24 @@ def test_tombstone_is_kept_until_all_members_confirm_in_one_period() -> None:
     assert versions_of(driver, A0) == VersionedList()
     sync_from(driver, S3, A0, registered)
     assert driver.ips(A0) is None
+
+
+@pytest.mark.parametrize("failure", [CallFailure.TIMEOUT, CallFailure.REFUSED])
+def test_tombstone_is_kept_for_a_member_that_is_out_of_the_ring(failure: CallFailure) -> None:
+    driver = node_with_nodecore_peers()
+    confirm_digest(driver, [S2, S3])
+    driver.ask(deregister(A0))
+    driver.fail(driver.take_calls(Report, S3)[0][0], failure)
+    confirm_digest(driver, [S2])
+    assert list(versions_of(driver, A0).entries) == [make_instance().identity]
+
+
+def test_deregistration_removes_an_earlier_registration_that_arrives_later() -> None:
+    driver, earlier = node_with_nodecore_peers(), Version(1, S3)
+    driver.ask(deregister(A0))
+    entries = {make_instance().identity: Entry(earlier, make_instance())}
+    sync_from(driver, S3, A0, VersionedList(entries=entries, filled=earlier))
+    assert driver.ips(A0) == []
 
 
 def test_pull_answer_from_before_a_collection_does_not_revive_instances() -> None:

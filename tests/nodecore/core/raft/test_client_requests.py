@@ -32,6 +32,7 @@ from tests.nodecore.core.raft.member import (
 
 pytestmark = pytest.mark.requirement("R3")
 
+
 PROPOSAL = Propose(term=1, origin="b", sequence=1, commands=((1, "x"),))
 
 
@@ -108,3 +109,20 @@ def test_write_fails_definitely_if_the_disk_of_the_leader_is_full() -> None:
     leader.receive("b", *follower.sent("b", Propose))
     follower.receive("b", *leader.sent("b", ProposalRejected))
     assert (errors(follower), leader.log_terms()) == ([DiskFull], [1])
+
+
+def test_write_fails_definitely_if_the_own_disk_is_full() -> None:
+    follower = follower_of_b()
+    follower.handle(DiskSpaceChanged(is_full=True))
+    follower.write("x")
+    assert (errors(follower), follower.sent("b", Propose)) == ([DiskFull], [])
+
+
+def test_timeout_under_a_live_leader_leaves_a_write_unknown_and_fails_a_read() -> None:
+    follower = follower_of_b()
+    follower.write("x", 1)
+    follower.read(2)
+    for _half in range(2):
+        follower.receive("b", append(term=1))
+        follower.run(TIMINGS.raft_request_timeout_s / 2)
+    assert errors(follower) == [OutcomeUnknown, NoLeader]

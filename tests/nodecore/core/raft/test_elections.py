@@ -145,3 +145,20 @@ def test_leader_stays_only_while_a_majority_responds(responding: str, role: Raft
     assert leader.state.role is role
     leader.run(TIMINGS.raft_fallback_s)
     assert leader.state.role is not RaftRole.LEADER
+
+
+@pytest.mark.parametrize(
+    ("stored", "timeout_s"),
+    [
+        pytest.param(stored_log(), TIMINGS.raft_election_min_s, id="new"),
+        pytest.param(stored_log(1), TIMINGS.raft_election_max_s, id="restarted"),
+    ],
+)
+def test_restarted_member_waits_longer_for_a_leader_than_a_new_member(
+    stored: PersistentState, timeout_s: float
+) -> None:
+    member = Member(stored)
+    member.run(timeout_s - 0.5)
+    assert member.state.role is RaftRole.FOLLOWER
+    member.run(0.5)
+    assert member.state.role is RaftRole.CANDIDATE

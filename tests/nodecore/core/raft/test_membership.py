@@ -12,6 +12,7 @@ from cutheal.nodecore.core.raft.events import (
 )
 from cutheal.nodecore.core.raft.membership import MAX_LEARNER_LAG_ENTRIES
 from cutheal.nodecore.core.raft.messages import (
+    AppendEntries,
     CommitNotice,
     RequestVote,
     TimeoutNow,
@@ -23,6 +24,7 @@ from tests.nodecore.core.raft.member import (
     TIMINGS,
     Member,
     append,
+    entries,
     established_leader,
     follower_of_b,
     new_leader,
@@ -84,6 +86,8 @@ def test_removed_member_does_not_count_and_is_told_of_the_commit() -> None:
     assert leader.state.commit_index == 1
     leader.acknowledge("b")
     assert leader.sent("c", CommitNotice) == [CommitNotice(term=1, leader_commit=2)]
+    leader.run(TIMINGS.raft_append_s)
+    assert leader.sent("c", AppendEntries) == []
 
 
 def test_configuration_applies_at_once_and_ends_when_its_entry_is_overwritten() -> None:
@@ -140,3 +144,29 @@ def test_target_of_a_transfer_gets_votes_although_the_leader_is_alive() -> None:
     target.receive("b", TimeoutNow(1))
     voter.receive("c", *target.sent("c", RequestVote))
     assert voter.sent("c", VoteGranted) == [VoteGranted(2, pre_vote=False)]
+
+
+def test_restarted_member_takes_the_configuration_from_its_log() -> None:
+    log = (LogEntry(1, 1, members=tuple("abcd")), *entries(1, first=2))
+    assert members(Member(PersistentState(entries=log), "abc")) == "abcd"
+
+
+@pytest.mark.parametrize("target", ["a", "x"], ids=["itself", "non-member"])
+def test_transfer_to_an_impossible_target_is_refused(target: str) -> None:
+    leader = established_leader()
+    leader.handle(TransferLeadership(7, target))
+    (result,) = leader.effects_of(TransferResult)
+    assert result.error is not None
+
+
+def test_leaving_leader_accepts_writes_before_and_between_its_attempts_to_hand_over() -> None:
+    leader = established_leader()
+    leader.handle(SetMembers(tuple("bc")))
+    leader.write("before", 1)
+    leader.acknowledge("bc")
+    leader.run(TIMINGS.raft_election_min_s + 2 * TIMINGS.raft_append_s)
+    assert leader.sent("b", TimeoutNow) != []
+    leader.acknowledge("bc")
+    leader.write("between", 2)
+    leader.acknowledge("bc")
+    assert leader.applied == ["before", "between"]

@@ -144,3 +144,12 @@ def test_leader_repairs_a_log_with_missing_or_extra_entries(terms: tuple[int, ..
             follower.receive("b", request)
             leader.receive("b", *follower.sent("b", AppendEntriesResponse))
     assert follower.log_terms() == leader.log_terms() == [1, 1, 4, 4, 6, 7]
+
+
+def test_delayed_acknowledgment_does_not_take_back_a_later_one() -> None:
+    leader = established_leader("abcde")
+    leader.write("x")
+    leader.acknowledge("b", 2)
+    leader.acknowledge("b", 1)
+    leader.acknowledge("c", 2)
+    assert leader.applied == ["x"]

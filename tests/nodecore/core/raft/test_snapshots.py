@@ -36,6 +36,7 @@ from tests.nodecore.core.raft.member import (
 
 pytestmark = pytest.mark.requirement("R3")
 
+
 SNAPSHOT = Snapshot(last_index=3, last_term=2, members=("a", "b", "c"), data=b"0123456789")
 INSTALLED = Send("b", AppendEntriesResponse(term=2, index=3, success=True, read_round=0))
 
@@ -124,3 +125,17 @@ def test_own_snapshot_that_finishes_late_does_not_replace_a_newer_one() -> None:
     follower.receive("b", chunk())
     follower.handle(SnapshotSaved(Snapshot(1, 1)))
     assert (follower.effects, follower.state.log.snapshot) == ([], SNAPSHOT)
+
+
+def test_partial_snapshot_is_discarded_when_the_leader_sends_a_newer_one() -> None:
+    follower, newer = Member(), replace(SNAPSHOT, last_index=4, data=b"abcdefgh")
+    follower.receive("b", chunk(0, 4))
+    follower.receive("b", InstallSnapshot(2, newer, offset=0, total_bytes=8))
+    assert follower.effects_of(RestoreSnapshot) == [RestoreSnapshot(newer)]
+
+
+def test_failed_snapshot_is_retried_only_after_another_interval() -> None:
+    follower = Member()
+    for index in range(1, 2 * SNAPSHOT_INTERVAL + 1):
+        follower.receive("b", append(*[1] * index, term=1, commit=index))
+        assert bool(follower.effects_of(TakeSnapshot)) is (index % SNAPSHOT_INTERVAL == 0), index
