@@ -44,7 +44,12 @@ class Baseline:
     def _measure(self) -> dict[str, float]:
         scratch, suite = self._scratch, self._suite
         print(f"running the {suite.name} tests without mutants", flush=True)
-        tracing = [f"--cov={scratch.root}", "--cov-context=test", "--cov-report="] if suite.is_traced else []
+        # pytest-cov records no contexts with `--dist` but without workers.
+        tracing = (
+            [f"--cov={scratch.root}", "--cov-context=test", "--cov-report=", "--dist=no"]
+            if suite.is_traced
+            else []
+        )
         run = last_run = scratch.test(suite, None, *tracing)
         if run.failed:  # Tracing or a busy machine can fail a test.
             print(f"repeating {', '.join(run.failed)}", flush=True)
