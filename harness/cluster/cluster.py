@@ -25,6 +25,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
+from cutheal.harness.cluster.stalls import stall_warning
 from cutheal.harness.cluster.systems.failover import Failover, several_systems
 from cutheal.harness.cluster.systems.restoration import restore_cluster
 from cutheal.harness.cluster.systems.running_system import RunningSystem
@@ -43,7 +44,7 @@ from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Unsupported, View, shortest_timeout_s
+from cutheal.harness.programs.protocol import Unsupported, View
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
@@ -925,17 +926,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         Args:
             since: The CLOCK_MONOTONIC time from which stalls count.
         """
-        stall_real_s = self._deployment.timeouts.worst_since(max(since, self.ready_since))
-        speed = self._deployment.speed
-        stall_on_nodes_s = stall_real_s * speed
-        timeout_s = shortest_timeout_s(self.program)
-        if speed == 1 or stall_on_nodes_s < timeout_s / 2:
-            return ""
-        safe_speed = max(1, int(timeout_s / 2 / stall_real_s))
-        return (
-            f"this machine stalled for {stall_real_s * 1000:.0f} ms, which is {stall_on_nodes_s:.1f} s to "
-            f"nodes that time out after {timeout_s:g} s; use speed={safe_speed}"
-        )
+        return stall_warning(self._deployment, max(since, self.ready_since))
 
     def close(self) -> None:
         """Stop all processes, and release all links and ports. The fixtures do this when their scope ends.

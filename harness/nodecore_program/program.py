@@ -57,6 +57,8 @@ class Nodecore:
     logs_timestamps: ClassVar[bool] = True
     follows_time_scale: ClassVar[bool] = True
     resets_quickly: ClassVar[bool] = True
+    timeout_s: ClassVar[float] = 2.5
+    """A member leaves the ring when one report to it has timed out, after these scaled seconds."""
 
     @property
     def variant(self) -> Variant:
@@ -176,6 +178,8 @@ class _NamespaceNodecore(Nodecore):
     boot_real_s: float | None = NAMESPACE_BOOT_REAL_S
     capabilities: frozenset[Capability] = ALL_CAPABILITIES - {Capability.RESET}
     netns: ClassVar[bool] = True
+    timeout_s: ClassVar[float] = 1.0
+    """Searches choose their speed by this, and the nodes need CPU time for Raft too."""
 
     @property
     def variant(self) -> Variant:

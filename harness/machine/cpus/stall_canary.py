@@ -7,6 +7,7 @@ including one that is still in progress.
 """
 
 import threading
+import time
 from collections import deque
 from typing import NamedTuple, Self
 
@@ -21,6 +22,9 @@ NOISE_REAL_S = 0.005
 STRETCH_MAX_REAL_S = 30.0
 """The longest extension of a deadline, so that a wait ends even on a hopelessly overloaded machine."""
 
+_BUSY_SHARE = 0.05
+"""A process that has used this share of a CPU during a stall was running, and probably held the GIL."""
+
 _STALLS_MAX = 10_000
 """Enough for 250 s on a machine that is late at every wake-up."""
 
@@ -30,6 +34,8 @@ class Stall(NamedTuple):
 
     ended: float
     late_real_s: float
+    cpu_s: float = 0.0
+    """The CPU time that this process has used since the previous wake-up."""
 
 
 class Canary:
@@ -45,6 +51,7 @@ class Canary:
     def __init__(self) -> None:
         self._stalls: deque[Stall] = deque(maxlen=_STALLS_MAX)
         self._due_at = 0.0
+        self._cpu_s = 0.0
         self._lock = threading.Lock()
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
@@ -62,6 +69,7 @@ class Canary:
             self._stopping.set()
         elif self._thread is None:
             self._due_at = monotonic() + PERIOD_REAL_S
+            self._cpu_s = time.process_time()
             self._stopping.clear()
             self._thread = threading.Thread(target=self._run, name="cutheal-stall-canary", daemon=True)
             self._thread.start()
@@ -79,6 +87,15 @@ class Canary:
         """Return the longest stall after this CLOCK_MONOTONIC time, in wall-clock seconds."""
         return max((_part_after(stall, monotonic) for stall in self._stalls_so_far()), default=0.0)
 
+    def worst_freeze_since(self, since: float) -> float:
+        """Like `worst_since`, without the stalls in which this process computed. Nodes do not share those."""
+        freezes = (
+            stall
+            for stall in self._stalls_so_far()
+            if stall.cpu_s <= PERIOD_REAL_S + _BUSY_SHARE * stall.late_real_s
+        )
+        return max((_part_after(stall, since) for stall in freezes), default=0.0)
+
     def stalled_s_since(self, since: float) -> float:
         """Return the wall-clock seconds lost since this time, by which a deadline should be extended."""
         return min(sum(_part_after(stall, since) for stall in self._stalls_so_far()), STRETCH_MAX_REAL_S)
@@ -92,8 +109,9 @@ class Canary:
             now = monotonic()
             late_real_s = now - self._due_at
             self._due_at = now + PERIOD_REAL_S
+            cpu_before_s, self._cpu_s = self._cpu_s, time.process_time()
             if late_real_s > NOISE_REAL_S:
-                self._stalls.append(Stall(now, late_real_s))
+                self._stalls.append(Stall(now, late_real_s, self._cpu_s - cpu_before_s))
 
     def _stalls_so_far(self) -> list[Stall]:
         """Return the recorded stalls plus the current one, because the caller may wake before the canary."""
@@ -102,7 +120,7 @@ class Canary:
             late_real_s = now - self._due_at
             if late_real_s <= NOISE_REAL_S or self._stopping.is_set():
                 return list(self._stalls)
-            return [*self._stalls, Stall(now, late_real_s)]
+            return [*self._stalls, Stall(now, late_real_s, time.process_time() - self._cpu_s)]
 
 
 def _part_after(stall: Stall, monotonic: float) -> float:

@@ -27,6 +27,8 @@ class TimeoutPolicy:
         """Returns the seconds lost to stalls since a CLOCK_MONOTONIC time."""
         self.worst_since = canary.worst_since
         """Returns the longest single stall since a CLOCK_MONOTONIC time."""
+        self.worst_freeze_since = canary.worst_freeze_since
+        """Returns the longest one that the test's own process did not cause."""
 
     def now_s(self) -> float:
         """Return the monotonic time in scaled seconds."""

@@ -1,0 +1,30 @@
+"""Decides whether a stall of the machine was long enough to explain a failure."""
+
+from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.programs.protocol import follows_time_scale, shortest_timeout_s
+
+ORDINARY_REAL_S = 0.5
+"""A machine that is merely busy delays a thread by less. Without `speed=`, a test has to tolerate that."""
+
+
+def stall_warning(roster: Roster, since: float) -> str:
+    """Describe the longest stall since a CLOCK_MONOTONIC time if it was harmful, and return "" otherwise."""
+    program, timeouts = roster.spec.program, roster.timeouts
+    timeout_s = shortest_timeout_s(program)
+    is_accelerated = roster.speed > 1
+    if is_accelerated:
+        stall_real_s, rate = timeouts.worst_since(since), roster.speed
+    else:
+        stall_real_s = timeouts.worst_freeze_since(since)
+        rate = 1 / timeouts.time_scale if follows_time_scale(program) else 1
+    if stall_real_s * rate < timeout_s / 2 or (not is_accelerated and stall_real_s < ORDINARY_REAL_S):
+        return ""
+    if is_accelerated:
+        remedy = f"use speed={max(1, int(timeout_s / 2 / stall_real_s))}"
+    else:
+        remedy = "run fewer workers" + (", or raise the time scale" if rate > 1 else "")
+    effect = "and nodes" if rate == 1 else f"which is {stall_real_s * rate:.1f} s to nodes that"
+    return (
+        f"this machine stalled for {stall_real_s * 1000:.0f} ms, "
+        f"{effect} time out after {timeout_s:g} s; {remedy}"
+    )
