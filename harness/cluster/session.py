@@ -400,13 +400,15 @@ class Session:
             hosts = Hosts(self._launcher, self._ports, directory, seed, time, names)
             return NamespaceNetwork(hosts, spec.program, lambda node: spec.variant_of(node).channels)
         secret = cluster_secret(seed)
-        return LinkNetwork(
+        network = LinkNetwork(
             self._proxy_backend,
             spec.program,
             directory=directory,
             channels={channel: probe(secret) for channel, probe in spec.variant.channels.items()},
             records_messages=self.options.node_log_level == "debug",
         )
+        network.watches_traffic = self.options.strict
+        return network
 
     def _close_clusters(self) -> None:
         for name in list(self._deployments):

@@ -87,6 +87,8 @@ class ActiveFault:
         """A summary of the packets or calls that the fault affected, if counted. Set when healing begins."""
         self.had_no_effect: bool | None = None
         """Whether the fault affected nothing, and so tested nothing. None if that was not counted."""
+        self.why_not_counted: str | None = None
+        """Why `had_no_effect` is None although `--cutheal-strict` has asked for it."""
         self.on_no_effect: Callable[[ActiveFault], None] | None = None
         """Called once, by the heal, if `had_no_effect`. It raises under `--cutheal-strict`."""
         self.is_scheduled = False

@@ -42,6 +42,8 @@ class Entry(NamedTuple):
     user: int
     inode: int
     attributes: bytes
+    cookie: bytes
+    """Identifies the socket for as long as the machine runs."""
 
     def attribute(self, wanted_type: int) -> bytes | None:
         """Return the contents of an attribute, such as INET_DIAG_INFO, or None if it is absent."""
@@ -72,9 +74,10 @@ def look_up(
     return receive(kernel)[0]
 
 
-def dump_tcp(kernel: socket.socket, states: int) -> list[Entry]:
+def dump_tcp(kernel: socket.socket, states: int, attribute: int | None = None) -> list[Entry]:
     """Return all TCP sockets in a mask of states. Only the older TCPDIAG_GETSOCK covers both families."""
-    any_socket = bytes(4 + 48)
+    extensions = 0 if attribute is None else 1 << attribute - 1
+    any_socket = struct.pack("=3xB48x", extensions)
     _send(kernel, _TCPDIAG_GETSOCK, _NLM_F_REQUEST | _NLM_F_DUMP, any_socket + struct.pack("=II", states, 0))
     entries: list[Entry | None] = []
     while not entries or entries[-1] is not None:
@@ -100,7 +103,8 @@ def _parse(message: bytes) -> Entry:
     local_port, remote_port, local_ip, remote_ip = _ENDPOINTS.unpack_from(socket_id)
     size = 4 if family == socket.AF_INET else 16
     endpoints = local_ip[:size], local_port, remote_ip[:size], remote_port
-    return Entry(state, *endpoints, read_queue, write_queue, user, inode, message[_DIAG_MSG.size :])
+    attributes, cookie = message[_DIAG_MSG.size :], socket_id[-8:]
+    return Entry(state, *endpoints, read_queue, write_queue, user, inode, attributes, cookie)
 
 
 def _send(kernel: socket.socket, kind: int, flags: int, request: bytes) -> None:

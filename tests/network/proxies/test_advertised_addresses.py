@@ -156,6 +156,8 @@ def test_datagrams_are_dropped_only_between_cut_endpoints(advertised: Setup) -> 
     advertised.set_cuts(lost=[("s3", "s1")])
     assert advertised.s1.ask("send", advertised.address) == "TimeoutError"
     assert advertised.s2.ask("send", advertised.address) == "direct"
+    assert advertised.control.request(do="dropped", edges=[("s3", "s1")])["count"] > 0
+    assert advertised.control.request(do="dropped", edges=[("s3", "s2")])["count"] == 0
 
 
 def set_cuts(control: CommandClient, roots: Mapping[str, list[int]], *apart: Edge) -> object:

@@ -4,6 +4,7 @@ All nodes connect to the same address, and yet each ordered pair can be cut sepa
 """
 
 import socket
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
@@ -173,6 +174,8 @@ class UdpAddressProxies:
     def __init__(self, loop: EventLoop, lookup: ClientLookup) -> None:
         self.lost_edges: Collection[tuple[str, str]] = frozenset()
         """The pairs (source, target) whose datagrams are dropped."""
+        self.dropped = Counter[tuple[str, str]]()
+        """The number of datagrams that were dropped on each such pair."""
         self._loop = loop
         self._lookup = lookup
         self._advertised_sockets: dict[NodePort, socket.socket] = {}
@@ -193,7 +196,7 @@ class UdpAddressProxies:
             source = source_port.node
         else:
             source = self._lookup.identify(sender, sock.getsockname(), socket.IPPROTO_UDP)
-        if self._must_drop(source, target.node):
+        if self._drops(source, target.node):
             return
         if source_port:
             outgoing = self._advertised_sockets[source_port]
@@ -203,14 +206,18 @@ class UdpAddressProxies:
             )
         outgoing.sendto(datagram, upstream)
 
-    def _must_drop(self, source: str, target: str) -> bool:
+    def _drops(self, source: str, target: str) -> bool:
+        """Return whether a datagram may cross a cut, and count it if so."""
         if source in UNIDENTIFIED:
-            return any(lost_target == target for _, lost_target in self.lost_edges)
-        return (source, target) in self.lost_edges
+            edges = [edge for edge in self.lost_edges if edge[1] == target]
+        else:
+            edges = [(source, target)] if (source, target) in self.lost_edges else []
+        self.dropped.update(edges)
+        return bool(edges)
 
     def _forward_reply(
         self, outgoing: socket.socket, target: NodePort, source: str, sender: SocketAddress
     ) -> None:
         datagram = outgoing.recv(DATAGRAM_BYTES_MAX)
-        if (target.node, source) not in self.lost_edges:
+        if not self._drops(target.node, source):
             self._advertised_sockets[target].sendto(datagram, sender)

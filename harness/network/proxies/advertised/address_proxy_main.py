@@ -61,7 +61,7 @@ class AddressProxyServer:
         self._systems = SystemProxies(loop, table)
         self._is_polling = False
 
-    def handle_command(self, command: Mapping[str, Any]) -> dict[str, object]:
+    def handle_command(self, command: Mapping[str, Any]) -> dict[str, object]:  # noqa: PLR0911 - one return per command
         """Execute a control command and return its response."""
         match command["do"]:
             case "open":
@@ -80,6 +80,9 @@ class AddressProxyServer:
             case "status":
                 self._detector.poll()
                 return self._report()
+            case "dropped":
+                dropped = self._udp_proxies.dropped
+                return {"count": sum(dropped[source, target] for source, target in command["edges"])}
             case "messages":
                 return {"messages": self._log.rows_since(command["since_ns"])}
             case _:

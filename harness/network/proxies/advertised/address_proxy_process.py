@@ -96,6 +96,10 @@ class AddressProxyProcess:
         ]
         return (*dict.fromkeys(bypasses), *rejections)
 
+    def dropped_datagrams(self, edges: Iterable[Edge]) -> int:
+        """Return how many datagrams have been dropped on these edges."""
+        return int(self.send(do="dropped", edges=list(edges))["count"])
+
     def messages(self, since_ns: int = 0) -> tuple[CapturedMessage, ...]:
         """Return the recently proxied messages, or none if the process has died."""
         try:

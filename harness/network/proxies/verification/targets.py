@@ -16,6 +16,7 @@ from msgspec import structs
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import Channel, Link, Target, socket_address
 from cutheal.harness.http.wire import http_request
+from cutheal.harness.machine.sockets.connection_watch import hide_from_watches
 from cutheal.harness.machine.sockets.ports import accepts
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.verification.matrix import StepOutcome
@@ -222,6 +223,7 @@ def open_probe_connection(address: str) -> socket.socket:
     """Return a non-blocking connection for later probes."""
     sock = socket.create_connection(socket_address(address), CONTROL_TIMEOUT_S)
     sock.setblocking(False)
+    hide_from_watches(sock)
     return sock
 
 

@@ -1,0 +1,128 @@
+"""Learns from the kernel how the TCP connections to some ports were used during a period.
+
+sock_diag has the counters of open sockets, and reports those of each socket that it frees. So this works for
+any server, needs no privileges, and misses no short connection.
+"""
+
+import ctypes
+import errno
+import socket
+import struct
+import sys
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+from cutheal.harness.machine.sockets import sock_diag
+from cutheal.harness.machine.sockets.socket_state import INET_DIAG_INFO, subscribe_to_destroyed_sockets
+from cutheal.harness.machine.sockets.sockets import CONNECTED, LISTENING
+
+_SO_ATTACH_FILTER, _SO_MAX_PACING_RATE = 26, 47
+_BUFFER_BYTES = 1 << 22
+
+_HIDDEN_RATE = 0x7FFF_C0DE
+"""A limit of 2 GB/s, which serves as a mark. Few settings of a socket are still reported when it is freed."""
+
+_TCP_INFO = struct.Struct("=112xQ32xII")
+"""`tcpi_max_pacing_rate`, `tcpi_data_segs_in` and `tcpi_data_segs_out`."""
+
+_BPF = struct.Struct("=HBBI")
+_LOAD_HALFWORD, _JUMP_IF_EQUAL, _RETURN = 0x28, 0x15, 0x06
+_REMOTE_PORT_OFFSET = 22
+_WHOLE_MESSAGE = 0xFFFF
+
+
+class Usage(NamedTuple):
+    """What the client of one connection has done, in segments that carried data."""
+
+    port: int
+    received: int
+    sent: int
+    is_new: bool = True
+
+
+def hide_from_watches(sock: socket.socket) -> None:
+    """Mark one of cutheal's own sockets, so that no watch counts it."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # Such a kernel has no watches either.
+            sock.setsockopt(socket.SOL_SOCKET, _SO_MAX_PACING_RATE, _HIDDEN_RATE)
+
+
+class ConnectionWatch:
+    """Watches the connections to some ports from now on.
+
+    Raises:
+        OSError: The kernel does not report on sockets.
+    """
+
+    def __init__(self, ports: Collection[int]) -> None:
+        self._ports = frozenset(ports)
+        self._closed: dict[bytes, Usage] = {}
+        self._has_overflowed = False
+        self.is_complete = True
+        """Whether the last result of `usage` covers every connection."""
+        self._kernel = subscribe_to_destroyed_sockets()
+        try:
+            self._kernel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
+            _receive_only(self._kernel, self._ports)
+            self._at_start = self._open_connections()
+        except BaseException:
+            self.close()
+            raise
+
+    def usage(self) -> list[Usage]:
+        """Return what each connection has carried since the start of the watch."""
+        current = self._open_connections()
+        self._read_closed()
+        current |= self._closed
+        # A socket that was reset is reported nowhere until its process closes it.
+        self.is_complete = not self._has_overflowed and self._at_start.keys() <= current.keys()
+        for cookie in current.keys() & self._at_start.keys():
+            now, before = current[cookie], self._at_start[cookie]
+            current[cookie] = Usage(
+                now.port, now.received - before.received, now.sent - before.sent, is_new=False
+            )
+        return list(current.values())
+
+    def close(self) -> None:
+        """Stop watching."""
+        self._kernel.close()
+
+    def _open_connections(self) -> dict[bytes, Usage]:
+        with sock_diag.open_netlink() as kernel:
+            entries = sock_diag.dump_tcp(kernel, CONNECTED | LISTENING, attribute=INET_DIAG_INFO)
+        # A kernel without the module for TCP lists no sockets, instead of failing.
+        if not any(len(entry.attribute(INET_DIAG_INFO) or b"") >= _TCP_INFO.size for entry in entries):
+            raise OSError("this kernel does not report the counters of TCP sockets")
+        return self._by_cookie(entries)
+
+    def _read_closed(self) -> None:
+        while True:
+            try:
+                self._closed |= self._by_cookie(filter(None, sock_diag.receive(self._kernel)))
+            except BlockingIOError:
+                return
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:
+                    raise
+                self._has_overflowed = True
+
+    def _by_cookie(self, entries: Iterable[sock_diag.Entry]) -> dict[bytes, Usage]:
+        found = {}
+        for entry in entries:
+            if entry.remote_port in self._ports and (info := entry.attribute(INET_DIAG_INFO)):
+                rate, received, sent = _TCP_INFO.unpack_from(info)
+                if rate != _HIDDEN_RATE:
+                    found[entry.cookie] = Usage(entry.remote_port, received, sent)
+        return found
+
+
+def _receive_only(kernel: socket.socket, ports: Collection[int]) -> None:
+    """Filter the reports in the kernel, because those of a whole busy machine would overflow the buffer."""
+    instructions = [(_LOAD_HALFWORD, 0, 0, _REMOTE_PORT_OFFSET)]
+    for port in ports:
+        instructions += [(_JUMP_IF_EQUAL, 0, 1, port), (_RETURN, 0, 0, _WHOLE_MESSAGE)]
+    instructions.append((_RETURN, 0, 0, 0))
+    program = ctypes.create_string_buffer(b"".join(_BPF.pack(*fields) for fields in instructions))
+    sock_fprog = struct.pack("@HP", len(instructions), ctypes.addressof(program))
+    kernel.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, sock_fprog)
