@@ -4,11 +4,15 @@ Whenever text is left out, the excerpt says how much.
 """
 
 from collections.abc import Iterable, Sequence
-from os.path import commonprefix
+from itertools import takewhile
+from textwrap import wrap
 
 LINES_MAX = 40
 LINE_CHARS_MAX = 600
 TEXT_CHARS_MAX = 6000
+UNWRAPPED_CHARS_MAX = 200
+"""A line up to this long stays whole, so that a pattern or a search still finds its phrases."""
+WRAP_COLUMNS = 110
 
 
 def excerpt_of_lines(lines: Iterable[str]) -> tuple[str, ...]:
@@ -32,9 +36,26 @@ def excerpts_at_difference(texts: Sequence[str], chars_max: int) -> list[str]:
     """Shorten texts to the part at which they begin to differ. Dots mark what is left out."""
     start = 0
     if len(texts) > 1 and max(map(len, texts)) > chars_max:
-        start = max(0, len(commonprefix(texts)) - chars_max // 2)
+        common = takewhile(lambda chars: len(set(chars)) == 1, zip(*texts, strict=False))
+        start = max(0, len(list(common)) - chars_max // 2)
     end = start + chars_max
     return [("..." if start else "") + text[start:end] + ("..." if text[end:] else "") for text in texts]
+
+
+def wrap_long_lines(text: str) -> str:
+    """Break each overlong line at its spaces, and indent its continuation. Paths stay whole."""
+    lines = []
+    for line in text.split("\n"):
+        if len(line) <= UNWRAPPED_CHARS_MAX:
+            lines.append(line)
+            continue
+        indent = " " * min(len(line) - len(line.lstrip()) + 2, WRAP_COLUMNS // 2)
+        parts = wrap(
+            line, WRAP_COLUMNS, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+        )
+        for part in parts:
+            lines += wrap(part, UNWRAPPED_CHARS_MAX, subsequent_indent=indent, break_on_hyphens=False)
+    return "\n".join(lines)
 
 
 def pluralize(number: int, noun: str) -> str:

@@ -33,7 +33,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
 
     Args:
         wait: The wait that timed out.
-        divergence: The most telling difference between the nodes, if the test waited for convergence.
+        divergence: The most telling difference between the nodes, or from the value that the test expected.
         node_exit: The node that exited while the test was waiting.
         client_errors: A summary of the error with which most client operations ended.
     """

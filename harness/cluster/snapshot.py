@@ -6,7 +6,7 @@ from itertools import groupby
 from pathlib import Path
 
 from cutheal._compat.members import with_released_members
-from cutheal.excerpt import excerpt, excerpt_of_lines
+from cutheal.excerpt import excerpt, excerpt_of_lines, wrap_long_lines
 from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
@@ -96,7 +96,8 @@ class ClusterReport:
         for endpoint in self.endpoints:
             lines.append(f"{endpoint.name} {endpoint.address} pid {endpoint.pid} {endpoint.state}")
             lines += [f"    {line}" for line in (*endpoint.view, endpoint.misplaced) if line]
-        return "\n".join([*lines, *self._version_lines(), "links cut: " + ("; ".join(self.cuts) or "none")])
+        lines += [*self._version_lines(), "links cut: " + ("; ".join(self.cuts) or "none")]
+        return wrap_long_lines("\n".join(lines))
 
     def summary(self) -> str:
         """Return the node states, the cuts and the first differences, in a bounded number of lines."""
@@ -112,7 +113,7 @@ class ClusterReport:
         lines += advice[:MAX_DIFFERENCES]
         if len(self.differences) > MAX_DIFFERENCES:
             lines.append(f"... and {len(self.differences) - MAX_DIFFERENCES} more differences")
-        return "\n".join(lines)
+        return wrap_long_lines("\n".join(lines))
 
     def _version_lines(self) -> list[str]:
         versions = describe_versions({node.name: node.versions for node in self.nodes})

@@ -7,7 +7,7 @@ from typing import TypeVar, overload
 
 from cutheal.clock import monotonic
 from cutheal.coroutines import wait_in_thread
-from cutheal.excerpt import excerpt
+from cutheal.excerpt import excerpt, wrap_long_lines
 from cutheal.harness.cluster.waiting.observation import Expected, Observation, Observe
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cut import Cut
@@ -231,7 +231,7 @@ class ServerLink:
             active = [fault for fault in self._all_faults if fault.ended is None]
             cuts = [f"{fault.description}, for {monotonic() - fault.active_since:.2f} s" for fault in active]
             raise ConditionNotMet(
-                f"{excerpt(str(timeout))}\nlinks cut: {'; '.join(cuts) or 'none'}"
+                wrap_long_lines(f"{excerpt(str(timeout))}\nlinks cut: {'; '.join(cuts) or 'none'}")
             ) from None
 
     @overload

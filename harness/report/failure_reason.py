@@ -15,6 +15,9 @@ from cutheal.failure_facts import FailureFacts, TimedOutWait
 MAX_LENGTH = 160
 """The longest reason, in characters."""
 
+_SUBJECT_LENGTH = 60
+"""How much of a reason may say what was awaited. The rest is for what was seen."""
+
 _CHAIN_SEPARATOR = re.compile(r"^(?:During handling of|The above exception was).*:$", re.MULTILINE)
 _MODULE_PREFIX = re.compile(r"^(?:[A-Za-z_]\w*\.)+(?=[A-Z]\w*(?::|$))")
 """The module that pytest prints in front of the name of an exception."""
@@ -51,6 +54,9 @@ def failure_reason(error: str, facts: FailureFacts, statement: str = "", speed: 
         reason = facts.node_exit.summary
     elif facts.wait:
         reason = _explain_wait(facts.wait, facts.divergence, statement, speed)
+    elif facts.divergence:
+        own_message = None if message[0].startswith("assert ") else message[0].rstrip(":")
+        reason = facts.divergence + (f"; {own_message}" if own_message else "")
     else:
         reason = _explain_comparison(message[0], statement) or message[0].rstrip(":")
     parts = [reason, facts.client_errors] if facts.client_errors else [reason]
@@ -89,24 +95,26 @@ def exception_message(error: str) -> list[str]:
     return [first, *rest]
 
 
-def _truncate(text: str) -> str:
-    return text if len(text) <= MAX_LENGTH else f"{text[: MAX_LENGTH - 3]}..."
+def _truncate(text: str, length: int = MAX_LENGTH) -> str:
+    return text if len(text) <= length else f"{text[: length - 3]}..."
 
 
 def _explain_wait(wait: TimedOutWait, divergence: str | None, statement: str, speed: float) -> str:
     duration = f"{wait.waited_real_s * speed:.1f} s"
     if divergence:
-        return f"{divergence.removeprefix(_DEFAULT_SERVICE_PREFIX)}, still after {duration}"
+        ending = f", still after {duration}"
+        return _truncate(divergence.removeprefix(_DEFAULT_SERVICE_PREFIX), MAX_LENGTH - len(ending)) + ending
     call = _find_wait_call(statement)
     if call is None or len(call.args) < 2:
-        return f"{wait.condition}: timed out after {duration}; last seen: {wait.last_seen}"
+        condition = _truncate(wait.condition, _SUBJECT_LENGTH)
+        return f"{condition}: timed out after {duration}; last seen: {wait.last_seen}"
     observed, expected = call.args[:2]
     if isinstance(observed, ast.Lambda):
         observed = observed.body
-    return (
-        f"{_source_of(observed, statement)} was {wait.last_seen} after {duration}, "
-        f"expected {_source_of(expected, statement)}"
-    )
+    subject = _truncate(_source_of(observed, statement), _SUBJECT_LENGTH)
+    ending = f" after {duration}"
+    seen = _truncate(f"{subject} was {wait.last_seen}", MAX_LENGTH - len(ending) - len("..."))
+    return f"{seen}{ending}, expected {_source_of(expected, statement)}"
 
 
 def _explain_comparison(message: str, statement: str) -> str | None:

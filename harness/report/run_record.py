@@ -29,7 +29,7 @@ from cutheal.harness.link.proxy.commands import Fate, Message
 from cutheal.harness.link.registry import ServerLinks
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.process_errors import ProcessDied
-from cutheal.harness.machine.waits.waiting import WaitTimeout
+from cutheal.harness.machine.waits.waiting import WaitTimeout, WithDifferences
 from cutheal.harness.network.forwarding.preview import preview
 from cutheal.harness.report.failure_reason import exception_message
 from cutheal.text_files import read_json_text
@@ -318,6 +318,8 @@ def _failure_facts(raised: BaseException | None) -> FailureFacts:
     if isinstance(raised, ConditionNotMet) and isinstance(timeout, WaitTimeout):
         last_seen = timeout.last_seen.partition("\n")[0]
         wait = TimedOutWait(_encodable(timeout.name), timeout.waited_real_s, _encodable(last_seen))
+        if isinstance(timeout.last_seen, WithDifferences) and timeout.last_seen.differences:
+            facts = replace(facts, divergence=timeout.last_seen.differences[0])
         return replace(facts, wait=wait)
     if isinstance(raised, ProcessDied):  # `restart` raises this for a node that exits while it starts.
         return replace(facts, node_exit=NodeExit(raised.exit.name, _encodable(raised.summary)))

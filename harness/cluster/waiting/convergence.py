@@ -15,6 +15,7 @@ NodeViews = Mapping[str, View | str]
 
 _ENTRIES_CHARS_MAX = 60
 """How much of one node's value a difference shows."""
+_UNGROUPED_NODES_MAX = 2
 
 
 class _DataDifference(str):
@@ -27,7 +28,7 @@ def disagreements(views: NodeViews, members: Mapping[str, str]) -> list[str]:
     """Return one line for everything that keeps the nodes from having converged.
 
     The nodes have converged when each of them responds, is ready, considers all members healthy (if its view
-    says), and has no changes left to send, and when their data is equal. Consensus logs are compared separately.
+    says), and has no changes left to send, and when their data is equal. Consensus logs are left out.
 
     Args:
         views: The view of every node that should be running.
@@ -108,12 +109,15 @@ def _describe_holders(holders: Mapping[tuple[str, ...] | None, Sequence[str]]) -
     omits_shared = is_long and bool(shared) and len(set(own.values())) == len(values) > 1
     shortened = excerpts_at_difference(list((own if omits_shared else texts).values()), _ENTRIES_CHARS_MAX)
     shown = dict(zip(values, shortened, strict=True))
-    empty = "nothing" if omits_shared else "an empty list"
+    empty = "only the common entries" if omits_shared else "an empty list"
     clauses = []
     for value, names in holders.items():
         held = "no such key" if value is None else shown[value] or empty
-        clauses.append(f"{', '.join(names)} {'has' if len(names) == 1 else 'have'} {held}")
-    return "; ".join(clauses) + (f" (besides {shared.total()} in common)" if omits_shared else "")
+        if len(names) > 1 and (is_long or len(names) > _UNGROUPED_NODES_MAX):
+            clauses.append(f"{', '.join(names)} have {held}")
+        else:
+            clauses += [f"{name} has {held}" for name in names]
+    return "; ".join(clauses) + (" (common entries omitted)" if omits_shared and all(shortened) else "")
 
 
 class DisagreementAges(Struct):
@@ -128,12 +132,17 @@ class DisagreementAges(Struct):
 
     def most_relevant(self) -> str | None:
         """Return the oldest disagreement about data, or else the oldest of any kind."""
-        oldest_first = sorted(self.first_seen, key=self.first_seen.__getitem__)
-        about_data = [line for line in oldest_first if isinstance(line, _DataDifference)]
-        return next(map(str, about_data or oldest_first), None)
+        return next(map(str, self._by_relevance()), None)
 
     def describe(self, now_s: float) -> str:
-        """Return one line per disagreement with its age, the oldest first."""
-        oldest_first = sorted(self.first_seen.items(), key=lambda entry: entry[1])
-        aged = (f"{line} (for {now_s - since_s:.1f} scaled seconds)" for line, since_s in oldest_first)
+        """Return one line per disagreement with its age, the most relevant first."""
+        aged = (
+            f"{line} (for {now_s - self.first_seen[line]:.1f} scaled seconds)"
+            for line in self._by_relevance()
+        )
         return "\n".join(f"  {line}" for line in excerpt_of_lines(aged))
+
+    def _by_relevance(self) -> list[str]:
+        return sorted(
+            self.first_seen, key=lambda line: (not isinstance(line, _DataDifference), self.first_seen[line])
+        )

@@ -41,6 +41,7 @@ class LogComparison:
         self._problem_since: dict[str, float] = {}
         self._first_end: int | None = None
         """The end of the leader's log when the wait first saw a leader."""
+        self._last_end = 0
 
     def compare(self, logs: Mapping[str, LogView], cuts: Collection[ActiveCut]) -> LogResult:
         """Compare the running nodes, given by name, under the active cuts."""
@@ -83,7 +84,9 @@ class LogComparison:
         if self._first_end is None:
             self._first_end = end
         applied = {log.applied_index for log in logs.values()}
-        if min(applied) > self._first_end and applied != {end}:
+        is_moving = end != self._last_end or applied != {end}
+        self._last_end = end
+        if is_moving and min(applied) > self._first_end:
             return "writes kept arriving"
         return None
 

@@ -8,8 +8,10 @@ from msgspec import Struct
 
 from cutheal.clock import monotonic
 from cutheal.coroutines import CoroutineTimeout, WrongLoop, resolve_in_test_loop
-from cutheal.excerpt import excerpt
+from cutheal.differences import differences_if_long
+from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 from cutheal.harness.machine.waits.interruption import RETRY_REAL_S
+from cutheal.harness.machine.waits.waiting import WithDifferences
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
 from cutheal.stacks import describe_blocked
 
@@ -66,10 +68,19 @@ class Observation(Generic[T]):
 
     def awaited(self, wait: Callable[..., T | NoAnswer], timeout: float) -> T:
         """Poll with `wait`, whose first arguments are those of `wait_for`, and return the accepted result."""
-        goal = "the predicate holds" if callable(self.expected) else repr(self.expected)
-        result = wait(f"wait_until {goal}", self._poll, self._is_expected, timeout)
+        goal = (
+            "the predicate holds" if callable(self.expected) else excerpt(repr(self.expected), LINE_CHARS_MAX)
+        )
+        result = wait(f"wait_until {goal}", self._poll, self._is_expected, timeout, describe=self._describe)
         assert not isinstance(result, NoAnswer), "_is_expected rejects these"
         return result
+
+    def _describe(self, result: T | NoAnswer) -> str:
+        if isinstance(result, NoAnswer) or callable(self.expected):
+            return repr(result)
+        if differences := differences_if_long(result, self.expected):
+            return WithDifferences(excerpt(repr(result), LINE_CHARS_MAX), differences)
+        return repr(result)
 
     def _poll(self) -> T | NoAnswer:
         try:

@@ -144,7 +144,7 @@ class Slots:
             waited = monotonic() - started_at
             if on_wait is not None and waited >= next_notice_real_s:
                 next_notice_real_s = 2 * waited
-                on_wait(f"{claim.owner} has waited {waited:.0f} s for slots, and has {claim.describe()}")
+                on_wait(f"waited {waited:.0f} s for slots, and has {claim.describe()}")
 
         wait_for(
             f"{claim.wanted} of {self.capacity} slots for {claim.owner}",
@@ -235,10 +235,10 @@ class _Claim:
                 os.pwrite(descriptor, f"{self.owner} (pid {os.getpid()})".encode(), 0)
 
     def describe(self) -> str:
-        """Describe how many slots this claim has, and which callers hold the others."""
+        """Describe how many slots this claim has, and in further lines which callers hold the others."""
         holders = Counter(_last_holder(descriptor) for descriptor in self._unheld)
-        held = ", ".join(f"{holder}: {count}" for holder, count in sorted(holders.items()))
-        return f"{self.count} of {self.wanted}; the others were last taken by {held}"
+        held = "".join(f"\n  {holder}: {count}" for holder, count in sorted(holders.items()))
+        return f"{self.count} of {self.wanted}\nthe others were last taken by:{held}"
 
     def release(self) -> None:
         """Unlock and close all files."""

@@ -5,8 +5,8 @@ reports what it waited for, for how long, and what it last observed.
 """
 
 import select
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Callable, Sequence
+from typing import Self, TypeVar
 
 from cutheal.clock import monotonic
 from cutheal.errors import CuthealError
@@ -33,6 +33,19 @@ Polling more often is not free, because each poll of a cluster costs CPU time on
 """
 
 
+class WithDifferences(str):
+    """The description of a wait's last observation, which also knows how that differs from the goal."""
+
+    __slots__ = ("differences",)
+    differences: Sequence[str]
+
+    def __new__(cls, description: str, differences: Sequence[str] = ()) -> Self:
+        """Return the description, with one line for each difference attached."""
+        self = super().__new__(cls, description)
+        self.differences = differences
+        return self
+
+
 class WaitTimeout(CuthealError):
     """A condition did not become true before its deadline.
 
@@ -47,7 +60,9 @@ class WaitTimeout(CuthealError):
     """
 
     def __init__(self, name: str, waited_real_s: float, last_seen: str) -> None:
-        super().__init__(f"waited {waited_real_s:.3f} s for {name}; last seen: {last_seen}")
+        message = f"waited {waited_real_s:.3f} s for {name}; last seen: {last_seen}"
+        differences = last_seen.differences if isinstance(last_seen, WithDifferences) else ()
+        super().__init__("\n".join([*differences, message]))
         self.name = name
         self.waited_real_s = waited_real_s
         self.last_seen = last_seen

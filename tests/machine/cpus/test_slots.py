@@ -102,9 +102,9 @@ def test_a_wait_is_reported_after_one_second_and_at_each_doubling(tmp_path):
             waiting = pool.submit(wait)
             wait_for("the second notice", lambda: len(notices), lambda count: count >= 2, 30)
         waiting.result()
-    assert notices[0].startswith("gw0 has waited 1 s for slots, and has 0 of 2; ")
+    assert notices[0].startswith("waited 1 s for slots, and has 0 of 2\n")
     assert f"gw1 (pid {os.getpid()}): 2" in notices[0]
-    assert "gw0 has waited 2 s" in notices[1]
+    assert "waited 2 s" in notices[1]
 
 
 def test_a_large_claim_is_not_starved_by_small_ones(tmp_path):

@@ -46,6 +46,14 @@ def test_a_difference_names_the_key_and_what_each_node_has() -> None:
     ]
 
 
+def test_a_long_list_is_shown_without_the_entries_that_all_nodes_have() -> None:
+    shared = [f"10.0.0.{number}:80" for number in range(200)]
+    longer = view(digest="e", data={"orders": [*shared[:100], "extra", *shared[100:]]})
+    (line,) = disagreements({"s1": view(data={"orders": shared}), "s2": longer}, MEMBERS)
+    assert "s2 has extra" in line
+    assert "10.0.0." not in line
+
+
 def test_the_age_of_a_disagreement_restarts_when_it_reappears() -> None:
     ages = DisagreementAges()
     ages.update(["old", "gone"], 10.0)
