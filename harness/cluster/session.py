@@ -59,6 +59,7 @@ from cutheal.harness.network.proxies.backends import Backend, choose
 from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.programs.protocol import ProgramError, Unsupported, View, prepare, uses_netns
+from cutheal.harness.programs.variant import SLOTS_PER_NODE
 
 ACCELERATED_STARTS = "accelerated-starts"
 """A file in the run's directory, in which the workers of a search count the starts of their clusters."""
@@ -365,9 +366,7 @@ class Session:
         __tracebackhide__ = True
         name = f"k{next(self._cluster_numbers)}"
         directory = self.options.directory / name
-        slots = ExtraSlots(
-            self._slots, nodes=spec.nodes_max, per_node=spec.variant.slots_per_node, owner=owner
-        )
+        slots = ExtraSlots(self._slots, nodes=spec.nodes_max, per_node=SLOTS_PER_NODE, owner=owner)
         undo.callback(slots.close)
         seed = self._next_seed(owner)
         deployment = Deployment(
@@ -444,7 +443,7 @@ class Session:
 
     def _slots_for(self, spec: ClusterSpec, time_scale: float) -> int:
         """Return the slots that a cluster takes. With a larger time scale it idles more, and takes fewer."""
-        slots = spec.variant.slots_per_node * spec.nodes_max
+        slots = SLOTS_PER_NODE * spec.nodes_max
         capacity_at_its_scale = capacity_for(usable_cores(), time_scale)
         return ceil(slots * min(1.0, self.slots_capacity / capacity_at_its_scale))
 

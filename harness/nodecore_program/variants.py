@@ -14,9 +14,6 @@ DEFAULT_PROFILE = PROFILES[0]
 
 WITHOUT_CP = "this cluster does not run the CP protocol; create it with cp=True"
 
-SLOTS_PER_NODE_WITH_CP = 3
-"""Raft costs an idle node 30% more CPU (0.036 instead of 0.028 at scale 0.05), and load upsets elections."""
-
 
 @cache
 def nodecore_variant(profile: str, *, cp: bool) -> Variant:
@@ -29,7 +26,6 @@ def nodecore_variant(profile: str, *, cp: bool) -> Variant:
         channels={Channel.RAFT: RaftHandshakeProbe},
         election=Election(raft_or_reason, agreed_leader),
         why_no_reset="its Raft log cannot be reset",
-        slots_per_node=SLOTS_PER_NODE_WITH_CP,
     )
 
 

@@ -37,7 +37,6 @@ class Variant:
         election: How the leader is found. The cluster is then ready only when it has one.
         why_no_leader: The reason why there is certainly no leader, or "" if there may be one.
         why_no_reset: The reason why a reset would not restore the initial state, or "" if it would.
-        slots_per_node: The share of the machine that each node takes.
         system: Returns the description of the whole system that the nodes form, for its URL and clients.
     """
 
@@ -46,7 +45,6 @@ class Variant:
     election: Election | None = None
     why_no_leader: str = ""
     why_no_reset: str = ""
-    slots_per_node: int = SLOTS_PER_NODE
     system: Callable[[], "DistributedSystem"] | None = None
 
 
