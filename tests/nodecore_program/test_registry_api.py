@@ -36,8 +36,8 @@ def test_only_an_exact_comparison_notices_another_field(change: dict) -> None:
     changed = replace(instance, **change)
     assert changed == instance
     assert [changed] != [instance.exactly()]
-    assert instance.exactly() not in {changed}
-    assert changed.exactly() in {changed}
+    assert {instance.exactly()} != {changed}
+    assert {changed.exactly()} == {changed}
     assert instance.exactly() != replace(instance, port=81)
     assert repr(changed.exactly()) == repr(changed)
 

@@ -259,7 +259,12 @@ def _wrong_for_clients(shown: Mapping[Case, Mapping[str, Contents]]) -> list[str
 
 def _for_each(cases: Sequence[Case], action: Callable[[Case], object], clients: int = CLIENTS) -> None:
     with ThreadPoolExecutor(clients) as threads:
-        list(threads.map(action, cases))
+        results = [threads.submit(action, case) for case in cases]
+        for result in results:
+            if isinstance(failure := result.exception(), AssertionError):
+                threads.shutdown(cancel_futures=True)
+                raise failure.with_traceback(None)  # The frames of the pool would only hide the message.
+            result.result()
 
 
 def _fail_on(problems: Sequence[str]) -> None:
