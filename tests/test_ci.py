@@ -2,54 +2,120 @@
 
 import configparser
 import re
+import shutil
 import socket
 import subprocess
-import tomllib
-from collections import Counter
 from socketserver import BaseRequestHandler, TCPServer
 
 import pytest
 
+from cutheal.fixtures.configuration import requirement_ids
 from tests import skip_policy
 from tests.pages import ROOT
+from tests.suites import SUITES, TESTPATHS, suite_of
 
 SCRIPT = ROOT / ".ci" / "run"
 
 
-def test_ci_runs_the_readmes_test_command():
-    body = re.search(r"^step_test\(\) \{\n(.*?)^\}", SCRIPT.read_text(), re.MULTILINE | re.DOTALL)[1]
-    command = body.splitlines()[-1].strip()
-    assert "pytest" in command
+def steps(*options):
+    return subprocess.check_output(["bash", SCRIPT, *options, "--list"], text=True).split()
+
+
+def suites_by_file():
+    files = [path for directory in ("tests", "examples") for path in (ROOT / directory).rglob("test_*.py")]
+    return {path: suite_of(str(path.relative_to(ROOT))) for path in files}
+
+
+def test_ci_begins_with_the_readmes_test_command():
+    command = re.search(r"^step_test\(\) \{\n +counted (.*)\n\}", SCRIPT.read_text(), re.MULTILINE)[1]
     assert command in (ROOT / "README.md").read_text().splitlines()
+    assert steps()[0] == "test"
 
 
-def test_github_workflow_runs_every_step():
-    steps = subprocess.check_output(["bash", SCRIPT, "--list"], text=True).split()
-    workflow = (ROOT / ".github" / "workflows" / "ci.yml").read_text()
-    jobs = re.findall(r'steps: "(.*?)"', workflow)
-    assert "bash .ci/run ${{ matrix.steps }}" in workflow
-    assert "" in jobs  # Without arguments, the script runs every step.
-    assert set(" ".join(jobs).split()) <= set(steps)
-
-
-def files_below(paths):
-    found = [path for pattern in paths for path in ROOT.glob(pattern)]
-    return {file for path in found for file in ([path] if path.is_file() else path.rglob("test_*.py"))}
-
-
-def test_every_test_file_belongs_to_exactly_one_suite_that_ci_runs():
-    """The slow tests of all files belong to further environments, by their marks."""
-    steps = subprocess.check_output(["bash", SCRIPT, "--list"], text=True).split()
+def test_plain_tox_runs_the_same_pytest_as_the_readmes_command():
     tox = configparser.ConfigParser()
     tox.read(ROOT / "tox.ini")
-    options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
-    suites = Counter(files_below(options["testpaths"]))
-    for name in ("namespaces", "servers", "containers", "sweeps"):
-        assert name in steps
-        words = re.search(r"{posargs:(.*)}", tox[f"testenv:{name}"]["commands"], re.DOTALL)[1].split()
-        ignored = [word.removeprefix("--ignore=") for word in words if word.startswith("--ignore=")]
-        suites.update(files_below(words) - files_below(ignored))
-    assert {file: suites[file] for file in files_below(["tests", "examples"]) if suites[file] != 1} == {}
+    default = tox[f"testenv:{tox['tox']['env_list']}"]
+    command = default.get("commands", tox["testenv"]["commands"]).replace("{posargs}", '"$@"')
+    assert (ROOT / "tests" / "run").read_text().endswith(f"/{command}\n")
+
+
+def test_the_full_run_contains_the_usual_one():
+    usual = steps()
+    assert steps("--all")[: len(usual)] == usual
+
+
+def test_every_test_belongs_to_a_level():
+    """A mark only moves a test from its file's suite to another one. The step `test` runs the quick suite."""
+    assert [path for path, suite in suites_by_file().items() if suite is None] == []
+    assert SUITES.keys() - set(steps("--all")) == {"quick"}
+    assert suite_of("tests/new_package/test_it.py::test_it") is None
+
+
+def test_every_path_of_a_suite_exists():
+    """pytest ignores a missing entry of `testpaths`, so a renamed file would leave the quick suite."""
+    paths = [*TESTPATHS, *(path for suite in SUITES.values() for path in suite.paths)]
+    assert [path for path in paths if not list(ROOT.glob(path))] == []
+
+
+def test_the_usual_run_has_tests_of_every_package():
+    usual, suites = {"quick", *steps()}, suites_by_file()
+    assert {path.parent for path in suites if suites[path] in usual} == {path.parent for path in suites}
+
+
+def test_the_usual_run_has_the_start_and_a_failover_of_every_system_and_the_drills_of_two():
+    """The suite selects them by their names."""
+    contract = re.findall(r"def (test_\w+)", (ROOT / "tests" / "systems" / "contract.py").read_text())
+
+    def selected(system):
+        ids = {name: f"tests/systems/test_it.py::Test{system}::{name}" for name in contract}
+        return {name for name in contract if suite_of(ids[name], ["slow", "systems"]) == "failovers"}
+
+    assert "failovers" in steps()
+    assert len(selected("Kafka")) == 2
+    drills = {name for name in contract if "drill" in name}
+    assert selected("Redis") == selected("Postgres") == selected("Kafka") | drills
+
+
+def test_the_quick_suite_has_a_test_of_every_requirement():
+    quick = [path.read_text() for path, suite in suites_by_file().items() if suite == "quick"]
+    marks = re.findall(r"mark\.requirement\((.*?)\)", "".join(quick))
+    assert set(requirement_ids.ALL) - set(re.findall(r"R\w+", " ".join(marks))) == set()
+
+
+def test_every_suite_has_a_described_tox_environment():
+    tox = (ROOT / "tox.ini").read_text()
+    assert [
+        name for name in SUITES if not re.search(rf"^ +{name}: |:{name}\]\ndescription", tox, re.MULTILINE)
+    ] == []
+
+
+def test_github_workflow_runs_everything_on_a_schedule():
+    workflow = (ROOT / ".github" / "workflows" / "ci.yml").read_text()
+    assert "bash .ci/run ${{ matrix.arguments }}" in workflow
+    assert "cron:" in workflow
+    assert re.search(r"'schedule'.*'--all'", workflow)
+
+
+@pytest.mark.parametrize(
+    ("summary", "status", "result", "total"),
+    [
+        ("== 7 passed, 2 skipped in 61.00s (0:01:01) ==", 0, "ok", "7 passed, 0 failed, 2 skipped"),
+        ("1 failed, 7 passed, 2 errors in 1.00s", 1, "FAILED", "7 passed, 3 failed, 0 skipped"),
+    ],
+)
+def test_a_run_ends_with_its_steps_and_has_the_status_of_its_tests(tmp_path, summary, status, result, total):
+    shutil.copytree(SCRIPT.parent, tmp_path / ".ci")
+    command = tmp_path / "tests" / "run"
+    command.parent.mkdir()
+    command.write_text(f"#!/bin/sh\necho '{summary}'\nexit {status}\n")
+    command.chmod(0o755)
+    ran = subprocess.run(
+        ["bash", tmp_path / ".ci" / "run", "test"], capture_output=True, text=True, check=False
+    )
+    step_row, _, last_line = ran.stdout.splitlines()[-3:]
+    assert re.match(rf"test +\d+ s +{result} ", step_row)
+    assert (ran.returncode, last_line) == (status, total)
 
 
 def test_unknown_step_is_rejected_before_any_step_runs():

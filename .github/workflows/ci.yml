@@ -1,22 +1,26 @@
 # Runs .ci/run as root on Debian 12, where the script installs what the tests need and fails on a skip.
+# The nightly run, a manual run and the tag of a release run all steps.
 name: ci
 
 on:
   push:
     branches: [main]
+    tags: ["**"]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
   workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   ci:
-    name: ${{ matrix.steps || 'all steps' }} (Python ${{ matrix.python }})
+    name: .ci/run ${{ matrix.arguments }} (Python ${{ matrix.python }})
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.minutes }}
     strategy:
@@ -24,8 +28,12 @@ jobs:
       matrix:
         include:
           # The oldest versions of the dependencies need the oldest Python.
-          - { python: "3.11", steps: "", minutes: 120 }
-          - { python: "3.14", steps: "install docs test", minutes: 20 }
+          - python: "3.11"
+            arguments: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
+            minutes: 240
+          - python: "3.14"
+            arguments: test docs
+            minutes: 20
     steps:
       - uses: actions/checkout@v6
         with:
@@ -36,7 +44,7 @@ jobs:
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
 
       - name: Make room for the servers and the kernel build
-        if: matrix.steps == ''
+        if: matrix.python == '3.11'
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
 
       # A job's `container:` would get the runner's Docker socket, and that daemon cannot mount the container's
@@ -48,4 +56,4 @@ jobs:
           docker run --rm --init --privileged --cgroupns=host --shm-size=2g
           --volume /tmp --volume "$GITHUB_WORKSPACE:/checkout:ro"
           python:${{ matrix.python }}-bookworm
-          sh -c 'cp -R /checkout /cutheal-ci && cd /cutheal-ci && exec bash .ci/run ${{ matrix.steps }}'
+          sh -c 'cp -R /checkout /cutheal-ci && cd /cutheal-ci && exec bash .ci/run ${{ matrix.arguments }}'

@@ -2,6 +2,8 @@
 
 from msgspec import Struct
 
+from tests.suites import SUITES
+
 
 class Suite(Struct, frozen=True):
     """Tests that run in one pytest process."""
@@ -58,18 +60,17 @@ NODECORE = Target(
     suites=(
         Suite("core", ("tests/nodecore/core",), is_deterministic=True),
         Suite("runtime", ("tests/nodecore/runtime",), TOXIPROXY),
+        Suite("simulation", ("tests/nodecore/simulation",), is_traced=False),
         PROGRAM,
         INTEGRATION,
     ),
 )
 
-WAIT_TESTS = (
-    "tests/cluster/test_blocked_calls.py",
-    "tests/cluster/test_convergence.py",
-    "tests/cluster/test_failed_waits.py",
-    "tests/cluster/test_log_convergence.py",
-    "tests/machine/processes",
-)
+
+def quick_tests_in(*directories: str) -> tuple[str, ...]:
+    """Return a part of the quick suite, which is the suite that the mutants measure."""
+    return tuple(path for path in SUITES["quick"].paths if path.startswith(directories))
+
 
 HARNESS = Target(
     sources=(
@@ -78,9 +79,9 @@ HARNESS = Target(
         "harness/network/proxies/verification/*.py",
     ),
     suites=(
-        Suite("waits", WAIT_TESTS, TOXIPROXY),
-        Suite("proxies", ("tests/network/proxies",), TOXIPROXY),
-        Suite("fixtures", ("tests/fixtures",), TOXIPROXY, is_traced=False, min_timeout_s=30),
+        Suite("waits", quick_tests_in("tests/cluster", "tests/machine"), TOXIPROXY),
+        Suite("proxies", ("tests/faults", "tests/network/proxies"), TOXIPROXY),
+        Suite("fixtures", quick_tests_in("tests/fixtures"), TOXIPROXY, is_traced=False, min_timeout_s=30),
         PROGRAM,
         INTEGRATION,
     ),

@@ -10,6 +10,7 @@ import psutil
 import pytest
 
 from tests.mutants.mutant import Mutant
+from tests.pages import ROOT
 
 TARGET = """
 TARGETS["tiny"] = Target(("tiny.py",), (Suite("tiny", ("test_tiny.py",), min_timeout_s=3),))
@@ -49,6 +50,8 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     root = tmp_path / "project"
     shutil.copytree(Path(__file__).parent, root / "tests/mutants")
     (root / "tests/__init__.py").touch()
+    shutil.copy(ROOT / "tests/suites.py", root / "tests")
+    (root / "pyproject.toml").write_text("[tool.pytest.ini_options]\ntestpaths = []\n")
     with (root / "tests/mutants/targets.py").open("a") as targets:
         targets.write(TARGET)
     (root / "tiny.py").write_text(SOURCE)

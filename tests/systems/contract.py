@@ -1,6 +1,7 @@
 """The contract that every ready-made system keeps. Each test file subclasses `Contract` for its systems.
 
-The tests of one system share a cluster, and each leaves it formed. Run them with `tox -e systems`.
+The tests of one system share a cluster, and each leaves it formed.
+Run them with `tox -e failovers,systems`.
 """
 
 import os

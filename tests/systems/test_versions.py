@@ -1,4 +1,4 @@
-"""The contract also holds for other versions, which `.ci/run downloads` installs."""
+"""The contract also holds for other versions, which `.ci/run downloads builds` installs."""
 
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,7 @@
 """A node keeps its timers and its connections when its wall clock jumps.
 
-These tests matter most on a Python that measures the timeouts of locks on the wall clock. CI runs them on
-such a build, that of conda-forge.
+These tests matter most on a Python that measures the timeouts of locks on the wall clock. `.ci/run --all`
+runs them on such a build, that of conda-forge.
 """
 
 from contextlib import closing
