@@ -10,16 +10,20 @@ import pytest
 from cutheal.fixtures.configuration.settings import SETTINGS
 from cutheal.fixtures.loads.load_summary import LoadSummary
 from cutheal.fixtures.reporting.drill_table import DrillTable
-from cutheal.fixtures.reporting.summary import OPEN_CLIENT, NoteSummary
+from cutheal.fixtures.reporting.summary import OPEN_CLIENT, UNCHECKED, NoteSummary
 from cutheal.fixtures.workers.notes import NOTES
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
-    """Fail instead of hiding this note, because the client may be one of cutheal's own."""
+    """Fail instead of hiding two notes.
+
+    An open client may be one of cutheal's own, and the integration suites must compare all data.
+    """
     result = yield
     for kind, text in item.stash.get(NOTES, ()):
-        if kind == OPEN_CLIENT:
+        is_incomplete = kind == UNCHECKED and text.startswith("wait_converged")
+        if kind == OPEN_CLIENT or (is_incomplete and item.nodeid.startswith("tests/integration")):
             pytest.fail(text, pytrace=False)
     return result
 

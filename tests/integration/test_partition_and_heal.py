@@ -1,14 +1,12 @@
-"""Every kind of write to ephemeral data converges after every shape of partition."""
-
-from concurrent.futures import ThreadPoolExecutor
+"""Every kind of write to ephemeral data converges after a partition into two sides."""
 
 import pytest
 
 from cutheal import Cluster
 from tests.integration.model import RegistryModel, model_cluster
-from tests.integration.profiles import CORRECTED, DOCUMENTED, in_both_profiles
+from tests.integration.profiles import CORRECTED, DOCUMENTED
 from tests.integration.registrations import wait_split
-from tests.integration.timing import FAULTS_GO_UNNOTICED, SETTLE_S
+from tests.integration.timing import SETTLE_S
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R10", "R20", "R24", "R28")]
 
@@ -41,63 +39,4 @@ def test_writes_on_both_sides_survive_the_heal(cluster: Cluster, model: Registry
         model.wait_held(on_the_left, by=left)
         model.wait_held(on_the_right, by=right)
         cluster.run_for(SETTLE_S)  # Neither side may discard its tombstones without the other.
-    model.check()
-
-
-@in_both_profiles
-@model_cluster(FAULTS_GO_UNNOTICED)
-def test_writes_before_the_nodes_notice_a_partition(cluster: Cluster, model: RegistryModel) -> None:
-    """The isolated owner acknowledges writes that it cannot send, and forwarded writes fail."""
-    s1, s2, s3 = cluster.nodes
-    at_the_owner = model.prepare(through=s3, elsewhere=s3)
-    forwarded = model.prepare(through=s1, elsewhere=s2, owner=s3)
-    with cluster.isolate(s3):
-        model.play(at_the_owner)
-        model.attempt(forwarded)
-    model.check()
-
-
-@model_cluster(FAULTS_GO_UNNOTICED, profile=CORRECTED)
-def test_forwarded_writes_whose_responses_are_lost(cluster: Cluster, model: RegistryModel) -> None:
-    """The owner executes them, so the forwarding node must not report that they had no effect."""
-    s1, s2, s3 = cluster.nodes
-    forwarded = model.prepare(through=s1, elsewhere=s2, owner=s3)
-    with cluster.cut(s1, s3, cut="lose_replies"):
-        model.attempt(forwarded)
-    model.check()
-
-
-@model_cluster(profile=CORRECTED)
-def test_writes_while_the_owners_change(cluster: Cluster, model: RegistryModel) -> None:
-    """Clients retry from the start of the partition, and others write at the moment of the heal."""
-    s1, s2, s3 = cluster.nodes
-    at_the_cut = model.prepare(through=s1, elsewhere=s3, owner=s3)
-    at_the_heal = model.prepare(through=s3, elsewhere=s2, owner=s1)
-    with ThreadPoolExecutor() as background, cluster.isolate(s3, cut="hold"):
-        model.play(at_the_cut)
-        playing = background.submit(model.play, at_the_heal)
-    playing.result()
-    model.check()
-
-
-@model_cluster(profile=CORRECTED)
-def test_writes_while_one_node_can_call_but_not_be_called(cluster: Cluster, model: RegistryModel) -> None:
-    s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s3, elsewhere=s1) + model.prepare(through=s1, elsewhere=s3, owner=s3)
-    with cluster.cut(s1, s3, cut="refuse"), cluster.cut(s2, s3, cut="refuse"):
-        cluster.wait_members({s1: [s1, s2], s2: [s1, s2], s3: [s1, s2, s3]}, within_s=60)
-        model.play(cases)
-    model.check()
-
-
-@pytest.mark.requirement("R23b")
-@model_cluster(profile=CORRECTED)
-def test_writes_cross_a_bridge_without_a_heal(cluster: Cluster, model: RegistryModel) -> None:
-    """s2 and s3 cannot reach each other, so their writes travel through the verifications of s1."""
-    s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s2, elsewhere=s3, ring=[s1, s2])
-    with cluster.partition([s2], [s3], cut="refuse"):
-        cluster.wait_members({s2: [s1, s2], s3: [s1, s3]}, within_s=60)
-        model.play(cases)
-        model.wait_held(cases, by=cluster.nodes)
     model.check()

@@ -203,8 +203,14 @@ class RegistryModel:
                 case.on_agreement(contents)
 
     def _wait_until_no(self, find_problems: Callable[[], list[str]]) -> None:
+        def count_problems() -> int:
+            problems = find_problems()
+            if problems:
+                self._cluster.run_for(1)  # Each poll reads all data, so a faster one would starve the nodes.
+            return len(problems)
+
         try:
-            self._cluster.wait_until(lambda: len(find_problems()), 0, within_s=HEAL_WITHIN_S)
+            self._cluster.wait_until(count_problems, 0, within_s=HEAL_WITHIN_S)
         except ConditionNotMet:
             _fail_on(find_problems())  # The wait's own message would list every service of every node.
 
