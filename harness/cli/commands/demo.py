@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from typing import Any
 
+from cutheal.differences import describe_differences
 from cutheal.harness.cli.commands.command_session import add_cluster_options, command_session
 from cutheal.harness.cli.commands.demo_scenario import (
     AGENTS,
@@ -140,6 +141,8 @@ def _print_phase(phase: Phase) -> None:
     print(f"{PHASE_TITLES[phase.name]}: {verdict}")
     table = Table("node", "healthy", *SERVICES)
     if phase.seen is not None:
+        for difference in describe_differences(phase.seen, phase.expected):
+            print(f"  {difference}")
         for node, row in phase.seen.lists.items():
             owners = phase.seen.owners[node]
             cells = [f"{row[service]}  ({owners[service]})" for service in SERVICES]
