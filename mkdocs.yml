@@ -124,6 +124,7 @@ nav:
   - nodecore:
       - Overview: nodecore/index.md
       - nodecore/testing.md
+      - nodecore/suites.md
       - nodecore/raft.md
       - nodecore/protocol.md
   - Evaluate:
