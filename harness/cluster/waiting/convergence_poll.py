@@ -25,8 +25,9 @@ class ConvergencePoll:
         """Return one line for everything that is still worth waiting for."""
         lines = disagreements(views, members) if views else ["no node is running"]
         self._have_views_agreed |= not lines
+        do_all_respond = bool(views) and all(isinstance(view, View) for view in views.values())
         # While a log catches up across a cut, the nodes may notice that cut, and then never agree again.
-        if cuts and self._have_views_agreed and all(isinstance(view, View) for view in views.values()):
+        if cuts and self._have_views_agreed and do_all_respond:
             lines = []
         self.is_excused = not lines
         self._left_out = {}

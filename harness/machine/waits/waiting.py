@@ -86,7 +86,7 @@ def wait_for(  # noqa: PLR0913 - the rarely used arguments are keyword-only
 
     Args:
         name: What is being awaited. It completes the phrase "waited 5 s for ...".
-        observe: Returns the current state. It is called at least twice before the wait times out.
+        observe: Returns the current state. It is called at least once, even if the timeout is 0.
         accept: Returns whether a state satisfies the condition.
         deadline_real_s: The timeout in wall-clock seconds.
         poll_real_s: The shortest poll interval. The interval grows with the duration of the wait.

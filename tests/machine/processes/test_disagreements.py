@@ -60,3 +60,20 @@ def test_the_age_of_a_disagreement_restarts_when_it_reappears() -> None:
     ages.update(["old"], 12.0)
     ages.update(["old", "gone"], 15.0)
     assert ages.describe(20.0) == ("  old (for 10.0 scaled seconds)\n  gone (for 5.0 scaled seconds)")
+
+
+def test_a_difference_in_data_is_more_relevant_than_an_older_one_in_health() -> None:
+    ages = DisagreementAges()
+    ages.update(disagreements({"s1": view(ready=False), "s2": view()}, MEMBERS), 1.0)
+    ages.update(disagreements({"s1": view(ready=False), "s2": view(digest="e", data={})}, MEMBERS), 2.0)
+    assert ages.most_relevant().startswith("orders")
+
+
+def test_details_are_compared_only_if_all_nodes_have_them() -> None:
+    views = {"s1": view(details={"orders": ["light"]}), "s2": view(details={"orders": ["heavy"]})}
+    assert disagreements(views, MEMBERS)
+    assert not disagreements(views | {"s3": view()}, MEMBERS)
+
+
+def test_a_node_that_reports_no_members_does_not_excuse_the_others() -> None:
+    assert disagreements({"s1": view(sees=None), "s2": view(sees=("a:2",))}, MEMBERS)

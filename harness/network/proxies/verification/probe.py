@@ -9,7 +9,7 @@ from enum import Enum, auto
 
 from cutheal.harness.faults.effects import Effects, Stream
 from cutheal.harness.faults.node_links import Link
-from cutheal.harness.network.proxies.verification.expectations import keeps_connections, min_delay_s
+from cutheal.harness.network.proxies.verification.expectations import min_delay_s
 from cutheal.harness.network.proxies.verification.matrix import (
     DELIVERED,
     Evidence,
@@ -202,12 +202,8 @@ def reading_of_probes(probes: list[Probe], evidence: Evidence) -> Reading:
 def can_keep_connection(probe: Probe) -> bool:
     """Return whether a probe's connection can be the existing one in a later verification."""
     exchange = probe.exchange
-    if probe.trip != probe.expected or exchange.sock is None or not exchange.protocol.is_reusable:
-        return False
-    if not exchange.request:
-        is_open = probe.is_unanswered and probe.expected.connect is StepOutcome.OK
-        return is_open and keeps_connections(probe.effects)
-    return probe.trip == DELIVERED
+    is_reusable = exchange.sock is not None and exchange.protocol.is_reusable
+    return is_reusable and probe.trip == probe.expected == DELIVERED
 
 
 def _representative_trip(probes: list[Probe]) -> RoundTrip | None:

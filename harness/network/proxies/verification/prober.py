@@ -214,12 +214,12 @@ class Prober:
         """Run one round, with a control probe for each target that no working link leads to.
 
         A probe over a working link proves as much as a control probe. Sending both would only slow down the
-        replies, and so lengthen the silence window.
+        replies, and so lengthen the silence window. A delayed probe cannot show how busy the machine is.
         """
         if not probes:
             return
         on_working_links = [probe for probe in probes if probe.expected.reply is StepOutcome.OK]
-        reached = {probe.link.upstream for probe in on_working_links}
+        reached = {probe.link.upstream for probe in on_working_links if not probe.expects_delay}
         controls = self._targets.control_exchanges({probe.link.upstream for probe in probes} - reached)
         exchanges = {
             timing: [probe.exchange for probe in probes if probe.timing is timing] for timing in Timing

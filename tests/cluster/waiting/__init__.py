@@ -1,0 +1,1 @@
+"""The waits of a cluster, on scripted nodes and in virtual time."""
