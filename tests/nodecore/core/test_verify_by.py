@@ -140,3 +140,17 @@ def test_only_versions_keep_a_deregistration_whose_node_dies_before_the_heal(
     world.heal()
     world.run(20.0)
     assert lists(world, s1)[A] == lists(world, s3)[A] == after_heal
+
+
+def test_versioned_list_from_a_peer_that_has_missed_the_restart_is_refused_and_sent_again() -> None:
+    world = world_with_three_services(VERSIONS, VERSIONS, VERSIONS)
+    s1, _, s3 = world.addresses
+    world.kill(s3)
+    start(world, s3, CHECKSUMS)
+    world.run(0.2)
+    delete(world, s1, A)
+    world.run(1.2)
+    assert world.state(s1).pending == 1
+    world.run(6.0)
+    assert world.state(s1).pending == 0
+    assert_all_list(world, B, C)
