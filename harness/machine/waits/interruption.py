@@ -84,9 +84,7 @@ class InterruptibleCalls:
                 self._blocked_at = stack
             elif caller.native_id is not None:
                 _shut_down_awaited_connections(caller.native_id)
-            ctypes.pythonapi.PyThreadState_SetAsyncExc(
-                ctypes.c_ulong(caller.ident), ctypes.py_object(_Interruption)
-            )
+            _raise_in_thread(caller.ident)
             if caller is threading.main_thread():
                 signal.pthread_kill(caller.ident, WAKE_SIGNAL)
 
@@ -105,6 +103,20 @@ class InterruptibleCalls:
         stack, self._blocked_at = self._blocked_at, None
         if stack is not None:
             raise CallBlocked(stack) from None
+
+
+def _raise_in_thread(ident: int) -> None:
+    """Make another thread raise `_Interruption` as soon as it runs Python code.
+
+    In Python 3.11, this sets a flag of the whole interpreter. While the flag is set, a traced thread, as
+    under coverage.py, spins at its next call of a Python function. Taking such an exception ourselves clears
+    the flag, and the other thread sets it again when it wakes.
+    """
+    set_exception = ctypes.pythonapi.PyThreadState_SetAsyncExc
+    with suppress(InterruptedError):
+        set_exception(ctypes.c_ulong(ident), ctypes.py_object(_Interruption))
+        if sys.version_info < (3, 12):
+            set_exception(ctypes.c_ulong(threading.get_ident()), ctypes.py_object(InterruptedError))
 
 
 @cache

@@ -2,6 +2,7 @@
 
 import math
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -93,3 +94,17 @@ def test_the_last_resort_shuts_down_only_tcp_connections():
         for sock in (local, listener, client):
             interruption._shut_down(sock.fileno())
         assert [sock for sock in (local, listener, client) if not is_idle(sock)] == [client]
+
+
+def test_a_blocked_call_is_interrupted_while_threads_are_traced():
+    """Coverage tools and debuggers trace every thread."""
+    previous, timeout_s = threading.gettrace(), 60
+    threading.settrace(lambda *_: None)
+    try:
+        with pytest.raises(WaitTimeout) as caught:
+            watchdog.wait_with_watchdog(
+                "it", lambda: threading.Event().wait(timeout_s), bool, 0, overrun_real_s=0
+            )
+    finally:
+        threading.settrace(previous)
+    assert caught.value.waited_real_s < timeout_s
