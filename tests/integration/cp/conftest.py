@@ -1,17 +1,29 @@
 """Fixtures for the CP scenarios, and a terminal summary with one line per scenario."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from dataclasses import replace
 
 import pytest
 
-from cutheal import Cluster
+from cutheal import Cluster, Unsupported
 from cutheal.fixtures.configuration.settings import settings_of
+from cutheal.harness.machine.disks.disk_control import NO_DISK
 from tests.integration.cp.scenario import LONG, SHORT, Scenario, WorkloadSize
 
 SUMMARY_PROPERTY = "cp run"
 
 CheckScenario = Callable[[Scenario], None]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup() -> Generator[None, object, object]:
+    """Skip a test of power loss where FUSE is forbidden, as in a container. CI fails on such a skip."""
+    try:
+        return (yield)
+    except Unsupported as error:
+        if NO_DISK in str(error):
+            pytest.skip(f"power loss was not tested: {error}")
+        raise
 
 
 @pytest.fixture
