@@ -229,3 +229,17 @@ def test_a_timeout_names_the_setting_that_made_it_short(roster, waits, time_scal
         waits.wait("nothing", list, bool, within_s)
     last_line = str(caught.value).splitlines()[-1]
     assert [setting for setting in ("time_scale", "speed") if says(last_line, setting)] == hint
+
+
+@pytest.mark.parametrize(("within_s", "error"), [(WITHIN_S, KeyError), (-1, ValueError)])
+def test_the_frames_of_a_wait_are_hidden_from_a_traceback(waits, within_s, error):
+    with pytest.raises(error) as caught:
+        waits.wait_until({}.popitem, 7, within_s=within_s)
+    assert len(caught.traceback.filter(caught)) == 1
+
+
+def test_a_timeout_begins_with_the_difference_between_long_values(waits):
+    numbers = list(range(500))
+    with pytest.raises(ConditionNotMet) as caught:
+        waits.wait_until(lambda: [*numbers[:250], 4711, *numbers[251:]], numbers, within_s=WITHIN_S)
+    assert "4711" in str(caught.value).partition("wait_until")[0]

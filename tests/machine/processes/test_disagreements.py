@@ -1,6 +1,6 @@
 """The convergence check, on constructed views of the nodes."""
 
-from cutheal.harness.cluster.waiting.convergence import DisagreementAges, disagreements
+from cutheal.harness.cluster.waiting.convergence import DisagreementAges, differing_keys, disagreements
 from cutheal.harness.programs.protocol import View
 
 MEMBERS = {"s1": "a:1", "s2": "a:2"}
@@ -77,3 +77,15 @@ def test_details_are_compared_only_if_all_nodes_have_them() -> None:
 
 def test_a_node_that_reports_no_members_does_not_excuse_the_others() -> None:
     assert disagreements({"s1": view(sees=None), "s2": view(sees=("a:2",))}, MEMBERS)
+
+
+def test_a_value_that_many_nodes_have_is_shown_once() -> None:
+    (line,) = differing_keys({name: {"users": ["anna"]} for name in ("s1", "s2", "s3")} | {"s4": {}})
+    assert line.count("anna") == 1
+
+
+def test_long_lists_keep_their_common_entries_if_nothing_else_tells_them_apart() -> None:
+    users = [f"user{number}" for number in range(50)]
+    for other in ({"users": users[::-1]}, {}):
+        (line,) = differing_keys({"s1": {"users": users}, "s2": {"users": users}, "s3": other})
+        assert line.count("user0") == 1
