@@ -59,3 +59,10 @@ def test_digests_do_not_depend_on_earlier_values() -> None:
 
 def test_expired_entry_counts_as_absent() -> None:
     assert digests_after(list_of(Entry(FIRST, INSTANCE, expired=True))) == digests_after(LISTS["empty"])
+
+
+def test_digest_is_the_same_as_in_earlier_releases() -> None:
+    """Members of two releases would otherwise never agree, and never discard a tombstone."""
+    buckets, digest = digests_after(LISTS["registered"])
+    assert digest == "2c3a1b3c3126b0560c3a2c7d72ae10b1"
+    assert set(buckets) == {digest, "0" * 32}

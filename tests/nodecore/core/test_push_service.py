@@ -221,3 +221,9 @@ def test_references_increase_and_fit_in_a_javascript_number() -> None:
     driver.ask(register(make_instance(ip="10.0.0.3")))
     driver.run(0.2)
     assert [0 < push.ref < 2**53 for push in pushes(driver)] == [True]
+
+
+def test_each_subscriber_counts_once_toward_the_limit() -> None:
+    first, second = subscriber(9001), subscriber(9002)
+    driver = subscribed(A0, first, first, second, limits=Limits(subscribers_max=2))
+    assert driver.ask(ListSubscribers(namespace="public", service=A0)).subscribers == (first, second)

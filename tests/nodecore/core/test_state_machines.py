@@ -118,7 +118,8 @@ def test_concurrent_registrations_are_both_kept(lists: PersistentLists) -> None:
 def test_ephemeral_keys_are_rejected(lists: PersistentLists) -> None:
     """They begin with the same prefix as persistent keys, but belong to Distro."""
     command = replace(list_command(CommandKind.REGISTER, instance(1)), key=ephemeral_key("public", NAME))
-    assert "not a key of persistent instances" in refused(lists.apply(command))[1]
+    status, message = refused(lists.apply(command))
+    assert (status, command.key in message, lists.records()) == (400, True, ())
 
 
 @pytest.mark.parametrize("kind", [CommandKind.UPDATE, CommandKind.SET_CHECKS, CommandKind.DELETE])

@@ -33,13 +33,14 @@ def run_until_line(line_count: int, action: Callable[[], object]) -> bool:
                 raise Killed
         return trace
 
+    previous = sys.gettrace()  # Coverage must go on after this test.
     sys.settrace(trace)
     try:
         action()
     except Killed:
         return True
     finally:
-        sys.settrace(None)
+        sys.settrace(previous)
     assert remaining >= 0, "the storage code caught the kill"
     return False
 

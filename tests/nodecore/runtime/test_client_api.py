@@ -304,7 +304,11 @@ def test_forwarded_write_round_trips_unchanged() -> None:
             call = encode_request(Forward(operation, 7), member)
             path, _, query = call.target.partition("?")
             headers = dict(call.headers) | {"User-Agent": "Nacos-Server:1.4.2", "Request-Source": member}
-            assert client(call.method, path, query, body=call.body or b"", headers=headers).text == "ok"
+            response = client(call.method, path, query, body=call.body or b"", headers=headers)
+            assert (response.text, response.headers["X-Written"]) == (
+                "ok",
+                str(ScriptedCore.max_version_number),
+            )
     assert received == WRITES
 
 

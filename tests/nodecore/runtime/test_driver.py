@@ -1,5 +1,6 @@
 """The runtime that drives a core: its clock, event order, timer, listeners and shutdown."""
 
+import queue
 import threading
 import time
 
@@ -61,6 +62,25 @@ def test_tick_is_not_delivered_before_its_deadline() -> None:
     changed, tick = core.events[-2:]
     assert isinstance(tick[0], Tick)
     assert tick[1] >= changed[1] + 0.05
+
+
+@pytest.mark.parametrize("idle_s", [None, 3600.0], ids=["no-deadline", "later-deadline"])
+def test_earlier_deadline_wakes_the_timer(idle_s: float | None) -> None:
+    ticks: queue.Queue[Tick] = queue.Queue()
+
+    def script(event: NodeEvent) -> list[NodeEffect]:
+        if isinstance(event, Tick):
+            core.deadline = None if idle_s is None else time.monotonic() + idle_s
+            ticks.put(event)
+        else:
+            core.deadline = time.monotonic()
+        return []
+
+    core = ScriptedCore(script)
+    with running(core) as runtime:
+        for _ in range(50):  # In a single round, the timer might not have begun to wait yet.
+            assert ticks.get(timeout=TIMEOUT_REAL_S) == Tick()
+            runtime.change_members(())
 
 
 def test_core_sees_monotonic_time_with_concurrent_submitters() -> None:

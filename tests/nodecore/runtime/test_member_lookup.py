@@ -2,6 +2,7 @@
 
 import io
 import os
+import socket
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from cutheal.nodecore.runtime.logfmt import LogWriter
 from cutheal.nodecore.runtime.lookup_poller import FAILURES_UNTIL_UNHEALTHY, LookupPoller
 from cutheal.nodecore.runtime.member_lookup import LookupKind, create_lookup, fetch_initial_members
 from tests.doubles.address_server import ResponseMode, address_server
+from tests.doubles.peer import peer, read_request, whole
 from tests.nodecore.runtime.node_process import START_REAL_S, node_process
 from tests.nodecore.runtime.scripted import ScriptedCore, config, log_text, running
 
@@ -256,3 +258,12 @@ def test_node_follows_its_address_server_and_exits_during_a_hung_poll(
                 "a poll that hangs", lambda: server.request_count, lambda n: n > request_count, START_REAL_S
             )
             assert node.terminate() == 0
+
+
+@pytest.mark.parametrize("target", ["/serverlist", "/serverlist?zone=a"])
+def test_address_server_gets_the_path_and_query_of_its_url(target: str) -> None:
+    def echo_target(connection: socket.socket) -> None:
+        connection.sendall(whole(read_request(connection).split()[1]))
+
+    with peer(echo_target) as address:
+        assert create_lookup(config(members=(), address_server=f"http://{address}{target}")).fetch() == target

@@ -203,6 +203,34 @@ def test_forwards_may_block_at_most_half_of_the_client_threads() -> None:
     assert (refused.call_id, refusal.status, refusal.definite) == (3, 503, True)
 
 
+@pytest.mark.requirement("R10")
+def test_finished_forward_does_not_count_toward_the_limit() -> None:
+    with (
+        peer(answering(whole(b"ok"), whole(b"ok"))) as link,
+        Caller(link, limits=Limits(client_threads=2)) as caller,
+    ):
+        for _ in range(2):
+            caller.call(Forward(DEREGISTRATION), Lane.FORWARD)
+            assert caller.outcome().answer.answer.status == 200
+
+
+@pytest.mark.requirement("R17")
+def test_call_to_a_silent_peer_times_out() -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        Caller(f"127.0.0.1:{silent.getsockname()[1]}") as caller,
+    ):
+        caller.call(REPORT, timeout_s=0.05)
+        assert caller.outcome() == CallFailed(1, CallFailure.TIMEOUT)
+
+
+def test_malformed_response_is_logged_as_the_fault_of_the_peer() -> None:
+    with peer(answering(whole(b"<html>"))) as link, Caller(link) as caller:
+        caller.call(REPORT)
+        assert caller.outcome() == CallFailed(1, CallFailure.GARBLED)
+    assert "event=answer_malformed" in caller.log.getvalue()
+
+
 @pytest.mark.parametrize("lane", [Lane.DATA, Lane.FORWARD])
 def test_closing_the_pool_aborts_a_pending_call(lane: Lane) -> None:
     """The peer never responds, and the call would otherwise wait for a minute."""

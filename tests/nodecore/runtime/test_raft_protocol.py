@@ -130,6 +130,17 @@ def test_corrupt_snapshot_stops_raft_and_is_named_in_the_status(tmp_path: Path) 
         assert "event=raft_failed" in restarted.log.getvalue()
 
 
+def test_snapshot_that_cannot_be_written_does_not_interrupt_the_member(tmp_path: Path) -> None:
+    with members(1, tmp_path) as (alone,):
+        alone.put("k", 1)
+        term = alone.protocol.status().term
+        (tmp_path / "s1" / "raft.snapshot.new").mkdir()
+        assert alone.protocol.execute({"command": "doSnapshot"}).success
+        assert alone.try_to_put("k", 2).success
+        assert alone.protocol.status().term == term
+        assert "event=raft_snapshot_failed" in alone.log.getvalue()
+
+
 def test_leader_transfers_its_leadership_to_the_requested_member() -> None:
     with members(3) as group:
 

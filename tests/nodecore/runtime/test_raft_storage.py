@@ -207,3 +207,10 @@ def test_each_operation_makes_the_syncs_that_it_needs(
 def test_directory_of_another_member_is_refused(data_dir: Path) -> None:
     with pytest.raises(WrongMember, match=ADDRESS):
         open_data_directory(UNSYNCED, data_dir, "127.0.0.1:9")
+
+
+def test_journal_stays_usable_when_compaction_leaves_it_empty(data_dir: Path) -> None:
+    later = entries(6, 7, 1)
+    snapshot = Snapshot(5, 1, (ADDRESS,), b"state")
+    saving(SaveSnapshot(snapshot), CompactLog(5), CompactLog(5), SaveEntries(5, later))(data_dir)
+    assert load(data_dir).entries == later

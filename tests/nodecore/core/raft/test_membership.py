@@ -170,3 +170,11 @@ def test_leaving_leader_accepts_writes_before_and_between_its_attempts_to_hand_o
     leader.write("between", 2)
     leader.acknowledge("bc")
     assert leader.applied == ["before", "between"]
+
+
+def test_leader_does_not_hand_over_to_a_server_that_is_not_a_member_yet() -> None:
+    leader = new_leader()
+    leader.handle(SetMembers(tuple("ad")))
+    leader.handle(TransferLeadership(7, target=None))
+    (result,) = leader.effects_of(TransferResult)
+    assert result.error is not None
