@@ -26,7 +26,9 @@ def outcome(poll: ConvergencePoll, *logs: LogView, cuts: Collection[ActiveCut] =
     }
     if not poll.differences(views, {}, cuts):
         return "notes at once" if poll.unchecked() else "returns"
-    return "notes at the deadline" if poll.is_excused and poll.unchecked() else "fails"
+    if not poll.is_excused:
+        return "fails"
+    return "notes at the deadline" if poll.unchecked() else "returns at the deadline"
 
 
 CASES = {
@@ -111,3 +113,4 @@ def test_a_cut_excuses_only_responding_nodes_that_have_agreed_before() -> None:
     assert poll.differences(behind, {}, ())
     assert poll.differences({"s1": "refused"}, {}, cuts)
     assert poll.differences({}, {}, cuts)
+    assert not poll.is_excused

@@ -121,3 +121,16 @@ def test_a_probe_function_that_fails_or_sends_nothing_is_rejected(links: Links) 
     for probe in (lambda _address: None, lambda _address: False, lambda address: address.ping()):
         with pytest.raises(ProbeFailed):
             record_probe(probe, address)
+
+
+def test_only_what_is_sent_between_the_greeting_and_the_first_reply_is_recorded() -> None:
+    def converse(address: tuple[str, int]) -> None:
+        with socket.create_connection(address, timeout=5) as client, client.makefile("rb") as replies:
+            replies.read(len(b"hello, "))
+            for request in (b"ping", b"quit"):
+                client.sendall(request)
+                replies.read(len(b"pong"))
+
+    with serving(ThreadingTCPServer(("127.0.0.1", 0), GreetingHandler)) as server:
+        recorded = record_probe(converse, "{}:{}".format(*server.server_address), len(b"hello, "))
+    assert recorded.recorded_request == b"ping"

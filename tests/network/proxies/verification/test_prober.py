@@ -370,3 +370,8 @@ def test_a_greeting_that_passes_a_cut_is_no_leak(network, monkeypatch, after_s):
     network.clock.pause(after_s)
     assert link.read().code == "o*s"
     assert link.cut(REQUESTS_LOST, Route(reply=b"hello, pong")).code == "o*o"
+
+
+def test_a_server_of_an_unknown_protocol_gets_only_its_own_requests(network):
+    ProbedLink(network, Evidence.ANSWER).cut(REQUESTS_LOST, LOST)
+    assert {connection.request for connection in network.connections} - {b""} == {b"ping"}
