@@ -1,6 +1,7 @@
 """Raft through the `CPProtocol` interface: acknowledgments, failures, and operator commands."""
 
 import errno
+import io
 import os
 import threading
 from collections.abc import Iterator
@@ -14,6 +15,8 @@ from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.consistency.protocol import LEADER, MEMBERS, TERM, ReadRequest
 from cutheal.nodecore.errors import BadRequest, NodeError, NoLeader, OutcomeUnknown
+from cutheal.nodecore.raft.machine import StateMachine, encode_command
+from cutheal.nodecore.runtime.logfmt import LogWriter
 from tests.nodecore.runtime.raft_members import (
     GROUP,
     TIMEOUT_S,
@@ -214,3 +217,15 @@ def test_desired_members_survive_a_restart_after_a_disk_error(
         wait_for(
             "the new member", lambda: first.protocol.status().members, lambda seen: len(seen) == 2, TIMEOUT_S
         )
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["{", "{}", "[]", encode_command(put("k", 80)).replace('"port":80', '"port":[]')],
+    ids=["no-json", "no-fields", "no-object", "bad-record"],
+)
+def test_unreadable_committed_command_is_logged_and_skipped(command: str) -> None:
+    """An exception would stop every member at this entry, and again after each restart."""
+    log = io.StringIO()
+    StateMachine(LogWriter("s1", "error", log)).apply(command)
+    assert "event=raft_command_unreadable" in log.getvalue()

@@ -1,5 +1,6 @@
 """A data directory keeps everything that was acknowledged, after kills, torn writes and failed syncs."""
 
+import errno
 import os
 import random
 from collections.abc import Callable
@@ -214,3 +215,16 @@ def test_journal_stays_usable_when_compaction_leaves_it_empty(data_dir: Path) ->
     snapshot = Snapshot(5, 1, (ADDRESS,), b"state")
     saving(SaveSnapshot(snapshot), CompactLog(5), CompactLog(5), SaveEntries(5, later))(data_dir)
     assert load(data_dir).entries == later
+
+
+@pytest.mark.parametrize(("code", "has_space"), [(errno.ENOSPC, False), (errno.EOPNOTSUPP, True)])
+def test_failed_reservation_refuses_commands_only_on_a_full_disk(
+    data_dir: Path, monkeypatch: pytest.MonkeyPatch, code: int, has_space: bool
+) -> None:
+    def fail(*_: int) -> None:
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(os, "posix_fallocate", fail)
+    directory, _ = open_data_directory(UNSYNCED, data_dir, ADDRESS, SPARE_BYTES)
+    with closing(directory):
+        assert directory.has_space(100) is has_space

@@ -160,9 +160,3 @@ def test_raft_port_defaults_to_the_advertised_port_minus_1000() -> None:
     assert raft_address({}, "10.0.0.1:8848") == ("10.0.0.1", 7848)
     assert raft_address({}, "[::1]:8848") == ("::1", 7848)
     assert raft_address({"10.0.0.1:8848": "127.0.0.1:9"}, "10.0.0.1:8848") == ("127.0.0.1", 9)
-
-
-def test_raft_address_is_the_dial_address_or_else_1000_below_the_advertised_port() -> None:
-    dial = {"127.0.0.1:8848": "127.0.0.1:9000"}
-    assert raft_address(dial, "127.0.0.1:8848") == ("127.0.0.1", 9000)
-    assert raft_address(dial, "[::1]:8848") == ("::1", 7848)

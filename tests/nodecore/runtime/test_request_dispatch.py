@@ -12,6 +12,7 @@ import pytest
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import Limits
 from cutheal.nodecore.runtime.nonblocking import WouldBlock, this_thread
+from cutheal.nodecore.web.backend import offload_if_large
 from cutheal.nodecore.web.waitress_servers import skip_on_loop_thread
 from tests.nodecore.runtime import scripted
 
@@ -177,3 +178,11 @@ def test_only_other_threads_wake_the_loop(monkeypatch: pytest.MonkeyPatch) -> No
     thread.start()
     thread.join()
     assert woken == ["other"]
+
+
+def test_only_a_large_response_on_the_loop_moves_to_a_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    offload_if_large(10_000)
+    monkeypatch.setattr(this_thread, "may_block", False)
+    offload_if_large(10)
+    with pytest.raises(WouldBlock):
+        offload_if_large(10_000)
