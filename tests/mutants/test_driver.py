@@ -46,7 +46,7 @@ def test_fails_once():
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     pytest.importorskip("cosmic_ray")
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    monkeypatch.setenv("PYTEST_PLUGINS", "pytest_cov.plugin,pytest_timeout")
+    monkeypatch.setenv("PYTEST_PLUGINS", "pytest_cov.plugin,pytest_timeout,xdist.plugin")
     root = tmp_path / "project"
     shutil.copytree(Path(__file__).parent, root / "tests/mutants")
     (root / "tests/__init__.py").touch()
