@@ -20,8 +20,10 @@ def test_deletes_outlive_every_process_that_has_seen_them(cluster: Cluster, mode
     """The changes that waited for s3 die with their senders, so snapshots have to carry the tombstones."""
     s1, s2, s3 = cluster.nodes
     cases = model.prepare(through=s1, elsewhere=s2, ring=[s1, s2])
+    unknown_to_the_snapshots = model.prepare(through=s3, elsewhere=s3)
     with cluster.isolate(s3, cut="refuse"):
         wait_split(cluster, [s1, s2], [s3])
+        model.play(unknown_to_the_snapshots)
         model.play(cases)
         model.wait_held(cases, by=[s1, s2])
         for node in (s1, s2):

@@ -9,7 +9,6 @@ from cutheal import Cluster, Instance, Node
 from tests.integration.profiles import CORRECTED, in_both_profiles
 from tests.integration.registrations import register, wait_listed, wait_split
 from tests.integration.timing import (
-    HEAL_WITHIN_S,
     NEVER_S,
     NO_REPORTS,
     NO_SENDING,
@@ -105,19 +104,28 @@ def test_a_node_that_has_missed_an_expiry_drops_the_client_too(cluster: Cluster)
 
 
 @pytest.mark.requirement("R23", "R24")
-@pytest.mark.cluster(profile=CORRECTED, time_scale=0.1)
+@pytest.mark.cluster(
+    profile=CORRECTED, time_scale=0.1, config=STEADY_RING | {"timings.unhealthy_after_s": 29}
+)
 def test_a_heal_drops_no_client_that_the_other_side_has_expired(cluster: Cluster) -> None:
+    """The heal comes in steps, so that s3 already regards s1 as the owner when it learns of the expiry."""
     s1, s2, s3 = cluster.nodes
-    service = cluster.service_owned_by(s1)
-    client = cluster.agent("C1", [service])
-    wait_listed(cluster, service, [client.instance])
-    mark = s3.log.mark()
-    with cluster.partition([s1, s2], [s3, client], cut="refuse"):
-        wait_listed(cluster, service, [], [s1, s2])
-        client.kill()  # No heartbeat may repair what the heal breaks.
-    cluster.wait_converged(within_s=HEAL_WITHIN_S)
-    assert [node.api.instances(service) for node in cluster.nodes] == [[client.instance]] * 3
-    assert "event=instance_removed" not in s3.log.since(mark)
+    unchanged, updated = (cluster.service_owned_by(s1, prefix=name) for name in ("unchanged", "updated"))
+    client = cluster.agent("C1", [unchanged, updated])
+    for service in (unchanged, updated):
+        wait_listed(cluster, service, [client.instance])
+    with cluster.cut(s2, s3, cut="refuse"), cluster.cut(s1, s3, cut="refuse") as owners_cut:
+        with cluster.partition([s1, s2], [s3, client], cut="refuse"):
+            wait_split(cluster, [s1, s2], [s3])
+            s3.api.update(updated, client.instance, weight=2.0)
+            for service in (unchanged, updated):
+                wait_listed(cluster, service, [], [s1, s2])
+            client.kill()  # No heartbeat may repair what the heal breaks.
+        cluster.wait_members({s3: cluster.nodes}, within_s=60)
+        owners_cut.heal()
+        wait_listed(cluster, unchanged, [client.instance], [s1, s3])
+    wait_listed(cluster, unchanged, [client.instance])
+    wait_listed(cluster, updated, [replace(client.instance, weight=2.0)])
 
 
 @pytest.mark.requirement("R10")

@@ -45,10 +45,14 @@ def test_retries_alone_deliver_what_a_cut_has_lost(cluster: Cluster, model: Regi
 @in_both_profiles
 @model_cluster(NO_SENDING | NO_REPORTS)
 def test_verification_alone_repairs_every_difference(cluster: Cluster, model: RegistryModel) -> None:
+    """s3 learns of the differences during the cut, but its pulls fail until the heal."""
     s1, s2, s3 = cluster.nodes
     cases = model.prepare(through=s1, elsewhere=s2)
-    with cluster.isolate(s3):
+    with cluster.cut(s3, s1, cut="refuse"), cluster.cut(s3, s2, cut="refuse"):
+        mark = s3.log.mark()
         model.play(cases)
+        for peer in (s1, s2):
+            s3.log.wait_for(f"event=pull_failed member={peer.address}", mark, within_s=60)
         model.wait_held(cases, by=[s1, s2])
     model.check(drained=False)
 

@@ -7,9 +7,12 @@ import pytest
 from cutheal import Cluster
 from tests.integration.cp.roles import by_role
 from tests.integration.model import RegistryModel, model_cluster
-from tests.integration.timing import FREQUENT_SNAPSHOTS, STEADY_LEADER
+from tests.integration.timing import FREQUENT_SNAPSHOTS, NEVER_S, STEADY_LEADER
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R3")]
+
+ONE_SNAPSHOT = {"limits.raft_compact_entries": 100}
+"""Two sets of stories take about 170 entries, so the snapshot falls into the first set."""
 
 
 @model_cluster(STEADY_LEADER, cp=True)
@@ -38,16 +41,34 @@ def test_a_leader_serves_no_stale_read_after_a_pause(cluster: Cluster, model: Re
     model.check()
 
 
+@model_cluster(STEADY_LEADER | {"timings.raft_request_timeout_s": NEVER_S}, cp=True)
+def test_writes_through_a_follower_after_its_restart(cluster: Cluster, model: RegistryModel) -> None:
+    """The leader and its term stay the same, and must not mistake the new requests for the earlier ones.
+
+    Without a timeout, quick retries cannot hide a request that was dropped.
+    """
+    leader, follower, _ = by_role(cluster)
+    cases = model.prepare(through=follower, elsewhere=leader)
+    follower.restart()
+    model.play(cases)
+    model.check()
+
+
 @pytest.mark.parametrize(
     "source",
     [
         pytest.param("raft.journal", marks=model_cluster(cp=True)),
-        pytest.param("raft.snapshot", marks=model_cluster(FREQUENT_SNAPSHOTS, cp=True)),
+        pytest.param("raft.snapshot", marks=model_cluster(ONE_SNAPSHOT, cp=True)),
     ],
 )
 def test_all_nodes_recover_from_their_files(cluster: Cluster, model: RegistryModel, source: str) -> None:
+    """The files have the entries of two terms."""
     leader, follower, _ = by_role(cluster)
-    model.play(model.prepare(through=follower, elsewhere=leader))
+    first_term = model.prepare(through=follower, elsewhere=leader)
+    second_term = model.prepare(through=leader, elsewhere=follower)
+    model.play(first_term)
+    leader.restart()
+    model.play(second_term)
     for node in cluster.nodes:
         node.kill()
     assert (leader.data_dir / source).exists()

@@ -52,6 +52,18 @@ def test_a_leader_in_the_minority_serves_nothing_and_its_log_is_replaced(
     model.check()
 
 
+@model_cluster(STEADY_LEADER | {"timings.raft_request_timeout_s": 15}, cp=True)
+def test_a_follower_that_hears_no_result_does_not_call_a_write_failed(
+    cluster: Cluster, model: RegistryModel
+) -> None:
+    """Its writes reach the leader and are committed. By their timeout, it no longer knows of a leader."""
+    leader, deaf, _ = by_role(cluster)
+    cases = model.prepare(through=deaf, elsewhere=deaf)
+    with cluster.cut(leader, deaf):
+        model.attempt(cases)
+    model.check()
+
+
 @model_cluster(STALE_LEADER, cp=True, nodes=4)
 def test_two_nodes_of_four_are_no_majority(cluster: Cluster, model: RegistryModel) -> None:
     leader, near, *far = by_role(cluster)
@@ -69,8 +81,10 @@ def test_two_nodes_of_four_are_no_majority(cluster: Cluster, model: RegistryMode
 def test_a_follower_learns_of_deletes_from_a_snapshot(cluster: Cluster, model: RegistryModel) -> None:
     leader, follower, isolated = by_role(cluster)
     cases = model.prepare(through=leader, elsewhere=follower)
+    later = model.prepare(through=follower, elsewhere=leader)
     with cluster.isolate(isolated):
         model.play(cases)
+        model.play(later)  # These writes push all the first ones out of the log.
     model.read(cases, isolated)
     model.check()
 

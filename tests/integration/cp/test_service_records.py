@@ -1,5 +1,8 @@
 """Service metadata and switches are replicated by Raft, and leave ephemeral instances alone (R6)."""
 
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
 import pytest
 
 from cutheal import ApiError, Cluster, Instance, Node
@@ -57,6 +60,24 @@ def test_an_isolated_node_catches_up_on_services_and_switches(cluster: Cluster) 
         assert {service: record_on(node, service) for service in expected} == expected
         switches = node.api.get(f"{NS}/operator/switches").json()
         assert (switches["lightBeatEnabled"], switches["checkTimes"]) == (False, 9)
+
+
+@pytest.mark.requirement("R3")
+@pytest.mark.cluster(config={})
+def test_an_isolated_node_neither_reads_nor_changes_services_and_switches(cluster: Cluster) -> None:
+    """It has applied all that exists, but it cannot know that."""
+    node = cluster["s3"]
+    register(cluster, node, "db", Instance("127.0.0.1", 1), ephemeral=False)
+    requests = [
+        partial(node.api.service, "db"),
+        partial(node.api.service, "unknown"),
+        partial(node.api.create_service, "unknown"),
+        partial(node.api.update_service, "db", team="sales"),
+        partial(node.api.put, f"{NS}/operator/switches", entry="pushEnabled", value="false"),
+    ]
+    with cluster.isolate(node), ThreadPoolExecutor(len(requests)) as threads:
+        results = [threads.submit(request) for request in requests]
+    assert [getattr(result.exception(), "status", None) for result in results] == [503] * len(requests)
 
 
 @both_profiles

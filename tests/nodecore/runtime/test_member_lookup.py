@@ -112,6 +112,19 @@ def test_unchanged_file_is_not_reread(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.requirement("R16")
+def test_old_file_is_reread_if_only_its_mtime_differs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cutheal.nodecore.runtime.member_lookup._MTIME_SETTLE_S", 0.0)
+    file = tmp_path / "cluster.conf"
+    poller = file_poller(file, f"{OWN}\n127.0.0.1:8\n")
+    file.write_text(f"{OWN}\n127.0.0.1:9\n")
+    os.utime(file, (1, 1))
+    poller.poll(2)
+    assert poller.reported == [MemberList((OWN, OTHER))]
+
+
+@pytest.mark.requirement("R16")
 def test_recent_file_is_reread_despite_unchanged_size_and_mtime(tmp_path: Path) -> None:
     """Two writes within one tick of the kernel's clock have the same mtime."""
     file = tmp_path / "cluster.conf"
