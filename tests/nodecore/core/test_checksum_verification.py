@@ -212,3 +212,27 @@ def test_failed_pull_or_departed_member_cancels_the_remaining_batches() -> None:
     driver.set_members(S1, S3)
     driver.respond(call, DataAnswer(()))
     assert driver.take_calls(Pull) == []
+
+
+@pytest.mark.requirement("R28")
+@pytest.mark.parametrize(
+    "write", [SyncDelete((key(B1),)), SyncData((make_datum(B1, "10.0.0.2"),))], ids=["delete", "change"]
+)
+def test_owners_checksums_do_not_undo_a_write_that_may_still_be_on_its_way_there(write) -> None:
+    """After a heal, the other side's write can reach this node before it reaches this side's owner."""
+    outdated = make_datum(B1, "10.0.0.1")
+    driver = steady_node(outdated)
+    driver.receive(S3, write)
+    driver.run(7.9)
+    verify(driver, S2, outdated)
+    assert driver.take_calls(Pull) == []
+    driver.run(0.2)
+    verify(driver, S2, outdated)
+    assert len(driver.take_calls(Pull)) == 1
+
+
+def test_owners_checksums_count_right_after_its_own_write() -> None:
+    driver = steady_node()
+    driver.receive(S2, SyncData((make_datum(B1, "10.0.0.1"),)))
+    verify(driver, S2)
+    assert driver.ips(B1) is None
