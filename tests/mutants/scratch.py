@@ -68,7 +68,8 @@ class Scratch:
 
     def test(self, suite: Suite, timeouts_s: Mapping[str, float] | None, *options: str) -> Run:
         """Run the tests that have a timeout, or the whole suite for None."""
-        paths, timeout_s = list(suite.paths), BASELINE_TIMEOUT_S
+        paths = [path for path in suite.paths if (self.root / path).exists()]  # The checkout may be newer.
+        timeout_s = BASELINE_TIMEOUT_S
         if timeouts_s is not None:
             paths = sorted({test.partition("::")[0] for test in timeouts_s})
             timeout_s = min(timeout_s, STARTUP_TIMEOUT_S + sum(timeouts_s.values()))
