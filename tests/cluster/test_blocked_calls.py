@@ -2,13 +2,14 @@
 
 import asyncio
 import socket
+import sys
 import threading
 from contextlib import suppress
 
 import psycopg2
 import pytest
 
-from cutheal import ConditionNotMet
+from cutheal import ConditionNotMet, WaitTimeout
 from cutheal.harness.machine.waits.waiting import pause
 from cutheal.harness.machine.waits.watchdog import wait_with_watchdog
 
@@ -68,3 +69,20 @@ def test_a_call_that_a_stall_has_delayed_still_counts():
         return "late"
 
     assert wait_with_watchdog("it", late, bool, 0, overrun_real_s=0, stalled_s_since=lambda _: 30) == "late"
+
+
+def test_an_interruption_inside_a_finalizer_is_not_reported_as_an_error(monkeypatch):
+    class Blocks:
+        def __del__(self):
+            threading.Event().wait()
+
+    class Raises:
+        def __del__(self):
+            raise KeyError
+
+    reported = []
+    monkeypatch.setattr(sys, "unraisablehook", lambda unraisable: reported.append(unraisable.exc_type))
+    with pytest.raises(WaitTimeout):
+        wait_with_watchdog("it", lambda: bool(Blocks()), bool, 0, overrun_real_s=0.2)
+    Raises()
+    assert reported == [KeyError]

@@ -43,6 +43,20 @@ class _Interruption(BaseException):
     """This is no `Exception`, so that the retry loop of a client does not catch it."""
 
 
+class _UnraisableFilter:
+    """Hides an interruption that has hit a finalizer, which Python would report as an ignored exception.
+
+    The garbage collector can run a finalizer at any moment. The call is then interrupted again.
+    """
+
+    def __init__(self) -> None:
+        self._report = sys.unraisablehook
+
+    def __call__(self, unraisable: "sys.UnraisableHookArgs") -> None:
+        if unraisable.exc_type is not _Interruption:
+            self._report(unraisable)
+
+
 class InterruptibleCalls:
     """Makes calls in one thread, which another thread can interrupt."""
 
@@ -84,6 +98,8 @@ class InterruptibleCalls:
                 self._blocked_at = stack
             elif caller.native_id is not None:
                 _shut_down_awaited_connections(caller.native_id)
+            if not isinstance(sys.unraisablehook, _UnraisableFilter):
+                sys.unraisablehook = _UnraisableFilter()
             _raise_in_thread(caller.ident)
             if caller is threading.main_thread():
                 signal.pthread_kill(caller.ident, WAKE_SIGNAL)
