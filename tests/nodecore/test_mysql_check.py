@@ -13,6 +13,7 @@ from cutheal.nodecore.runtime.mysql_probe import PYMYSQL_MISSING, check_mysql
 from tests.doubles.mysql_server import MISSING as NO_MARIADB
 from tests.doubles.mysql_server import mariadb_server, refusing, running_mariadb
 from tests.doubles.peer import Behavior, peer
+from tests.nodecore.runtime.conftest import closed_address
 from tests.nodecore.runtime.test_health_prober import (
     TIMEOUT_REAL_S,
     BlockingProber,
@@ -21,7 +22,7 @@ from tests.nodecore.runtime.test_health_prober import (
     stay_silent,
 )
 
-__all__ = ["prober"]
+__all__ = ["closed_address", "prober"]
 
 pytestmark = pytest.mark.requirement("R19")
 
