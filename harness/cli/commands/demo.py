@@ -53,7 +53,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
     parser.add_argument("--live", action="store_true", help="show the web UI, and keep the cluster running")
     parser.add_argument(
         "--verify-by",
-        choices=REPAIR_METHODS,
+        choices=list(REPAIR_METHODS),
         default=DEFAULT_VERIFY_BY,
         help="how nodes repair their lists; checksums is the method of Nacos (default: %(default)s)",
     )
