@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cutheal import Cluster, Instance, Node
+from tests.integration.model.operations import BEAT_ACCEPTED
 from tests.integration.profiles import CORRECTED, in_both_profiles
 from tests.integration.registrations import register, wait_listed, wait_split
 from tests.integration.timing import (
@@ -20,8 +21,6 @@ pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R18"), pytest.mar
 
 WEB = Instance("10.1.0.1", 8080)
 """An instance without an agent. It has no heartbeats unless the test sends them."""
-
-BEAT_ACCEPTED = 10200
 
 
 def scaled_now(cluster: Cluster) -> float:
