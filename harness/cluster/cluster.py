@@ -104,7 +104,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
 
     def __getitem__(self, name: str) -> Any:
         """Return the node, the client or the `RunningSystem` of this name, as in `cluster["s1"]`."""
-        if part := self._deployment.parts.get(name):
+        if part := self._deployment.systems.get(name):
             return RunningSystem(self.parts, part, self.check)
         return self._deployment[name]
 
@@ -171,7 +171,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         self._only_system("primary_delay_real_s").primary_delay_real_s = delay_real_s
 
     def _only_system(self, member: str) -> RunningSystem:
-        parts = self._deployment.parts or self._deployment.parts_of_one_program()
+        parts = self._deployment.systems or self._deployment.systems_of_one_program()
         if len(parts) > 1:
             raise several_systems(list(parts), member)
         if not parts:

@@ -104,7 +104,7 @@ class Deployment(Roster):
     def start_nodes(self) -> None:
         """Create the initial nodes, and start all of those at once that wait for no other."""
         programs = {name: program_of(self.spec.program, name) for name in self.spec.names}
-        self.start_plan = plan_start(programs, self.parts.values())
+        self.start_plan = plan_start(programs, self.systems.values())
         self.links.follow(self._root_pids, self._check_cut)
         self._initial_nodes = self._create_nodes(self.spec.names)
         self._create_primaries()
@@ -115,7 +115,7 @@ class Deployment(Roster):
             self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
 
     def _create_primaries(self) -> None:
-        for key, part in self.parts.items():
+        for key, part in self.systems.items():
             servers = part.voters or list(filter(part.serves_clients, part.programs))
             server = next(node for node in self._initial_nodes if node.name in servers)
             forwarder, port = self.links.forwarder_of(server.name, str(part)), Address(server.address).port
@@ -366,15 +366,17 @@ class Deployment(Roster):
         ring = sorted(members, key=lambda node: node.address)
         addresses = {node.name: node.address for node in ring}
         in_order = {node.name: node.address for node in members}
-        for_clients = {key: part.client_addresses(in_order) for key, part in self.parts.items()}
+        for_clients = {key: part.client_addresses(in_order) for key, part in self.systems.items()}
         primaries = {key: primary.for_hosts for key, primary in self.primaries.items()}
-        for_clients |= {key: [primaries[key]] for key in primaries if self.parts[key].system.has_one_address}
+        for_clients |= {
+            key: [primaries[key]] for key in primaries if self.systems[key].system.has_one_address
+        }
         for node in ring:
             node.plan = replace(
                 self.links.plan_with(node.plan, addresses),
-                urls={key: part.url(for_clients[key]) for key, part in self.parts.items()},
+                urls={key: part.url(for_clients[key]) for key, part in self.systems.items()},
                 addresses={key: tuple(map(Address, listed)) for key, listed in for_clients.items()},
-                primary_urls={key: str(self.parts[key].primary_url(primaries[key])) for key in primaries},
+                primary_urls={key: str(self.systems[key].primary_url(primaries[key])) for key in primaries},
                 primary_addresses={key: Address(address) for key, address in primaries.items()},
             )
             node.plan.write_members_file()

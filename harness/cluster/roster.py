@@ -69,7 +69,7 @@ class Roster:
         self.spec = spec
         self.timeouts = timeouts
         self.links = links
-        self.parts = parts_of(spec.program)
+        self.systems = parts_of(spec.program)
         """The whole systems, by their keys."""
         self.is_closed = False
         self.nodes: list[Node] = []
@@ -129,12 +129,12 @@ class Roster:
         """Return the endpoints, with the names of a system's nodes in place of its key."""
         expanded: list[T | str] = []
         for endpoint in endpoints:
-            part = self.parts.get(endpoint) if isinstance(endpoint, str) and endpoint else None
+            part = self.systems.get(endpoint) if isinstance(endpoint, str) and endpoint else None
             expanded += part.programs if part else [endpoint]
         return expanded
 
-    def parts_of_one_program(self) -> dict[str, Part]:
-        """Return the system that the nodes form, if they run one program that names it, as `parts` would."""
+    def systems_of_one_program(self) -> dict[str, Part]:
+        """Return the system that the nodes form, if they run one program that names it, like `systems`."""
         system = self.spec.variant.system
         return {"": Part("", system(), {node.name: node.program for node in self.nodes})} if system else {}
 
@@ -146,7 +146,7 @@ class Roster:
         """Return some nodes, with those that serve a system's clients in place of its key."""
         nodes: list[Node] = []
         for target in targets:
-            if isinstance(target, str) and (part := self.parts.get(target)):
+            if isinstance(target, str) and (part := self.systems.get(target)):
                 nodes += [node for node in self.nodes_of(part) if part.serves_clients(node.name)]
             else:
                 nodes.append(self.node(target))

@@ -124,7 +124,7 @@ def test_both_addresses_give_the_verdicts_of_the_guide(cluster, system, event, m
             for caller in callers.values():
                 threading.Thread(target=caller.run, args=[stopping], daemon=True).start()
             wait_until_steady(callers.keys(), since=0)
-            part, usage = cluster.parts.deployment.parts[""], Usage(set(), is_by_primary_address=True)
+            part, usage = cluster.parts.deployment.systems[""], Usage(set(), is_by_primary_address=True)
             stage = Stage(cluster.parts, part, None, usage, are_callers_waiting=lambda: False)
             ended = stage.run(event, stage.target()).ended
             wait_until_steady(expected, since=ended)

@@ -38,7 +38,7 @@ def choose_clients(
     given = {**((store.get(model) if store else None) or {}), **functions}
     part = targets[0].state.part
     if part is None and not given and roster.spec.variant.election:  # Other nodes promise no consistency.
-        part = roster.parts_of_one_program().get("")
+        part = roster.systems_of_one_program().get("")
     if part is None or any(node.name not in part.programs for node in targets) or (connect and given):
         # A system's functions fit only the connections of its own library, which the test may not have.
         clients = None
@@ -59,6 +59,6 @@ def choose_clients(
 
 
 def _targets(roster: Roster, nodes: Sequence[Node | str]) -> list[Node]:
-    if not nodes and len(roster.parts) > 1:
-        raise several_systems(list(roster.parts), "check(...)")
-    return roster.nodes_for_clients(nodes or list(roster.parts)) or list(roster.nodes)
+    if not nodes and len(roster.systems) > 1:
+        raise several_systems(list(roster.systems), "check(...)")
+    return roster.nodes_for_clients(nodes or list(roster.systems)) or list(roster.nodes)

@@ -200,7 +200,7 @@ def _check_arguments(event: object, operation: object, within_real_s: object, ca
 
 def _check_system(cluster: ClusterParts, part: Part, event: str) -> None:
     cluster.deployment.require(CALL)
-    if part.key not in cluster.deployment.parts:
+    if part.key not in cluster.deployment.systems:
         raise Unsupported(
             "only a whole system can be drilled; use program=cutheal.systems.Nodecore()", call=CALL
         )

@@ -164,7 +164,7 @@ class LeaderFinder:
 
     def key_or_default(self, among: Collection[str], key: str | None) -> str | None:
         """Return the key whose leader is meant. Without one, a system with many leaders chooses."""
-        if key is not None or not self._roster.parts:
+        if key is not None or not self._roster.systems:
             return key
         group, *others = self.candidates(among)
         nodes = [node for node in self._roster.nodes if node.name in group and node.is_running]

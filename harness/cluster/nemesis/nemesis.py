@@ -366,7 +366,7 @@ class Nemesis(ThreadedAsyncContext):
                 return cast("Callable[[], None]", result.heal)
 
     def _switch_over(self, fault: SwitchOver) -> Callable[[], None]:
-        parts = self._cluster.deployment.parts
+        parts = self._cluster.deployment.systems
         aimed_at = [key for key, part in parts.items() if set(part.programs) & set(self.plan.targets)]
         if fault.target is None and len(aimed_at) == 1:
             fault = SwitchOver(target=aimed_at[0])

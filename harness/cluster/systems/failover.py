@@ -66,7 +66,7 @@ class Failover:
         self._cluster, self._roster, self._waits = cluster, cluster.deployment, cluster.waits
         self._by, self._key = FailoverKind(by), key
         self._within_s = step_timeout_s(cluster) if within_s is None else within_s
-        is_system = target is None or (isinstance(target, str) and target in self._roster.parts)
+        is_system = target is None or (isinstance(target, str) and target in self._roster.systems)
         self._named = None if target is None or is_system else self._roster.node(target)
         self._leader: Node | None = None
         self._group = self._candidates(target)
@@ -228,9 +228,9 @@ class Failover:
                     f"{CALL} finds the leader itself; to stop {self._named.name}, use its kill()"
                 )
             return self._roster.nodes_of(part)
-        if target is None and len(self._roster.parts) > 1:
-            raise several_systems(list(self._roster.parts), "fail_over()")
-        parts = [part for key, part in self._roster.parts.items() if target in (None, key)]
+        if target is None and len(self._roster.systems) > 1:
+            raise several_systems(list(self._roster.systems), "fail_over()")
+        parts = [part for key, part in self._roster.systems.items() if target in (None, key)]
         names = list(parts[0].programs) if parts else self._waits.names_of(None)
         self._cluster.leaders.require(CALL, names)
         groups = self._cluster.leaders.candidates(names)

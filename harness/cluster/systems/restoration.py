@@ -35,7 +35,7 @@ def restore_system(cluster: ClusterParts, part: Part) -> None:
 def restore_cluster(cluster: ClusterParts) -> None:
     """Heal all faults, restore each system, and then start the other nodes, which may depend on those."""
     cluster.faults.heal()
-    for part in cluster.deployment.parts.values():
+    for part in cluster.deployment.systems.values():
         restore_system(cluster, part)
     start_all(cluster, None)
     cluster.waits.wait_ready(within_s=step_timeout_s(cluster))

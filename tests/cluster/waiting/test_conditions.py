@@ -140,7 +140,7 @@ def advance(roster, monkeypatch):
     """The step that forms a whole system. It succeeds at the third attempt."""
     advance = Mock(side_effect=[NotYet("no member"), NotYet("no leader"), roster.node("s2")])
     monkeypatch.setattr(waits_module, "Formation", lambda *_: Mock(advance=advance))
-    roster.parts[PART.key] = PART
+    roster.systems[PART.key] = PART
     return advance
 
 
