@@ -62,7 +62,7 @@ class ScriptedRoster:
         self.spec = SimpleNamespace(program=program, names=NAMES, variant=Mock(election=None))
         self.timeouts = timeout_policy.TimeoutPolicy(TIME_SCALE, Mock(stalled_s_since=lambda _: 0))
         self.nodes = [ScriptedNode(name, self) for name in NAMES]
-        self.removed, self.clients, self.parts, self.primaries = [], [], {}, {}
+        self.removed, self.clients, self.systems, self.primaries = [], [], {}, {}
         self.speed, self.is_closed, self.elected_at_s = 1, False, 0.0
         self.require, self.with_systems_expanded = Mock(), list
         monkeypatch.setattr(waits, "LeaderFinder", lambda _: Mock(active_cuts=list, survey=self._survey))
