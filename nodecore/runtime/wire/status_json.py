@@ -76,9 +76,7 @@ def raft_body(state: answers.StateAnswer, status: RaftStatus) -> dict[str, objec
 def _service_body(service: Service) -> dict[str, object]:
     checks = {checks.name: to_builtins(checks) for checks in service.checks}
     for checker in (cluster["checker"] for cluster in checks.values()):
-        if checker["password"]:  # States end up in reports, which only have to tell passwords apart.
-            password = checker["password"].encode("utf-8", "surrogatepass")
-            checker["password"] = hashlib.sha256(password).hexdigest()[:8]
+        del checker["password"]  # States end up in reports, where even a hash would let people guess it.
     return {
         "protect_threshold": service.protect_threshold,
         "metadata": dict(service.metadata),

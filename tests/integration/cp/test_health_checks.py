@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -78,3 +79,17 @@ def test_health_that_an_operator_has_set_survives_a_registration_and_a_restart(c
         s3.restart()
         cluster.run_for(SETTLE_S)
         wait_listed(cluster, "db", [unhealthy(instance)])
+
+
+def test_the_state_shows_a_checker_without_any_trace_of_its_password(cluster: Cluster) -> None:
+    s2 = cluster["s2"]
+    register(cluster, s2, "db", Instance("127.0.0.1", s2.port), ephemeral=False)
+    records = []
+    for password in ("first", "second"):
+        checker = f'{{"type": "MYSQL", "user": "prober", "pwd": "{password}"}}'
+        query = {"serviceName": "db", "clusterName": "unused", "healthChecker": checker}
+        retry(cluster, partial(s2.api.put, "/nacos/v1/ns/cluster", **query))
+        cluster.wait_converged(within_s=60)
+        records.append(s2.api.state()["raft"]["services"])
+    assert "prober" in str(records[0])
+    assert records[0] == records[1]
