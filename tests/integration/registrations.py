@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from cutheal import Cluster, Instance, Node
 from cutheal.harness.nodecore_program.client import grouped_name
-from tests.integration.timing import EXPIRE_WITHIN_S
+from tests.integration.timing import EXPIRE_WITHIN_S, HEAL_WITHIN_S
 
 HOUR_MS = str(3600 * 1000)
 
@@ -88,10 +88,17 @@ def wait_listed(
     targets = cluster.nodes if nodes is None else nodes
     wanted = {node.name: [instance.exactly() for instance in sorted(expected)] for node in targets}
     cluster.wait_until(
-        lambda: {node.name: node.api.instances(service) for node in targets}, wanted, within_s=EXPIRE_WITHIN_S
+        lambda: {node.name: node.api.instances(service) for node in targets}, wanted, within_s=HEAL_WITHIN_S
+    )
+
+
+def wait_expired(cluster: Cluster, service: str, nodes: Sequence[Node]) -> None:
+    """Wait until the nodes have dropped all instances of a service, whose clients have fallen silent."""
+    cluster.wait_until(
+        lambda: [node.name for node in nodes if node.api.instances(service)], [], within_s=EXPIRE_WITHIN_S
     )
 
 
 def retry(cluster: Cluster, write: Callable[[], object]) -> None:
     """Repeat a write until it raises no error, as it does while an owner or a leader changes."""
-    cluster.wait_until(write, lambda _response: True, within_s=120)
+    cluster.wait_until(write, lambda _response: True, within_s=HEAL_WITHIN_S)

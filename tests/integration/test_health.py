@@ -8,7 +8,7 @@ import pytest
 from cutheal import Cluster, Instance, Node
 from tests.integration.model.operations import BEAT_ACCEPTED
 from tests.integration.profiles import CORRECTED, in_both_profiles
-from tests.integration.registrations import register, wait_listed, wait_split
+from tests.integration.registrations import register, wait_expired, wait_listed, wait_split
 from tests.integration.timing import (
     NEVER_S,
     NO_REPORTS,
@@ -72,7 +72,7 @@ def test_an_expiry_comes_no_earlier_than_specified_and_reaches_all_nodes(cluster
     cluster.wait_until(lambda: cluster["s2"].api.instances(service), [WEB], within_s=30)
     cluster.wait_until(lambda: owner.api.instances(service, healthyOnly=True), [], within_s=60)
     assert scaled_now(cluster) - registered_s >= 15
-    wait_listed(cluster, service, [], [owner])
+    wait_expired(cluster, service, [owner])
     assert scaled_now(cluster) - registered_s >= 30
     wait_listed(cluster, service, [])
 
@@ -85,7 +85,7 @@ def test_a_successor_restarts_the_timeout_and_then_expires_a_silent_client(clust
     beat_for(cluster, 20, s3, service, WEB)
     killed_s = scaled_now(cluster)
     s3.kill()
-    wait_listed(cluster, service, [], [s1, s2])
+    wait_expired(cluster, service, [s1, s2])
     assert scaled_now(cluster) - killed_s >= 30
 
 
@@ -96,7 +96,7 @@ def test_a_node_that_has_missed_an_expiry_drops_the_client_too(cluster: Cluster)
     register(cluster, s1, service, WEB)
     cluster.wait_until(lambda: s3.api.instances(service), [WEB], within_s=30)
     s3.pause()
-    wait_listed(cluster, service, [], [s1, s2])
+    wait_expired(cluster, service, [s1, s2])
     s3.resume()
     wait_split(cluster, cluster.nodes)
     wait_listed(cluster, service, [])
@@ -118,7 +118,7 @@ def test_a_heal_drops_no_client_that_the_other_side_has_expired(cluster: Cluster
             wait_split(cluster, [s1, s2], [s3])
             s3.api.update(updated, client.instance, weight=2.0)
             for service in (unchanged, updated):
-                wait_listed(cluster, service, [], [s1, s2])
+                wait_expired(cluster, service, [s1, s2])
             client.kill()  # No heartbeat may repair what the heal breaks.
         cluster.wait_members({s3: cluster.nodes}, within_s=60)
         owners_cut.heal()

@@ -5,8 +5,8 @@ import pytest
 from cutheal import Cluster
 from tests.integration.cp.conftest import CheckScenario
 from tests.integration.cp.scenario import STEP_TIMEOUT_S, WorkloadSize, run_workload
+from tests.integration.timing import FREQUENT_SNAPSHOTS
 
-FREQUENT_SNAPSHOTS = {"limits.raft_compact_entries": 20}
 """With frequent snapshots, a restart has to combine a snapshot and a journal."""
 
 pytestmark = [
