@@ -44,6 +44,8 @@ class NodeCrashes:
         self._lock = RLock()
         self._unreported: deque[Exit] = deque()
         self._expectations: list[list[Exit]] = []
+        self._postponements: list[None] = []
+        """One entry for each open `postponed` block. Unlike a counter, a list needs no lock."""
         self._accounted_for: Process | None = None
         """The last process whose exit has been examined."""
         self._watch: ServerWatch | None = None
@@ -118,6 +120,8 @@ class NodeCrashes:
     def take(self) -> Exit | None:
         """Return the oldest crash that has not been reported. The caller has to report it."""
         self.notice()
+        if self._postponements:
+            return None
         try:
             return self._unreported.popleft()
         except IndexError:
@@ -142,6 +146,15 @@ class NodeCrashes:
             yield exits
         finally:
             self._expectations[:] = [other for other in self._expectations if other is not exits]
+
+    @contextmanager
+    def postponed(self) -> Iterator[None]:
+        """Make `take` report nothing during a block. Crashes are still noticed, and are reported after it."""
+        self._postponements.append(None)
+        try:
+            yield
+        finally:
+            self._postponements.pop()
 
     def report_no_more(self) -> None:
         """Drop all crashes, also future ones, because the test has been told that the cluster is broken."""

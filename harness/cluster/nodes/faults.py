@@ -59,6 +59,18 @@ class NodeFaults:
         check_ports_closed(self._node)
         return end
 
+    def stop_for_deployment(self, grace_real_s: float) -> bool:
+        """Stop the node as Docker and Kubernetes do, and return whether it has exited in the grace period.
+
+        Only the main process gets SIGTERM. All processes get SIGKILL when that one has exited, or when the
+        grace period is over. However the node ends, that is no crash, but an earlier crash is still reported.
+        """
+        self._require(Capability.KILL, "kill")
+        is_in_time = self._lifecycle.stop_main_first(grace_real_s)
+        self._lifecycle.on_exit(ProcessState.TERMINATED)
+        check_ports_closed(self._node)
+        return is_in_time
+
     def silence(self) -> None:
         """Kill the node with its machine. Until its restart, no client gets any packet from it."""
         node = self._node

@@ -217,6 +217,22 @@ class NodeLifecycle:
         self.crashes.examine_stop(end, was_killed=by_force)
         return end
 
+    def stop_main_first(self, grace_real_s: float) -> bool:
+        """Send SIGTERM to the main process, and SIGKILL to all later. Return whether the first was enough."""
+        node = self._node
+        node.process.wait_signalable()
+        self.crashes.settle(includes_start=False)
+        with self.expecting_silence():
+            process = node.stopping = node.process
+            process.terminate_main()
+            with suppress(WaitTimeout):
+                process.wait(grace_real_s)
+                return True
+            process.kill()
+            with node.disk_at_full_speed():
+                process.wait(EXIT_REAL_S)
+        return False
+
     def _await_termination(self) -> Exit:
         """A server that is slow to start is slow to shut down too, and gets the signal a second time.
 

@@ -11,11 +11,15 @@ from threading import Thread
 from cutheal.harness.machine.containers.engine import Engine, EngineRefused
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher.launcher_protocol import Spawned
-from cutheal.harness.machine.processes.launch_spec import Launch, signal_name
+from cutheal.harness.machine.processes.launch_spec import Exit, Launch, signal_name
 from cutheal.harness.machine.processes.process import (
     Process,
     ProcessOwner,
 )
+from cutheal.harness.machine.waits.waiting import wait_for
+
+RUN_WITHIN_REAL_S = 60.0
+"""How long a busy engine may take to run a container, or to report its exit."""
 
 STOP_TIMEOUT_S = "86400"
 """One day, so that the engine never escalates a `stop` to SIGKILL during a test."""
@@ -29,6 +33,7 @@ class ContainerProcess(Process):
         assert launch.container is not None, "the launch must name a container"
         self._container = launch.container.name
         self._engine = Engine(launch.container.engine)
+        self._stops: list[Thread] = []
 
     @property
     def live_pids(self) -> list[int]:
@@ -72,11 +77,34 @@ class ContainerProcess(Process):
             with suppress(EngineRefused):  # The container has exited, or ignores the signal.
                 self._engine.output_of("stop", "--time", STOP_TIMEOUT_S, self._container)
 
-        Thread(target=stop, name=f"stop {self.name}", daemon=True).start()
+        if self.is_alive:
+            thread = Thread(target=stop, name=f"stop {self.name}", daemon=True)
+            thread.start()
+            self._stops.append(thread)
 
     def terminate_parents_first(self) -> None:
         """Terminate the container. The engine signals only its PID 1 anyway."""
         self.terminate()
+
+    def terminate_main(self) -> None:
+        """Terminate the container. The kernel kills its other processes once its PID 1 has exited."""
+        self.terminate()
+
+    def wait_signalable(self) -> None:
+        """Wait until the container runs or has exited. The engine drops a signal that comes earlier."""
+        wait_for(
+            f"the container of {self.name} to run",
+            lambda: not self.is_alive or bool(self.live_pids),
+            bool,
+            RUN_WITHIN_REAL_S,
+        )
+
+    def wait(self, within_real_s: float) -> Exit:
+        """Wait for the exit, and for each `stop` command, because a late one would hit the next start."""
+        end = super().wait(within_real_s)
+        for thread in self._stops:
+            thread.join(RUN_WITHIN_REAL_S)
+        return end
 
     def pause(self) -> None:
         """Freeze the container. Raises EngineRefused if it is not running."""

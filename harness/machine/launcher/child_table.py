@@ -114,6 +114,8 @@ class ChildTable:
         if signal_pipe_fd is not None:
             with contextlib.suppress(BrokenPipeError):  # The supervisor has just exited.
                 os.write(signal_pipe_fd, bytes([signal_number]))
+        elif signal_number == process_tree.TERMINATE_MAIN:
+            os.kill(root_pid, signal.SIGTERM)
         elif signal_number in process_tree.TREE_SIGNALS and signal_number != signal.SIGKILL:
             process_tree.signal_all(signal_number, lambda: [root_pid, *process_tree.descendants(root_pid)])
         else:  # After SIGKILL its descendants are reparented to us, and `reap` kills them.

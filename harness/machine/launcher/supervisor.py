@@ -21,6 +21,7 @@ from typing import NoReturn
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher.signal_wakeup import wake_on
 from cutheal.harness.machine.processes.process_tree import (
+    TERMINATE_MAIN,
     TERMINATE_PARENTS_FIRST,
     TREE_SIGNALS,
     descendants,
@@ -67,6 +68,10 @@ class Supervisor:
         self._is_paused = False
         self._terminated: set[int] | None = None
         """The processes that have got SIGTERM since `TERMINATE_PARENTS_FIRST`."""
+        self._stopping_mains: set[int] = set()
+        """The processes that have got SIGTERM for `TERMINATE_MAIN`, and have not exited yet."""
+        self._main_status: int | None = None
+        """The status of a main process whose exit has ended the others."""
         self._gives_up_at = math.inf
         self._command_status: int | None = None
         self._last_status = 0
@@ -94,10 +99,18 @@ class Supervisor:
                     poll.unregister(self._signal_pipe_fd)
                     self._is_killing = True
                     self._gives_up_at = time.monotonic() + _GIVE_UP_REAL_S
+        if self._main_status is not None:
+            return self._main_status
         return self._command_status or self._last_status
 
     def _descendants(self) -> list[int]:
         return descendants(os.getpid())
+
+    def _main_pids(self) -> list[int]:
+        """Return the command or, once that has exited, the daemons that it has left."""
+        if self._command_status is None and linux.is_running(self.pid):
+            return [self.pid]
+        return topmost(without_tracers(self._descendants()))
 
     def _reap(self) -> bool:
         """Reap the children that have exited, and return whether any child is left."""
@@ -105,6 +118,9 @@ class Supervisor:
             for pid, status in reap_children():
                 if self._may_leave_daemon or pid == self.pid:
                     self._last_status = status
+                if self._stopping_mains == {pid}:
+                    self._main_status, self._is_killing = status, True
+                self._stopping_mains.discard(pid)
                 if pid == self.pid:
                     self._command_status = status
                     # A command that succeeds may have left a daemon. One that fails without a signal from us
@@ -121,6 +137,9 @@ class Supervisor:
             self._is_killing = True
         elif number == TERMINATE_PARENTS_FIRST:
             self._terminated = set()
+        elif number == TERMINATE_MAIN:
+            self._stopping_mains = set(self._main_pids())
+            send(signal.SIGTERM, self._stopping_mains)
         elif number in TREE_SIGNALS:
             signal_all(number, self._descendants, is_paused=self._is_paused)
             if number != signal.SIGTERM:

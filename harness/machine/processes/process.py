@@ -135,6 +135,16 @@ class Process:
         else:
             self._owner.signal_process(self._number, process_tree.TERMINATE_PARENTS_FIRST)
 
+    def terminate_main(self) -> None:
+        """Send SIGTERM only to the main process. The rest of the tree is killed once that has exited.
+
+        If the command has daemonized, each process that it has left without a parent is a main process.
+        """
+        self._owner.signal_process(self._number, process_tree.TERMINATE_MAIN)
+
+    def wait_signalable(self) -> None:
+        """Wait until a signal would reach the program, or it has exited. Only a container takes time."""
+
     def pause(self) -> None:
         """Send SIGSTOP to the whole tree, and wait until every thread has stopped. Raises ProcessDied."""
         self._signal_and_verify(signal.SIGSTOP, "stopped", stopped=True)

@@ -24,6 +24,9 @@ TREE_SIGNALS = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP, signal
 TERMINATE_PARENTS_FIRST = 255
 """Not a signal, but a request to a supervisor: send each process SIGTERM only once its parent has exited."""
 
+TERMINATE_MAIN = 254
+"""Another request: send SIGTERM only to the main process, and kill the others once it has exited."""
+
 _PARENT_STOP_TIMEOUT_REAL_S = 1.0
 """After this long, the children are stopped anyway, because the parent may be blocked on a disk."""
 
