@@ -124,7 +124,6 @@ class PostgresServer(WithAccount):
         leader.api.write()
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
-        leader.api.query(OWN_RULES + FLUSH)
         flushed = dict(leader.api.query(OWN_RULES + STANDBY_POSITIONS))
         standbys = {node: int(flushed.get(node.name, 0)) for node in others if self.serves_clients(node.name)}
         return standbys | {leader: int(leader.api.value("SELECT pg_current_wal_flush_lsn() - '0/0'"))}
@@ -133,7 +132,10 @@ class PostgresServer(WithAccount):
         servers = [node.name for node in others if self.serves_clients(node.name)]
         if not servers:
             return f"no standby could take over; {BRING_BACK}"
-        return self._missing_standbys(servers[1:])
+        if problem := self._missing_standbys(servers[1:]):
+            return problem
+        old.api.query(OWN_RULES + FLUSH)  # `log_positions` comes next, and counts only what is flushed.
+        return None
 
     def _missing_standbys(self, standbys: Sequence[str]) -> str | None:
         return missing_standbys(self._parameters, standbys)

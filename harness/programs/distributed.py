@@ -170,7 +170,8 @@ class DistributedSystem(ABC):
         """Return how far the leader's log goes, and how much of it each of its replicas among `others` has.
 
         A failover polls this until the replicas have the earlier writes, also while a node is down or cut off
-        and the system cannot be formed. If writes wait for a majority, it is not needed.
+        and the system cannot be formed. If writes wait for a majority, it is not needed. A drill also calls
+        this method while `hold_writes` is in effect, so the method must never write.
 
         Example:
             return {node: node.api.document("/status")["offset"] for node in (leader, *others)}
@@ -204,14 +205,16 @@ class DistributedSystem(ABC):
         """
         return False
 
-    def hold_writes(self, leader: Any) -> bool:  # noqa: ARG002 - subclasses use it
+    def hold_writes(self, leader: Any) -> bool | Callable[[], object]:  # noqa: ARG002 - subclasses use it
         """Make the leader leave writes unanswered for a second or more, and return whether it can.
 
-        A drill calls this before it silences the leader, so that the machine dies in the middle of a write.
+        A drill calls this before it kills or silences the leader, so that the leader dies in the middle of a
+        write. A server that holds a write before applying it, as Redis does, returns a function that lets the
+        held writes be applied. cutheal calls that function after it has cut off the replies.
 
         Example:
             leader.api.call("CLIENT", "PAUSE", 10_000, "WRITE")
-            return True
+            return lambda: leader.api.call("CLIENT", "UNPAUSE")
         """
         return False
 

@@ -72,8 +72,12 @@ class Formation:
         """Make the leader step down, and return whether the server has a procedure for that."""
         return self._call(lambda: self.part.system.hand_over(old, self.survivors(old), key))
 
-    def hold_writes(self, leader: Node) -> bool:
-        """Make the leader leave writes unanswered, and return whether the server has a way to."""
+    def hold_writes(self, leader: Node) -> bool | Callable[[], object]:
+        """Make the leader leave writes unanswered before a kill or a silence, and return whether it can.
+
+        A server that holds a write before applying it returns a function that lets the held writes be
+        applied. Call that function after the replies have been cut off.
+        """
         return self._call(lambda: self.part.system.hold_writes(leader))
 
     def primary(self, current: str | None) -> str | None:
