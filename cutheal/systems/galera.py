@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
-from cutheal.systems.accounts import WithAccount, literally
+from cutheal.systems.accounts import literally
 from cutheal.systems.admin.sql_tools import MariaDbCli
 from cutheal.systems.mysql_dialects import MARIADB_SOFTWARE, NODE_SETTINGS, account_statements
+from cutheal.systems.mysql_server import MySqlServer
 from cutheal.systems.ready_made import (
     BRING_BACK,
     UNPRIVILEGED_USER,
@@ -19,7 +20,6 @@ from cutheal.systems.ready_made import (
 )
 from cutheal.systems.settings import (
     as_lines,
-    is_on,
 )
 from cutheal.systems.software import Installation, client_library
 
@@ -47,7 +47,7 @@ exec "$1" --defaults-file=my.cnf $new $recovered
 
 
 @dataclass(frozen=True)
-class Galera(WithAccount):
+class Galera(MySqlServer):
     """Three MariaDB servers that all accept writes. There is no leader, so `fail_over` takes the node.
 
     `settings` are those of my.cnf, and `version` is that of MariaDB. See `ReadyMade` for the arguments.
@@ -67,12 +67,6 @@ class Galera(WithAccount):
         r"|(?<=mariadbd: )Character set .*"
     )
     reserved = ("port", "datadir", "socket", "wsrep_on", "wsrep_cluster_address", "wsrep_node_address")
-
-    def _settings_problem(self) -> str | None:
-        for name in ("skip-networking", "require_secure_transport"):
-            if is_on(self._setting(name)):
-                return f"{name} has to stay off, because cutheal connects over plain TCP"
-        return None
 
     def installation(self) -> Installation:
         return self._find(SOFTWARE)
@@ -122,10 +116,6 @@ class Galera(WithAccount):
 
     def primary_url(self, address: HostPort) -> str:
         return f"mysql://{self._userinfo('root')}{address}/{self._database}"
-
-    @property
-    def _database(self) -> str:
-        return str(self.database or "test")
 
     def _accounts(self) -> str:
         """Return the statements for the first node, whose files the others copy."""

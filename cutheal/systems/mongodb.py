@@ -85,6 +85,12 @@ class MongoReplicaSet(ReadyMade):
             return "cutheal connects without TLS, so set net.tls.mode to preferTLS"
         return None
 
+    @property
+    def _cutheal_outage_loss(self) -> str | None:
+        if (engine := self._setting("storage.engine")) in ("inMemory", "ephemeralForTest"):
+            return f"{self.name} is configured to keep nothing on disk (storage.engine: {engine})"
+        return None
+
     def installation(self) -> Installation:
         return self._find(SOFTWARE)
 

@@ -19,7 +19,7 @@ from cutheal import (
     Refused,
     Unreplicated,
 )
-from cutheal.systems.accounts import WithAccount, literally
+from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import MariaDbCli
 from cutheal.systems.either_mode import route
@@ -31,9 +31,10 @@ from cutheal.systems.mysql_dialects import (
     Dialect,
     account_statements,
 )
+from cutheal.systems.mysql_server import MySqlServer
 from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
-from cutheal.systems.settings import as_lines, is_on
+from cutheal.systems.settings import as_lines
 from cutheal.systems.software import Installation, client_library
 
 START = f"""#!/bin/sh
@@ -70,7 +71,7 @@ STREAMING_REPLICAS = "SELECT count(*) FROM information_schema.processlist WHERE 
 
 
 @dataclass(frozen=True)
-class MySQL(WithAccount, Operated):
+class MySQL(MySqlServer, Operated):
     """A MySQL or MariaDB primary with one replica behind one address, as a managed service has them.
 
     `settings` are those of my.cnf. Only a failover or a drill promotes a replica. See `ReadyMade` and
@@ -109,12 +110,6 @@ class MySQL(WithAccount, Operated):
         "log_slave_updates",
         "log_replica_updates",
     )
-
-    def _settings_problem(self) -> str | None:
-        for name in ("skip-networking", "require_secure_transport"):
-            if is_on(self._setting(name)):
-                return f"{name} has to stay off, because cutheal connects over plain TCP"
-        return None
 
     def _account_problem(self) -> str | None:
         if self.user in ("root", "replication"):
@@ -234,10 +229,6 @@ class MySQL(WithAccount, Operated):
     @property
     def _user(self) -> str:
         return self.user or "app"
-
-    @property
-    def _database(self) -> str:
-        return str(self.database or "test")
 
     @property
     def _replication_password(self) -> str:

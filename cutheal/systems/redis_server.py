@@ -95,6 +95,17 @@ class RedisServer(WithAccount):
     def _database(self) -> int:
         return int(self.database or 0)
 
+    @property
+    def _cutheal_outage_loss(self) -> str | None:
+        at_stop = str(self._setting("shutdown-on-sigterm")).lower().split()
+        if is_on(self._setting("appendonly")) or "save" in at_stop:
+            return None
+        if not any(arguments_of(self._setting("save", "3600 1"))):
+            return f'{self.name} is configured to keep nothing on disk (save "", appendonly no)'
+        if "nosave" in at_stop:
+            return f"{self.name} is configured not to save at a stop (shutdown-on-sigterm nosave)"
+        return None
+
     def _account_lines(self, *, is_sentinel: bool = False) -> str:
         """Return lines for a configuration file. On the command line, other users could read them."""
         secret = "".join(f"\\x{byte:02x}" for byte in (self.password or "").encode())

@@ -46,6 +46,11 @@ class Part:
         """Whether only a failover replaces its leader, because its nodes hold no election."""
         return type(self.system).promote is not DistributedSystem.promote
 
+    @property
+    def outage_loss(self) -> str | None:
+        """A clause that says why its servers return from a clean stop without their data, if they do."""
+        return getattr(self.system, "_cutheal_outage_loss", None)
+
     def serves_clients(self, name: str) -> bool:
         """Return whether a node is among the addresses that its clients get."""
         return resolve_awaitable(self.system.serves_clients(name))
