@@ -457,7 +457,8 @@ def watches_server(program: object) -> bool:
 
 def restarts_itself(program: object) -> bool:
     """Return whether its nodes are containers that the engine restarts when they exit."""
-    return bool(names_of_container(program) and _optional(program, "restart", ""))
+    container = getattr(program, "runs", program)  # The `restart` of an external program is not the engine's.
+    return bool(names_of_container(program) and getattr(container, "restart", ""))
 
 
 def probing_of(program: Program) -> Probing:

@@ -22,6 +22,7 @@ class NodeClient:
         self._lock = Lock()
         self._is_connected = False
         """Whether `connect` itself opened a connection, which makes the client useless after an exit."""
+        self._has_expired = False
         API_HOLDERS.add(self)
 
     @property
@@ -32,6 +33,9 @@ class NodeClient:
     def get(self, program: Program, plan: NodePlan) -> Any:
         """Return the client, and create it with the program's `connect` if there is none."""
         with self._lock:
+            if self._has_expired:
+                self._has_expired = False
+                self.close()
             if self._api is None:
                 with outside_hosts():
                     self._api = program.connect(plan)
@@ -45,6 +49,10 @@ class NodeClient:
         close_api(self._api)
         if self._is_connected:
             self._api = None
+
+    def expire(self) -> None:
+        """Close the client before its next use. Another thread may be in one of its calls now."""
+        self._has_expired = True
 
     def discard(self) -> None:
         """Close the client, so that the next use creates a new one."""

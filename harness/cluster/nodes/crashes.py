@@ -13,6 +13,7 @@ from threading import RLock
 
 from msgspec import structs
 
+from cutheal.harness.cluster.nodes.restarts import NodeRestarts
 from cutheal.harness.cluster.nodes.server_watch import (
     ACTIVITIES_OF_AN_EXIT,
     IDLE_REAL_S,
@@ -26,6 +27,7 @@ from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs import protocol
+from cutheal.harness.programs.external import restart_policy_of
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -38,8 +40,11 @@ _SIGNAL_STATUS_BASE = 128
 class NodeCrashes:
     """The unexpected exits of one node. `on_exit` records that the node is down."""
 
-    def __init__(self, node: NodeState, on_exit: Callable[[ProcessState], None]) -> None:
+    def __init__(
+        self, node: NodeState, on_exit: Callable[[ProcessState], None], restarts: NodeRestarts
+    ) -> None:
         self._node = node
+        self._restarts = restarts
         self._on_exit = on_exit
         self._lock = RLock()
         self._unreported: deque[Exit] = deque()
@@ -56,6 +61,15 @@ class NodeCrashes:
         # Listing a container's processes is slow, and its supervisor already watches its start.
         self._watch = None if is_container else self._new_watch(command)
 
+    def follow_restart(self, process: Process, command: str | None) -> None:
+        """Switch to the process that the restart policy has started. Nothing waits until it is ready."""
+        with self._lock:
+            earlier = self._watch
+            self._node.last_process = process
+            self.follow(command)
+            if earlier and self._watch:
+                self._watch.is_port_optional = earlier.is_port_optional
+
     def on_ready(self) -> None:
         """Find the server of a node that is ready, so that its death is noticed without a doubt."""
         with self._lock:
@@ -66,6 +80,7 @@ class NodeCrashes:
                     self._watch = None  # It has no port.
                 else:
                     self._watch.is_port_optional = True
+            self._restarts.on_ready(has_server=bool(self._watch and self._watch.has_seen_server))
 
     def notice(self) -> None:
         """Mark the node as crashed if it has exited by itself, or if its server has died."""
@@ -102,8 +117,11 @@ class NodeCrashes:
         is_container = bool(protocol.names_of_container(self._node.program))
         has_exited_first = was_killed and cause != signal.SIGKILL and not (is_container and end.status == 0)
         with self._lock:
-            if cause in _CRASH_SIGNALS or has_exited_first:
+            has_crashed = cause in _CRASH_SIGNALS or has_exited_first
+            if has_crashed and not self._restarts.covers(end):
                 self._record(end)
+            elif has_crashed and self._accounted_for is not self._node.process:
+                self._leave_to_policy(end)
             self._accounted_for = self._node.process
 
     def accept_own_kill(self) -> None:
@@ -220,13 +238,23 @@ class NodeCrashes:
         end = node.process.exit
         if end is None or not self._is_unstopped():
             return
-        if end.status == 0 and protocol.names_of_container(node.program):  # such as a migration job
+        if self._restarts.will_replace(node.process):
+            self._leave_to_policy(end)
+            return
+        may_be_job = protocol.names_of_container(node.program) and restart_policy_of(node.program) != "always"
+        if end.status == 0 and may_be_job:  # such as a migration
             self._accounted_for = node.process
             node.set_condition(ProcessState.DONE)
             node.client.close()
             return
+        end = node.process.exit = self._restarts.explain(end)
         self._record(end)
         self._on_exit(ProcessState.CRASHED)
+
+    def _leave_to_policy(self, end: Exit) -> None:
+        if self._restarts.on_exit(end):
+            for exits in self._expectations:
+                exits.append(end)
 
     def _end_leftovers(self) -> None:
         """Kill what is left of a node whose server is dead, as happens when a start command fails."""

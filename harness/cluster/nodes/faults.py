@@ -42,19 +42,22 @@ class NodeFaults:
     def __init__(self, node: NodeState, lifecycle: NodeLifecycle) -> None:
         self._node = node
         self._lifecycle = lifecycle
+        self._restarts = lifecycle.restarts
         self.membership: Membership | None = None
 
     def kill(self) -> None:
         """Send SIGKILL to all of the node's processes, and wait until they are gone."""
         node = self._node
         self._require(Capability.KILL, "kill")
-        self._lifecycle.stop(by_force=True)
+        with self._restarts.held():
+            self._lifecycle.stop(by_force=True)
         self._lifecycle.on_exit(ProcessState.KILLED)
         check_ports_closed(node)
 
     def terminate(self, stop_signal: int = signal.SIGTERM) -> Exit:
         """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`."""
-        end = self._lifecycle.stop(by_force=False, stop_signal=stop_signal)
+        with self._restarts.held():
+            end = self._lifecycle.stop(by_force=False, stop_signal=stop_signal)
         self._lifecycle.on_exit(ProcessState.TERMINATED)
         check_ports_closed(self._node)
         return end
@@ -66,7 +69,8 @@ class NodeFaults:
         grace period is over. However the node ends, that is no crash, but an earlier crash is still reported.
         """
         self._require(Capability.KILL, "kill")
-        is_in_time = self._lifecycle.stop_main_first(grace_real_s)
+        with self._restarts.held():
+            is_in_time = self._lifecycle.stop_main_first(grace_real_s)
         self._lifecycle.on_exit(ProcessState.TERMINATED)
         check_ports_closed(self._node)
         return is_in_time
@@ -92,23 +96,27 @@ class NodeFaults:
         """Send SIGSTOP to all of the node's processes. Its connections stay open, but it does not respond."""
         node = self._node
         self._require(Capability.PAUSE, "pause")
-        self._lifecycle.crashes.settle(includes_start=False)
-        with self._lifecycle.expecting_silence(), node.clock.lock, node.disk_at_full_speed():
-            node.process.pause()
-            node.clock.is_paused = True
-        node.disturbed = True
-        node.set_condition(ProcessState.PAUSED)
+        with self._restarts.held():
+            self._lifecycle.crashes.settle(includes_start=False)
+            with self._lifecycle.expecting_silence(), node.clock.lock, node.disk_at_full_speed():
+                with self._restarts.tolerating_exit():
+                    node.process.pause()
+                node.clock.is_paused = True
+            node.disturbed = True
+            node.set_condition(ProcessState.PAUSED)
 
     def resume(self) -> None:
         """Send SIGCONT to all of the node's processes."""
         node = self._node
-        with node.waking:
+        with self._restarts.held(), node.waking:
             with node.clock.lock:
                 resumed_at = monotonic()
-                node.process.resume()
+                with self._restarts.tolerating_exit():
+                    node.process.resume()
                 node.clock.is_paused = False
             node.set_condition(ProcessState.RUNNING, resumed_at)
             node.links.set_condition(node.name, node.condition)
+            self._restarts.exempt_from_probes()
 
     def restart(self, *, wipe: bool = False, program: NewProgram | None = None) -> None:
         """Kill the node if it is up, start it again on the same ports, and wait until it is ready."""
@@ -144,7 +152,9 @@ class NodeFaults:
         if not node.is_running:
             raise ValueError(f"{node.name} is {node.condition}: only a running node has a clock")
         node.disturbed = True
-        return node.clock.add_skew(node.process, wrong)
+        self._restarts.skip_delay()
+        with self._restarts.held():
+            return node.clock.add_skew(node.process, wrong)
 
     def disk(self) -> NodeDisk:
         """Return the node's disk, for the caller to inject faults."""
@@ -191,6 +201,7 @@ class NodeFaults:
         To the node, its calls only seem to be slow.
         """
         node = self._node
+        self._restarts.suspend()
         if node.links.uses_namespaces:
             node.links.require_hosts("lose_power").power_off(node.name)
         self.disk().begin_to_lose_power()
@@ -215,7 +226,8 @@ class NodeFaults:
         self._check_not_removed()
         protocol.require(node.program, capability, call)
         if node.condition in UP and node.stopping is not node.process:
-            server = server_of(node)
+            with node.restarting:
+                server = server_of(node)
             if server and server.held is Holder.BY_ANOTHER:
                 raise Unsupported(f"{call} would affect the command but not its server: {server}", capability)
 

@@ -18,6 +18,7 @@ from cutheal.harness.cluster.nodes.addresses import startup_status
 from cutheal.harness.cluster.nodes.crashes import NodeCrashes
 from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
+from cutheal.harness.cluster.nodes.restarts import NodeRestarts
 from cutheal.harness.cluster.nodes.startup import (
     boot_timeout_hint,
     boot_timeout_s,
@@ -57,7 +58,8 @@ class NodeLifecycle:
         self._launcher = launcher
         self._observed = observed
         self._command: str | None = None
-        self.crashes = NodeCrashes(node, self.on_exit)
+        self.restarts = NodeRestarts(node, self._notice_exit, self._respawn)
+        self.crashes = NodeCrashes(node, self.on_exit, self.restarts)
 
     def launch(self) -> Launch:
         """Write the program's files, and return the description of the process for the launcher."""
@@ -113,7 +115,24 @@ class NodeLifecycle:
         node.disturbed = node.last_process is not None
         node.last_process = process
         self.crashes.follow(self._command)
+        self.restarts.on_start()
         node.set_condition(ProcessState.RUNNING)
+
+    def _notice_exit(self) -> None:
+        self.crashes.notice()
+
+    def _respawn(self) -> None:
+        """Replace a process that has exited, for the restart policy. The node's condition does not change."""
+        node = self._node
+        self._begin_log()
+        process = self._launcher.spawn(self.launch())
+        process.earlier_restarts = node.process.earlier_restarts + 1
+        self.crashes.follow_restart(process, self._command)
+        node.links.refresh_processes()
+
+    def _begin_log(self) -> None:
+        self._node.log_start = self._node.log.mark()
+        self._node.log_searches = {}
 
     def wipe(self) -> None:
         """Remove all data of a node that is down."""
@@ -128,8 +147,7 @@ class NodeLifecycle:
         node = self._node
         if program is not node.program:
             self._replace_program(program)
-        node.log_start = node.log.mark()
-        node.log_searches.clear()
+        self._begin_log()
         if node.links.uses_namespaces:
             node.links.require_hosts("restart").power_on(node.name)
         with node.waking:
@@ -153,7 +171,8 @@ class NodeLifecycle:
     def retire(self) -> None:
         """Stop the node permanently, with SIGTERM if it is able to handle that."""
         node = self._node
-        self.stop(by_force=not (node.is_running and node.process.is_alive))
+        with self.restarts.held():
+            self.stop(by_force=not (node.is_running and node.process.is_alive))
         node.clock.on_exit()
         node.set_condition(ProcessState.REMOVED)
         node.client.close()
@@ -162,7 +181,8 @@ class NodeLifecycle:
         """Make the process write its stacks to its log. Only Python programs that we forked support this."""
         node = self._node
         if node.is_running and not node.is_command:
-            node.process.signal(signal.SIGUSR1)
+            with self.restarts.held(), self.restarts.tolerating_exit():
+                node.process.signal(signal.SIGUSR1)
 
     def check_disk(self) -> None:
         """Raise ProcessDied if the disk's server has exited, so that the node is not blamed for that."""
@@ -210,7 +230,8 @@ class NodeLifecycle:
             elif stop_signal == signal.SIGTERM:
                 node.process.terminate()
             else:
-                node.process.signal(stop_signal)
+                with self.restarts.tolerating_exit():
+                    node.process.signal(stop_signal)
             # A slow sync may finish only after SIGKILL, or the node could still acknowledge that write.
             with node.disk_at_full_speed() if by_force else nullcontext():
                 end = node.process.wait(EXIT_REAL_S) if by_force else self._await_termination()
@@ -285,8 +306,15 @@ class NodeLifecycle:
 
     def outline_or_reason(self) -> View | str:
         """Return the node's view, without its data if possible, or the reason why it did not respond."""
+        return self.view_or_reason(with_data=False)
+
+    def view_or_reason(self, *, with_data: bool) -> View | str:
+        """Return the node's view, or the reason why it did not respond."""
+        process = self._node.last_process
+        if process and self.restarts.will_replace(process):  # Its log may still say that it is ready.
+            return f"{process.exit}, and is about to be restarted"
         with outside_hosts():
-            return protocol.view_or_reason(self._node.program, self._observed, with_data=False)
+            return protocol.view_or_reason(self._node.program, self._observed, with_data=with_data)
 
     def _launch_plan(self) -> NodePlan:
         """Return the node's current configuration, with the addresses that its own process uses."""
@@ -327,7 +355,9 @@ class NodeLifecycle:
 
         def raise_if_dead() -> None:
             self.crashes.notice()
-            node.process.raise_if_dead()
+            process = node.process
+            if not process.is_alive and not self.restarts.will_replace(process):
+                process.raise_if_dead()
 
         wait_for(
             f"{node.name} {program.ready_when}",

@@ -18,7 +18,6 @@ from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.nodecore_program.node_members import NodecoreNodeMembers
-from cutheal.harness.programs import protocol
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, View
 from cutheal.harness.programs.upgrade import NewProgram
@@ -208,8 +207,7 @@ class Node(NodecoreNodeMembers, NodeAliases):
         Example:
             print(s1.view_or_reason())
         """
-        with outside_hosts():
-            view = protocol.view_or_reason(self.state.program, self)
+        view = self.lifecycle.view_or_reason(with_data=True)
         return self._in_group(view) if isinstance(view, View) else view
 
     def has_logged(self, pattern: str) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from threading import Lock
+from threading import Event, Lock
 from typing import TYPE_CHECKING, NamedTuple
 
 from cutheal.clock import monotonic
@@ -89,8 +89,8 @@ class NodeState:
         self.last_process: Process | None = None
         self.stopping: Process | None = None
         """The process that we have begun to stop, whose exit is therefore not a crash."""
-        self.is_closed = False
-        """Whether the cluster has begun to stop all of its processes."""
+        self.closed = Event()
+        self.restarting = Lock()  # held while the restart policy checks the state of the node and starts it
         self.is_command = False
         """Whether the node runs an external command, whose server may not be the process that we started."""
         self.client = NodeClient()
@@ -107,6 +107,17 @@ class NodeState:
     def is_running(self) -> bool:
         """Whether the node has a process that is not paused."""
         return self.condition is ProcessState.RUNNING
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the cluster has begun to stop all of its processes. From then on, `process` is final."""
+        return self.closed.is_set()
+
+    @is_closed.setter
+    def is_closed(self, is_closed: bool) -> None:
+        assert is_closed, "a cluster is never reopened"
+        with self.restarting:
+            self.closed.set()
 
     @property
     def process(self) -> Process:
@@ -145,10 +156,11 @@ class NodeState:
 
     def has_logged(self, pattern: str) -> bool:
         """Return whether the current process has logged a line that matches a regular expression."""
-        search = self.log_searches.setdefault(pattern, LogFollower(self.log.path, self.log_start))
+        searches = self.log_searches  # A restart in another thread replaces it.
+        search = searches.setdefault(pattern, LogFollower(self.log.path, self.log_start))
         if search and search.find(pattern) is not None:
-            self.log_searches[pattern] = None
-        return self.log_searches[pattern] is None
+            searches[pattern] = None
+        return searches[pattern] is None
 
     def clear_history(self) -> None:
         """Discard the record of what was done to the node, and the client that the last test used."""

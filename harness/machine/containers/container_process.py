@@ -46,11 +46,12 @@ class ContainerProcess(Process):
 
     @property
     def restarts(self) -> int:
-        """How often the engine has restarted the container under its `restart:` policy."""
+        """How often the engine or cutheal has restarted the container under a restart policy."""
         try:
-            return int(self._engine.output_of("inspect", "--format", "{{.RestartCount}}", self._container))
+            by_engine = self._engine.output_of("inspect", "--format", "{{.RestartCount}}", self._container)
         except EngineRefused:  # The container was never started.
-            return 0
+            return self.earlier_restarts
+        return self.earlier_restarts + int(by_engine)
 
     def signal(self, number: int) -> None:
         """Send a signal to the container's PID 1."""

@@ -21,6 +21,7 @@ from typing import NoReturn
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher.signal_wakeup import wake_on
 from cutheal.harness.machine.processes.process_tree import (
+    END_WITH_MAIN,
     TERMINATE_MAIN,
     TERMINATE_PARENTS_FIRST,
     TREE_SIGNALS,
@@ -66,6 +67,7 @@ class Supervisor:
         self._was_signaled = False
         self._is_killing = False
         self._is_paused = False
+        self._ends_with_main = False
         self._terminated: set[int] | None = None
         """The processes that have got SIGTERM since `TERMINATE_PARENTS_FIRST`."""
         self._stopping_mains: set[int] = set()
@@ -83,6 +85,8 @@ class Supervisor:
         poll.register(self._signal_pipe_fd, select.POLLIN)
         poll.register(self._wakeup_fd, select.POLLIN)
         while self._reap() and time.monotonic() < self._gives_up_at:
+            if self._ends_with_main and self._command_status is not None:
+                self._end_unless_daemonized()
             if self._is_killing:
                 signal_all(signal.SIGKILL, self._descendants)
             elif self._terminated is not None:
@@ -112,11 +116,18 @@ class Supervisor:
             return [self.pid]
         return topmost(without_tracers(self._descendants()))
 
+    def _end_unless_daemonized(self) -> None:
+        self._ends_with_main = False
+        if self._command_status or not any(map(_has_own_session, self._main_pids())):
+            self._main_status, self._is_killing = self._command_status, True
+
     def _reap(self) -> bool:
         """Reap the children that have exited, and return whether any child is left."""
+        # The tracer of time dilation exits after a daemon, and its status 0 would hide the daemon's.
+        tracers = set(filter(_is_time_tracer, linux.children(os.getpid())))
         try:
             for pid, status in reap_children():
-                if self._may_leave_daemon or pid == self.pid:
+                if (self._may_leave_daemon and pid not in tracers) or pid == self.pid:
                     self._last_status = status
                 if self._stopping_mains == {pid}:
                     self._main_status, self._is_killing = status, True
@@ -132,6 +143,11 @@ class Supervisor:
         return True
 
     def _forward(self, number: int) -> None:
+        if number == END_WITH_MAIN:
+            self._ends_with_main = True
+            return
+        if number in (signal.SIGTERM, TERMINATE_PARENTS_FIRST):  # Each process gets time to shut down.
+            self._ends_with_main = False
         self._was_signaled = True
         if number == signal.SIGKILL:
             self._is_killing = True
@@ -146,6 +162,22 @@ class Supervisor:
                 self._is_paused = number == signal.SIGSTOP
         elif self._command_status is None:
             os.kill(self.pid, number)
+
+
+def _is_time_tracer(pid: int) -> bool:
+    """Recognize it by its name, which is all that is left once its tracees have exited."""
+    try:
+        with open(f"/proc/{pid}/comm", "rb") as name:  # noqa: PTH123 - pathlib is slow to import
+            return name.read() == b"timeshim\n"
+    except OSError:
+        return False
+
+
+def _has_own_session(pid: int) -> bool:
+    try:
+        return os.getsid(pid) != os.getsid(0)
+    except ProcessLookupError:
+        return False
 
 
 def execute(argv: tuple[str, ...], user: str | None = None) -> int:

@@ -81,6 +81,8 @@ class Process:
         self.exit: Exit | None = None
         self.was_killed_alive = False
         """Whether `kill` was called before the process was known to have exited."""
+        self.earlier_restarts = 0
+        """How often a restart policy had replaced the node's process when this one started."""
         self.log = Log(launch.log_path, interrupt=self.raise_if_dead)
 
     def __repr__(self) -> str:
@@ -93,8 +95,8 @@ class Process:
 
     @property
     def restarts(self) -> int:
-        """How often a container engine has restarted the process. This is 0 outside of containers."""
-        return 0
+        """How often a restart policy has started the node again."""
+        return self.earlier_restarts
 
     def raise_if_dead(self) -> None:
         """Raise ProcessDied or LauncherDied if either has exited. Pass this to `wait_for` as `interrupt`."""
@@ -141,6 +143,11 @@ class Process:
         If the command has daemonized, each process that it has left without a parent is a main process.
         """
         self._owner.signal_process(self._number, process_tree.TERMINATE_MAIN)
+
+    def end_with_main(self) -> None:
+        """Make any exit of the main process end the tree, unless it leaves a daemon in a new session."""
+        if self.root_pid != self.pid:  # Without a supervisor, the tree always ends with its main process.
+            self._owner.signal_process(self._number, process_tree.END_WITH_MAIN)
 
     def wait_signalable(self) -> None:
         """Wait until a signal would reach the program, or it has exited. Only a container takes time."""

@@ -27,6 +27,9 @@ TERMINATE_PARENTS_FIRST = 255
 TERMINATE_MAIN = 254
 """Another request: send SIGTERM only to the main process, and kill the others once it has exited."""
 
+END_WITH_MAIN = 253
+"""Another request: whenever the main process exits by itself, kill the others, unless it has daemonized."""
+
 _PARENT_STOP_TIMEOUT_REAL_S = 1.0
 """After this long, the children are stopped anyway, because the parent may be blocked on a disk."""
 

@@ -35,6 +35,7 @@ class ScriptedNode:
         self.lifecycle = SimpleNamespace(
             outline_or_reason=self.view_or_reason,
             crashes=crashes,
+            restarts=SimpleNamespace(is_active=False),
             on_ready=lambda: None,
             check_disk=lambda: None,
             dump_stacks=lambda: None,
