@@ -29,7 +29,9 @@ def excerpt(text: str, chars_max: int = TEXT_CHARS_MAX) -> str:
         return _printable_lines(text)
     half = chars_max // 2
     omission = f" [... {len(text) - 2 * half} more characters ...] "
-    return _printable_lines(text[:half]) + omission + _printable_lines(text[-half:])
+    if len(text) <= 2 * half + len(omission):  # The count would take more room than it saves.
+        return _printable_lines(text)
+    return _printable_lines(text[:half]) + omission + _printable_lines(text[len(text) - half :])
 
 
 def excerpts_at_difference(texts: Sequence[str], chars_max: int) -> list[str]:

@@ -14,6 +14,14 @@ def test_a_long_text_keeps_its_beginning_and_end() -> None:
     assert "44023 more characters" in shown
 
 
+def test_an_excerpt_is_its_text_or_is_shorter() -> None:
+    for chars_max in (0, 1, 7, 200):
+        for text in ("x" * length for length in range(300)):
+            shown = excerpt(text, chars_max)
+            assert shown == text or len(shown) < len(text)
+            assert len(shown) < chars_max + 40
+
+
 def test_a_thousand_disagreements_are_cut_to_the_line_limit() -> None:
     ages = DisagreementAges()
     ages.update([f"key{number}: s1 has it; s2 has no such key" for number in range(1000)], 3.0)
