@@ -115,6 +115,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "nodes": [*(_node(node, timeline) for node in bundle.nodes), *_other_endpoints(bundle)],
         "leaders": [_leader_row(leader, timeline) for leader in timeline.leaders],
         "faults": [_fault_row(span, timeline) for span in bundle.faults],
+        "faultCount": sum(not span.is_inherited for span in timeline.faults),
         "messages": [_message_row(message, timeline) for message in messages],
         "requests": [_request_row(request, timeline) for request in requests],
         "packets": PACKETS_FILE if (path / PACKETS_FILE).exists() else "",

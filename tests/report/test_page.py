@@ -7,10 +7,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec.structs import replace
 
 from cutheal.harness import cli
 from cutheal.harness.load.results_file import COMPARED_LATENCIES, FORMAT
-from cutheal.harness.report.run_record import CodeExcerpt, Span
+from cutheal.harness.report.run_record import CodeExcerpt, Span, read_record, write_record
 from tests.report.bundles import BEGIN, UNTRUSTED, Call, S, drawn, listed, opened, stale_read, write_bundle
 
 if TYPE_CHECKING:
@@ -38,6 +39,16 @@ def test_each_message_is_an_arrow_and_responses_can_be_hidden(page: "Page", tmp_
 def test_without_faults_the_report_opens_at_the_last_log_lines(page: "Page", tmp_path: Path) -> None:
     opened(page, write_bundle(tmp_path, nodes=("web", "db"), faults=()))
     listed(page, 3)
+
+
+def test_the_summary_does_not_count_the_faults_of_earlier_tests(page: "Page", tmp_path: Path) -> None:
+    """An earlier test has paused s2, and has isolated s3 for a while."""
+    earlier = Span("isolate s3 (blackhole)", BEGIN, BEGIN + S)
+    own = Span("isolate s1 (blackhole)", BEGIN + 3 * S, BEGIN + 4 * S)
+    write_bundle(tmp_path, faults=(earlier, own))
+    write_record(tmp_path, replace(read_record(tmp_path), began_ns=BEGIN + 2 * S))
+    opened(page, tmp_path)
+    assert "3 nodes, 1 fault" in page.inner_text("#summary")
 
 
 def test_untrusted_text_is_never_interpreted(page: "Page", tmp_path: Path) -> None:

@@ -200,7 +200,7 @@ function showSummary() {
   const counts = {
     node: report.nodes.filter((node) => node.isNode).length,
     operation: operations.length,
-    fault: faults.length + states.length,
+    fault: report.faultCount, // The timeline also shows maintenance, and the faults of earlier tests.
     message: messages.length,
   };
   const contents = Object.entries(counts)
