@@ -24,6 +24,7 @@ from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
+from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
 from cutheal.systems.postgres_server import REJECTION, PostgresServer
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
 from cutheal.systems.ready_made import (
@@ -162,13 +163,12 @@ class Patroni(PostgresServer):
 
     @property
     def _parameters(self) -> dict[str, Any]:
-        return as_parameters(
-            {
-                name.removeprefix(PARAMETERS): value
-                for name, value in flattened(self.settings).items()
-                if not _is_dynamic(name)
-            }
-        )
+        own = {
+            name.removeprefix(PARAMETERS): value
+            for name, value in flattened(self.settings).items()
+            if not _is_dynamic(name)
+        }
+        return without_initdb_settings(as_parameters(own))
 
     def _missing_standbys(self, standbys: Sequence[str]) -> str | None:
         if not self._dynamic.get("synchronous_mode"):
@@ -242,6 +242,7 @@ class Patroni(PostgresServer):
                 if name.partition(".")[0] not in PATRONI_SETTINGS
             }
         )
+        locale = [{name: value} for name, value in initdb_options(self.settings).items()]
         rest_port, account = free_port(8008), {"username": "postgres"}
         return {
             "scope": "cutheal",
@@ -252,7 +253,7 @@ class Patroni(PostgresServer):
             "bootstrap": {
                 "dcs": {**TIMEOUTS, **dynamic, "postgresql": {**REJOINING, **own}},
                 "post_bootstrap": shlex.join([postgres.tool("psql"), "-Xq", "--file=account.sql"]),
-                "initdb": ["no-sync", "data-checksums", {"locale": "C"}, {"encoding": "UTF8"}],
+                "initdb": ["no-sync", "data-checksums", *locale],
             },
             "postgresql": {
                 "listen": "0.0.0.0:{port}",
@@ -262,7 +263,8 @@ class Patroni(PostgresServer):
                 "pgpass": "{data_dir}/pgpass",
                 "authentication": {"superuser": account, "replication": account},
                 "pg_hba": self._hba,
-                "parameters": parameters,  # Unlike those above, these can change in an upgrade.
+                # Unlike those above, these can change in an upgrade.
+                "parameters": without_initdb_settings(parameters),
                 "basebackup": [{"checkpoint": "fast"}],
             },
         }

@@ -1,6 +1,7 @@
 """PostgreSQL with streaming replication, and with cutheal in the role of its operator."""
 
 import os
+import shlex
 import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.either_mode import EitherMode, route
+from cutheal.systems.postgres_locale import initdb_options
 from cutheal.systems.postgres_server import OWN_RULES, REJECTION, SOFTWARE, PostgresServer
 from cutheal.systems.postgres_settings import replication_problem
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
@@ -27,7 +29,7 @@ fi
 if [ ! -e data ]; then
     rm -rf new
     if [ {name} = "$FIRST" ] && [ ! -e standby ]; then
-        "$INITDB" --pgdata=new --username=postgres --locale=C --encoding=UTF8 --auth=trust --no-sync
+        eval "$INITDB" --pgdata=new --username=postgres --auth=trust --no-sync
         [ ! -s account.sql ] || "$1" --single -F -D new -c exit_on_error=on postgres < account.sql
     else
         until "$BASEBACKUP" --pgdata=new --checkpoint=fast --dbname="$PRIMARY"; do sleep 0.2; done
@@ -108,6 +110,7 @@ class Postgres(PostgresServer, EitherMode):
         if is_off(settings.get("default_transaction_read_only")):
             del settings["default_transaction_read_only"]  # The command line would override `FENCE`.
         options = [f"--{name}={as_text(value, 'on', 'off')}" for name, value in settings.items()]
+        locale = [f"--{name}={value}" for name, value in initdb_options(self.settings).items()]
         command = self._command(
             names,
             lambda peers: ["./start", ",".join(peers.values()) or "{host}", str(found.server), *options],
@@ -116,7 +119,7 @@ class Postgres(PostgresServer, EitherMode):
                 "PGPASSWORD": literally(self.password or ""),
                 "FIRST": names[0],
                 "SHARES_IPC": "" if self._uses_namespaces else "yes",
-                "INITDB": found.tool("initdb"),
+                "INITDB": shlex.join([found.tool("initdb"), *locale]),
                 "BASEBACKUP": found.tool("pg_basebackup"),
                 # Standbys follow whichever server accepts writes.
                 "PRIMARY": f"port={port} user=postgres application_name={{name}} "

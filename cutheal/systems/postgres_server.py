@@ -9,6 +9,7 @@ from cutheal import SQL, Clients, File, HostPort, Node, Refused, Unreplicated
 from cutheal.systems import libpq
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
 from cutheal.systems.ready_made import (
     BRING_BACK,
@@ -30,6 +31,7 @@ SOFTWARE = Software(
 REJECTION = (
     r"(?<=FATAL:  )(unrecognized configuration parameter|invalid value for parameter|parameter \S+ requires"
     r"|\S+ (\S+ )?is outside the valid range).*"
+    r"|(?<=initdb: )(unrecognized option|error: .*(locale|encoding|ICU)).*"
 )
 
 OWN_RULES = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 0; "
@@ -89,7 +91,7 @@ class PostgresServer(WithAccount):
     @property
     def _parameters(self) -> dict[str, Any]:
         """Its settings for postgresql.conf."""
-        return as_parameters(self.settings)
+        return without_initdb_settings(as_parameters(self.settings))
 
     def url(self, addresses: Sequence[HostPort]) -> str:
         # libpq also takes the servers before the path, but SQLAlchemy and Python's own parser do not.
@@ -141,6 +143,8 @@ class PostgresServer(WithAccount):
         return missing_standbys(self._parameters, standbys)
 
     def upgrade_problem(self, new: Self) -> str | None:
+        if initdb_options(new.settings) != initdb_options(self.settings):
+            return "the locale is fixed when the data directory is created; keep it the same"
         old_major, new_major = self._postgres_version()[0], new._postgres_version()[0]
         if old_major == new_major:
             return None
