@@ -10,8 +10,14 @@ from typing import Any
 from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.sql_tools import MariaDbCli
-from cutheal.systems.mysql_dialects import MARIADB_SOFTWARE, NODE_SETTINGS, account_statements
-from cutheal.systems.mysql_server import MySqlServer
+from cutheal.systems.mysql_dialects import (
+    BOOTSTRAP_MARIADB,
+    INSTALL_MARIADB,
+    MARIADB_SOFTWARE,
+    NODE_SETTINGS,
+    account_statements,
+)
+from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
 from cutheal.systems.ready_made import (
     BRING_BACK,
     UNPRIVILEGED_USER,
@@ -28,21 +34,27 @@ SOFTWARE = replace(MARIADB_SOFTWARE, install="apt install mariadb-server galera-
 PROVIDERS = ("lib*/galera*/libgalera_smm.so", "lib*/libgalera_smm.so")
 """Where Galera's library is, below the prefix of an installation."""
 
-START = """#!/bin/sh
+START = f"""#!/bin/sh
 set -e
+{LIST_TIME_ZONES}
+server=$1
 mkdir -p data tmp
-if [ {name} = "$FIRST" ] && [ ! -e data/mysql ] && [ ! -e joiner ]; then
-    "$INSTALL_DB" --defaults-file=./my.cnf --datadir="$PWD/data" --auth-root-authentication-method=normal
+if [ {{name}} = "$FIRST" ] && [ ! -e data/mysql ] && [ ! -e joiner ]; then
+    {INSTALL_MARIADB}
+    list_time_zones > tmp/new.sql
+    printf '%s DATABASE test;\\n' DROP CREATE >> tmp/new.sql  # The installer always gives it latin1.
+    {BOOTSTRAP_MARIADB}
+    rm tmp/new.sql
     new=--wsrep-new-cluster
     [ ! -s accounts.sql ] || new="$new --init-file=../accounts.sql"
 elif grep -qs 'safe_to_bootstrap: 1' data/grastate.dat; then  # It was the last one to leave.
     new=--wsrep-new-cluster
 fi
 if [ -e data/mysql ] && grep -qs 'seqno: *-1' data/grastate.dat; then  # It has crashed.
-    position=$("$1" --defaults-file=my.cnf --wsrep-recover 2>&1 | sed -n 's/.*Recovered position: *//p')
+    position=$("$server" --defaults-file=my.cnf --wsrep-recover 2>&1 | sed -n 's/.*Recovered position: *//p')
     [ -z "$position" ] || recovered=--wsrep-start-position=$position
 fi
-exec "$1" --defaults-file=my.cnf $new $recovered
+exec "$server" --defaults-file=my.cnf $new $recovered
 """
 
 
@@ -87,6 +99,7 @@ class Galera(MySqlServer):
             "wsrep_cluster_address": f"gcomm://{','.join(map(host_of, names))}",
             "wsrep_node_address": "{host}",
             "wsrep_node_name": "{name}",
+            **schema_settings(self.settings),
             **self.settings,
         }
         # A node would give up after 30 s without a majority, and the first has to create its tables.
@@ -101,7 +114,8 @@ class Galera(MySqlServer):
             },
             env={
                 "FIRST": names[0],
-                "INSTALL_DB": found.tool("mariadb-install-db"),
+                "INSTALLER": found.tool("mariadb-install-db"),
+                "TZINFO_TO_SQL": time_zone_tool(found),
                 "TMPDIR": "{data_dir}/tmp",
             },
             netns=True,
@@ -139,7 +153,7 @@ class Galera(MySqlServer):
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         for node in (leader, *others):  # Each replicates this statement to all members of its majority.
-            node.api.query(f"CREATE DATABASE IF NOT EXISTS `{self._database}`")
+            node.api.query(PROBE)
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         """Galera counts only the current members, so it survives one failure after another down to two."""

@@ -31,7 +31,7 @@ from cutheal.systems.mysql_dialects import (
     Dialect,
     account_statements,
 )
-from cutheal.systems.mysql_server import MySqlServer
+from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
 from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
 from cutheal.systems.settings import as_lines
@@ -40,12 +40,15 @@ from cutheal.systems.software import Installation, client_library
 START = f"""#!/bin/sh
 set -e
 {READ_PRIMARY}
-server=$1 client=$2; shift 2
+{LIST_TIME_ZONES}
+server=$1 client=$2
 if [ -e replaced ] || [ ! -e joined ]; then  # A new copy comes from the primary's binary log.
     rm -rf joined data replaced && mkdir -p data tmp
     # A replica skips the events that have its own ID, so each copy needs a new one.
     od -An -N3 -tu4 /dev/urandom | tr -d ' ' > server-id
-    "$@"
+    list_time_zones > tmp/new.sql
+    eval "$INSTALL"
+    rm tmp/new.sql
     first='DO 0'
     [ -z "$primary" ] || first=$(echo "$FOLLOW" | sed "s/PRIMARY/$primary/")
     (
@@ -128,15 +131,15 @@ class MySQL(MySqlServer, Operated):
             "bind-address": self._listen_on("0.0.0.0"),
             "log-bin": "binlog",
             **dialect.settings,
+            **schema_settings(self.settings),
             **self.settings,
         }
         if dialect is MARIADB:  # The default reserves 8 TB of addresses.
             settings["loose-innodb_buffer_pool_size_max"] = self._setting("innodb_buffer_pool_size", "128M")
-        client, installer = found.tool(dialect.client), found.tool(dialect.installer)
-        install = [installer, "--defaults-file=./my.cnf", *dialect.install_options]
+        client = found.tool(dialect.client)
         command = self._command(
             names,
-            lambda peers: ["./start", as_routes(peers), str(found.server), client, *install],
+            lambda peers: ["./start", as_routes(peers), str(found.server), client],
             files={
                 "start": START,
                 "my.cnf": f"[mysqld]\n{as_lines(settings)}",
@@ -145,6 +148,9 @@ class MySQL(MySqlServer, Operated):
             env={
                 "FIRST": names[0],
                 "FOLLOW": self._follow_statements("PRIMARY", port),
+                "INSTALL": dialect.install,
+                "INSTALLER": found.tool(dialect.installer),
+                "TZINFO_TO_SQL": time_zone_tool(found),
                 "MYSQL_PWD": literally(self.password or ""),
                 "TMPDIR": "{data_dir}/tmp",
             },
@@ -160,9 +166,7 @@ class MySQL(MySqlServer, Operated):
         return f"mysql://{self._userinfo(self._user)}{address}/{self._database}"
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
-        leader.api.query(
-            f"CREATE DATABASE IF NOT EXISTS `{self._database}`"
-        )  # This goes into the binary log.
+        leader.api.query(PROBE)
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         return super().failover_problem(old, [node for node in others if not _needs_new_copy(node)], key)

@@ -1,7 +1,7 @@
 """Where MySQL and MariaDB differ in setting up replication, and the settings and accounts that both get."""
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -37,6 +37,14 @@ NODE_SETTINGS: Mapping[str, Any] = {
     "tmpdir": "{data_dir}/tmp",  # A starting server deletes the temporary tables of other servers.
 }
 
+WHILE_INSTALLING = "--defaults-file=./my.cnf --default-time-zone=SYSTEM"
+"""The settings may name a time zone that is not loaded yet."""
+
+INSTALL_MARIADB = (
+    f'"$INSTALLER" {WHILE_INSTALLING} --datadir="$PWD/data" --auth-root-authentication-method=normal'
+)
+BOOTSTRAP_MARIADB = f'"$server" {WHILE_INSTALLING} --bootstrap --skip-log-bin < tmp/new.sql'
+
 
 @dataclass(frozen=True, kw_only=True)
 class Dialect:
@@ -44,7 +52,8 @@ class Dialect:
 
     client: str
     installer: str
-    install_options: Sequence[str]
+    install: str
+    """Shell commands that create the data directory with `$INSTALLER` and `$server`, and run tmp/new.sql."""
     settings: Mapping[str, Any]
     change_source: str
     """Points a replica at a primary. It would retry a lost connection only once a minute."""
@@ -72,7 +81,7 @@ def _sum_sequence_numbers(gtids: str) -> int:
 MYSQL = Dialect(
     client="mysql",
     installer="mysqld",
-    install_options=["--initialize-insecure"],
+    install=f'"$INSTALLER" {WHILE_INSTALLING} --initialize-insecure --init-file="$PWD/tmp/new.sql"',
     settings={
         "gtid_mode": "ON",
         "enforce_gtid_consistency": "ON",
@@ -98,13 +107,7 @@ MYSQL = Dialect(
 MARIADB = Dialect(
     client="mariadb",
     installer="mariadb-install-db",
-    install_options=[
-        "--datadir={data_dir}/data",
-        "--auth-root-authentication-method=normal",
-        "--skip-test-db",
-        "--skip-name-resolve",
-        "--skip-log-bin",
-    ],
+    install=f"{INSTALL_MARIADB} --skip-test-db --skip-name-resolve --skip-log-bin; {BOOTSTRAP_MARIADB}",
     settings={"log_slave_updates": "ON", "innodb_log_file_size": "8M"},
     change_source=(
         "SET GLOBAL gtid_slave_pos = @@gtid_current_pos; "
@@ -123,6 +126,7 @@ def account_statements(user: str, password: str | None, database: str) -> list[s
     secret = (password or "").replace("'", "''")
     return [
         "SET NAMES utf8mb4, sql_mode = 'NO_BACKSLASH_ESCAPES'",
+        "SET collation_server = @@global.collation_server",  # MySQL's init file has the compiled-in default.
         f"CREATE DATABASE IF NOT EXISTS `{database}`",
         *(f"CREATE USER IF NOT EXISTS '{name}' IDENTIFIED BY '{secret}'" for name in ("root", user)),
         "GRANT ALL ON *.* TO root WITH GRANT OPTION",

@@ -1,9 +1,34 @@
 """What `MySQL` and `Galera` have in common."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
+from cutheal import NotInstalled
 from cutheal.systems.accounts import WithAccount
-from cutheal.systems.settings import is_on
+from cutheal.systems.settings import comparable, is_on, unquoted
+from cutheal.systems.software import Installation
+
+PROBE = "DROP DATABASE IF EXISTS `cutheal probe`"
+"""A write that is replicated, leaves nothing behind, and needs no lock that an application can hold."""
+
+LIST_TIME_ZONES = r"""list_time_zones() {{
+    mkdir -p tmp/zones
+    # The pattern leaves out posix/ and right/, which repeat every zone and would triple the time to load.
+    ln -sf /usr/share/zoneinfo/[A-Z]* tmp/zones
+    [ -e tmp/zones/UTC ] && [ "$TZINFO_TO_SQL" ] ||
+        echo "cutheal: named time zones need tzdata and mysql_tzinfo_to_sql, so none are loaded" >&2
+    echo "USE mysql;"
+    echo "SET sql_mode = '', sql_log_bin = 0, autocommit = 0;"
+    echo "LOCK TABLES time_zone WRITE, time_zone_name WRITE, time_zone_transition WRITE,"
+    echo "time_zone_transition_type WRITE;"
+    # The tool's other statements are meant for a running server.
+    "$TZINFO_TO_SQL" tmp/zones 2>/dev/null | grep -E '^(INSERT|SET @time_zone_id|[ ,]\(@|;)' || true
+    echo "UNLOCK TABLES;"
+    echo "SET autocommit = 1;"
+    rm -r tmp/zones
+}}"""
+"""A shell function that prints the statements with which a new data directory gets the named time zones."""
 
 
 @dataclass(frozen=True)
@@ -26,3 +51,24 @@ class MySqlServer(WithAccount):
         if engine in ("MEMORY", "HEAP"):
             return f"{self.name} is configured to keep no rows on disk (default_storage_engine={engine})"
         return None
+
+
+def schema_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the defaults that an application's schema needs, to go before the user's settings."""
+    given = {comparable(name): unquoted(value) for name, value in settings.items()}
+    # The name of a collation begins with its character set, except for MariaDB's `uca1400_*`.
+    collation = str(given.get("collation_server", "utf8mb4")).replace("uca1400", "utf8mb4")
+    return {
+        # Naming a character set also selects its usual collation, instead of the one that is compiled in.
+        "character_set_server": collation.partition("_")[0],
+        # With a binary log, triggers and functions would need SUPER, which exempts a user from `read_only`.
+        "loose-log_bin_trust_function_creators": "ON",
+    }
+
+
+def time_zone_tool(found: Installation) -> str:
+    """Return `TZINFO_TO_SQL` for `LIST_TIME_ZONES`. It is empty if a minimal installation lacks the tool."""
+    try:
+        return found.tool("mariadb-tzinfo-to-sql", "mysql_tzinfo_to_sql")
+    except NotInstalled:
+        return ""

@@ -1,9 +1,10 @@
 from cutheal.systems import Galera
 from tests.systems import applications
 from tests.systems.contract import Contract
+from tests.systems.sql_contract import MySqlSchema
 
 
-class TestGalera(Contract):
+class TestGalera(MySqlSchema, Contract):
     system = Galera()
     speed = 5
     application = applications.GaleraApplication

@@ -1,10 +1,11 @@
 from cutheal.systems import MySQL
 from tests.systems import applications
 from tests.systems.contract import OperatedContract
+from tests.systems.sql_contract import MySqlSchema
 from tests.systems.usual_clients import careless_sql
 
 
-class TestMariaDb(OperatedContract):
+class TestMariaDb(MySqlSchema, OperatedContract):
     system = MySQL(settings={"sync_binlog": 1})
     speed = 2
     application = applications.GaleraApplication

@@ -1,9 +1,10 @@
 from cutheal.systems import Patroni
 from tests.systems import applications
 from tests.systems.contract import Contract
+from tests.systems.sql_contract import PostgresSchema
 
 
-class TestPatroni(Contract):
+class TestPatroni(PostgresSchema, Contract):
     system = Patroni()
     speed = 1
     application = applications.PostgresApplication

@@ -1,10 +1,11 @@
 from cutheal.systems import Postgres
 from tests.systems import applications
 from tests.systems.contract import OperatedContract
+from tests.systems.sql_contract import PostgresSchema
 from tests.systems.usual_clients import careless_sql
 
 
-class TestPostgres(OperatedContract):
+class TestPostgres(PostgresSchema, OperatedContract):
     system = Postgres()
     speed = 5
     application = applications.PostgresApplication

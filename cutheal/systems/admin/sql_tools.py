@@ -64,6 +64,7 @@ class MariaDbCli(SqlTool):
             f"--host={node.host}",
             f"--port={node.port}",
             "--user=root",
+            "--default-character-set=utf8mb4",
             f"--database={database}",
             "--skip-ssl" if Path(tool).resolve().name == "mariadb" else "--ssl-mode=PREFERRED",
         ]
