@@ -56,11 +56,14 @@ class OwnConnections:
         """Return those of all connections to the node that are not cutheal's."""
         accepted = attrgetter("accepted")
         certain, others = [], []
+        matched_ports = set()  # cutheal's last connection from each has been found, so a later one is not its
         for seen in sorted(connections, key=accepted):
             if seen.is_by_primary_address or seen.source:
                 certain.append(seen)
-            elif not self._is_own_socket(seen):
+            elif seen.client_port in matched_ports or not self._is_own_socket(seen):
                 others.append(seen)
+            elif seen.accepted >= self.connected_at[seen.client_port]:
+                matched_ports.add(seen.client_port)
         for run in self.tool_runs.copy():
             index = bisect_left(others, run.since, key=accepted)
             if index < len(others) and others[index].accepted <= run.until:
