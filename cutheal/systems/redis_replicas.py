@@ -1,6 +1,6 @@
 """Redis or Valkey with plain replication, and with cutheal in the role of its operator."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -27,7 +27,8 @@ START = f"""#!/bin/sh
 exec "$@"
 """
 
-HOLD_MS = 10_000
+HOLD_MS = 120_000
+"""The server is killed long before this, unless the operation takes a minute to reach its write."""
 
 
 @dataclass(frozen=True)
@@ -88,9 +89,15 @@ class Redis(RedisServer, Operated):
         self._lead(others, old)
         return True
 
-    def hold_writes(self, leader: Node) -> bool:
-        leader.api.call("CLIENT", "PAUSE", HOLD_MS, "WRITE")
-        return True
+    def hold_writes(self, leader: Node) -> Callable[[], None]:
+        hold = partial(leader.api.call, "CLIENT", "PAUSE", HOLD_MS, "WRITE")
+
+        def apply_held_writes() -> None:
+            leader.api.call("CLIENT", "UNPAUSE")
+            hold()
+
+        hold()
+        return apply_held_writes
 
     def clients(self) -> Clients:
         redis = client_library("redis", "redis")

@@ -17,6 +17,7 @@ from cutheal.coroutines import wait_in_thread
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.deployment import Deployment
+from cutheal.harness.cluster.drills.plan import DrillPlan
 from cutheal.harness.cluster.drills.results import DrillResult
 from cutheal.harness.cluster.nemesis.factory import NemesisFactory
 from cutheal.harness.cluster.nodecore_members import NodecoreClusterMembers
@@ -26,7 +27,7 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
 from cutheal.harness.cluster.stalls import stall_warning
-from cutheal.harness.cluster.systems.failover import Failover, several_systems
+from cutheal.harness.cluster.systems.failover import Failover, only_system
 from cutheal.harness.cluster.systems.restoration import restore_cluster
 from cutheal.harness.cluster.systems.running_system import RunningSystem
 from cutheal.harness.cluster.topologies import Topologies
@@ -44,7 +45,7 @@ from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.plan import NodePlan
-from cutheal.harness.programs.protocol import Unsupported, View
+from cutheal.harness.programs.protocol import View
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
@@ -171,13 +172,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         self._only_system("primary_delay_real_s").primary_delay_real_s = delay_real_s
 
     def _only_system(self, member: str) -> RunningSystem:
-        parts = self._deployment.systems or self._deployment.systems_of_one_program()
-        if len(parts) > 1:
-            raise several_systems(list(parts), member)
-        if not parts:
-            reason = "only a system such as those in cutheal.systems has this; use node.address instead"
-            raise Unsupported(reason, call=f"cluster.{member}")
-        return RunningSystem(self.parts, next(iter(parts.values())), self.check)
+        return RunningSystem(self.parts, only_system(self.parts, member), self.check)
 
     @property
     def nodes(self) -> list[Node]:
@@ -363,38 +358,52 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """
         return Failover(self.parts, target, by, key, within_s).run()
 
-    def drill(
+    def drill(  # noqa: PLR0913 - all but two are optional keywords
         self,
         event: str,
-        operation: Callable[[], object],
+        operation: Callable[..., object],
         *,
+        done: Callable[[], object] | None = None,
+        allow: str | Collection[str] = (),
+        node: Node | str | None = None,
+        for_s: float | None = None,
         within_real_s: float = 30,
         callers: int = 1,
         key: str | None = None,
     ) -> DrillResult:
-        """Call an operation before, during and after an event, and check that it works again.
+        """Call an operation before, during and after an event. Check that it recovers and loses no work.
 
         The system is formed again afterwards. In an asynchronous test, await the result.
 
         Example:
             client = redis.from_url(cluster.primary_url)
             cluster.drill("switchover", lambda: client.incr("visits"), within_real_s=10)
+            cluster.drill("kill", send_invoice.delay, done=sent_invoices, node="worker", allow="duplicate")
 
         Args:
             event: One of `DRILLS`.
             operation: A function or coroutine function that writes through your application. It fails if it
                 raises, or returns False, a response with an error status, or a process that has failed.
-            within_real_s: How soon it must succeed steadily, once the system takes writes at its address.
-            callers: How many call it concurrently. The first does so in the test's own thread.
+                With `done`, each call gets a new integer.
+            done: A function that returns the integers whose work is finished, once for each time.
+            allow: "lost", "duplicate" or a list of both. Such work is counted, but does not fail the drill.
+            node: A node of your application that "kill" or "rolling_restart" hits instead of the system.
+            for_s: The length of an "outage", in scaled seconds. The default is 2 wall-clock seconds.
+            within_real_s: How soon the operation must succeed steadily, once the system takes writes at its
+                address or the node is ready. Accepted work then gets this time once more.
+            callers: How many threads call the operation. The first is the test's own.
             key: The key, stream, queue or topic whose leader is meant, if each has its own.
 
         Raises:
-            NotRecovered: It still fails or hangs. The message has the error and the client's connections.
-            Inconclusive: It fails before the event, or does not reach the leader before or after it.
+            NotRecovered: The operation still fails or hangs, or accepted work is not done or done twice.
+            Inconclusive: The operation fails before the event, or does not depend on what the event hits.
+            NodeDied: The application has exited, and has no `restart=`.
             Unsupported: There is no single ready-made system, or it cannot go through the event.
         """
-        system = self._only_system("drill(...)")
-        return system.drill(event, operation, within_real_s=within_real_s, callers=callers, key=key)
+        from cutheal.harness.cluster.drills.drill import Drill  # noqa: PLC0415 - it imports asyncio
+
+        plan = DrillPlan(event, operation, done, allow, node, for_s, within_real_s, callers, key)
+        return Drill(self.parts, plan).start()
 
     def restore(self) -> None:
         """Heal all faults, start or resume every node that is not running, and wait until all are ready.
@@ -834,30 +843,9 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             Inconclusive: The checker could not decide, for example because the final read got no response.
             NodeDied: A node exited unexpectedly.
         """
-        from cutheal.harness.cluster.checks import (  # noqa: PLC0415 - importing takes 30 ms
-            check_plan,
-            checked_workload,
-            client_choice,
-        )
+        from cutheal.harness.cluster.checks.preparation import prepare_check  # noqa: PLC0415 - takes 30 ms
 
-        clients = client_choice.choose_clients(self._deployment, model, store, nodes, connect, functions)
-        used_keys = self.parts.keys.used
-        workload = check_plan.plan_for(model, clients.functions, plan, len(clients.nodes), used_keys)
-        if clients.is_log and plan is None:
-            workload = check_plan.for_a_log(workload)
-        workload = check_plan.scale_plan(workload, self.parts.mode.speedup)
-        if "setup" in functions or check_plan.has_own_keys(plan):
-            self.parts.keys.fixed_by_test = True
-        return checked_workload.CheckedWorkload(
-            self.parts,
-            model,
-            clients.functions,
-            workload,
-            clients.nodes,
-            clients.connect,
-            within_s,
-            no_answer,
-        )
+        return prepare_check(self.parts, model, store, plan, nodes, connect, within_s, no_answer, functions)
 
     def record(self) -> Recording:
         """Record a history of client operations, faults and downtimes for the duration of a `with` block.

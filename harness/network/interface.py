@@ -32,6 +32,9 @@ class Forwarder(Protocol):
     def silence(self, node: str) -> None:
         """Let no client get any packet from a node, until that is started again."""
 
+    def lose_replies(self, node: str, client_ports: list[int]) -> None:
+        """Drop all that a node sends on the present forwarded connections from these ports."""
+
     def reserve_primary(self, port: int) -> str:
         """Return the IP address for another primary address."""
 

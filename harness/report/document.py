@@ -100,9 +100,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "versions": describe_versions({node.name: node.versions for node in bundle.nodes}),
         "speed": record.speed,
         "error": record.error,
-        "headline": f"{drill.event}: the application was down for {drill.downtime}; {title}"
-        if drill
-        else title,
+        "headline": f"{drill.summary}; {title}" if drill else title,
         "passed": timeline.ms(record.failed_ns) if record.has_passed else None,
         "effects": _event_rows(fault_effects(record, timeline, operations, outages.describe), timeline),
         "outages": {str(span.since_ns): outages.describe(span) for span in timeline.faults[-MAX_EFFECTS:]},

@@ -14,9 +14,10 @@ import pytest
 from django.conf import settings
 
 from cutheal import DRILLS, systems
-from cutheal.harness.cluster.drills import recovery
-from cutheal.harness.cluster.drills.caller import Caller
-from cutheal.harness.cluster.drills.events import Stage, Usage
+from cutheal.harness.cluster.drills.application import Application
+from cutheal.harness.cluster.drills.calling.caller import Caller
+from cutheal.harness.cluster.drills.staging.system_events import Stage
+from cutheal.harness.cluster.drills.verdict import recovery
 from tests.pages import page
 from tests.systems.usual_clients import ROWS
 
@@ -94,7 +95,7 @@ def cluster(request, system, cluster_factory_module):
 
 @pytest.mark.parametrize("event", DRILLS)
 def test_both_addresses_give_the_verdicts_of_the_guide(cluster, system, event, monkeypatch):
-    monkeypatch.setattr("cutheal.harness.cluster.drills.caller.PAUSE_REAL_S", 0.2)  # There are many callers.
+    monkeypatch.setattr(f"{Caller.__module__}.PAUSE_REAL_S", 0.2)  # There are many callers.
     # A pool that backs off has to try the old primary again before the address moves, on any machine.
     cluster.primary_delay_real_s = 15 if (system, event) == ("Postgres", "switchover") else 1.5
     urls = {"primary address": cluster.primary_url, "NAT": Nat(cluster, monkeypatch).url}
@@ -124,8 +125,8 @@ def test_both_addresses_give_the_verdicts_of_the_guide(cluster, system, event, m
             for caller in callers.values():
                 threading.Thread(target=caller.run, args=[stopping], daemon=True).start()
             wait_until_steady(callers.keys(), since=0)
-            part, usage = cluster.parts.deployment.systems[""], Usage(set(), is_by_primary_address=True)
-            stage = Stage(cluster.parts, part, None, usage, are_callers_waiting=lambda: False)
+            application = Application(cluster.parts, list(callers.values()))
+            stage = Stage(cluster.parts, cluster.parts.deployment.systems[""], application)
             ended = stage.run(event, stage.target()).ended
             wait_until_steady(expected, since=ended)
             cluster.run_for(STAYS_BROKEN_S if callers.keys() - expected else 0)

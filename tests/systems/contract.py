@@ -30,7 +30,7 @@ from cutheal import (
     Unsupported,
 )
 from cutheal.harness.cluster.checks import check_plan
-from cutheal.harness.cluster.drills.evidence import IN_MID_WRITE
+from cutheal.harness.cluster.drills.verdict.evidence import IN_MID_WRITE
 from cutheal.systems import ReadyMade
 from tests.fixtures.warm_pytest import DISABLED_PLUGINS
 from tests.systems import applications

@@ -28,8 +28,8 @@ from cutheal import (
     Unsupported,
     Wsgi,
 )
-from cutheal.harness.cluster.drills.events import Stage
-from cutheal.harness.cluster.drills.examiner import SILENCE_IN_MID_CALL
+from cutheal.harness.cluster.drills.staging.system_events import Stage
+from cutheal.harness.cluster.drills.verdict.doubts import NO_WRITE_HELD
 from cutheal.systems import Postgres, Redis
 from tests.systems.contract import require, wait_for_writes
 from tests.systems.test_in_a_cluster import Files
@@ -116,7 +116,7 @@ def test_a_silence_is_marked_if_the_server_releases_the_write_just_before_it(clu
 
     monkeypatch.setattr(type(old.injector), "silence", release_and_silence)
     cluster.drill("silence", lambda: replies.append(careful.incr("visits")), within_real_s=60)
-    assert cluster.parts.drills[-1].unchecked == SILENCE_IN_MID_CALL
+    assert cluster.parts.drills[-1].unchecked == NO_WRITE_HELD
 
 
 GATED_SERVER = """#!/bin/sh
@@ -183,13 +183,13 @@ def test_an_operation_that_breaks_as_a_slow_replica_returns_has_not_recovered(dr
 def test_a_client_that_follows_a_further_change_of_leader_has_recovered(cluster, careful, monkeypatch):
     old, run = cluster.leader(), Stage.run
 
-    def switch_over_and_back(stage, event, target):
+    def switch_over_and_back(stage, event, target, _for_s):
         staged = run(stage, event, target)
-        run(stage, event, staged.new)
+        run(stage, event, cluster[staged.new])
         return staged
 
     monkeypatch.setattr(Stage, "run", switch_over_and_back)
-    cluster.drill("switchover", lambda: careful.incr("visits"), within_real_s=120)
+    assert not cluster.drill("switchover", lambda: careful.incr("visits"), within_real_s=120).warnings
     assert (cluster.leader(), cluster.parts.drills[-1].verdict) == (old, "recovered")
 
 
@@ -374,5 +374,8 @@ def test_the_table_marks_a_silence_that_has_not_caught_a_call_in_progress(inner,
     result = inner(test=A_READ_AND_A_WRITE)
     result.assert_outcomes(passed=1)
     for text in (result.stdout.str(), (tmp_path / "summary").read_text()):
-        assert re.findall(r"recovered(?: \(\*\))?", text) == ["recovered (*)", "recovered"]
-        assert text.count(SILENCE_IN_MID_CALL) == 1
+        assert re.findall(r"recovered(?:, with 1 warning)?", text) == [
+            "recovered, with 1 warning",
+            "recovered",
+        ]
+        assert text.count(NO_WRITE_HELD) == 1

@@ -1,4 +1,7 @@
-"""The clients in the table of the failover guide. Each takes a URL, and returns a function that writes."""
+"""The clients in the table of the failover guide. Each takes a URL, and returns a function that writes.
+
+That function takes the number to store, which is optional.
+"""
 
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -10,10 +13,11 @@ import redis
 import redis.asyncio
 import sqlalchemy
 from django.db.utils import ConnectionHandler
+from redis.backoff import NoBackoff
 
 from cutheal.coroutines import resolve_awaitable
 
-WRITE = "INSERT INTO visits VALUES (1)"
+WRITE = "INSERT INTO visits VALUES ({})"
 LIBPQ = (
     "target_session_attrs=read-write&connect_timeout=2"
     "&tcp_user_timeout=3000&keepalives_idle=1&keepalives_interval=1"
@@ -25,9 +29,9 @@ def with_libpq_settings(client):
     return lambda url: client(f"{url}?{LIBPQ}")
 
 
-def insert(engine):
+def insert(engine, number=1):
     with engine.begin() as connection:
-        connection.exec_driver_sql(WRITE)
+        connection.exec_driver_sql(WRITE.format(number))
 
 
 def engine_for(url, **options):
@@ -70,9 +74,9 @@ def of_careful_pymysql(url):
 def of_psycopg_pool(url):
     pool = psycopg_pool.ConnectionPool(url, open=True)
 
-    def borrow_and_write():
+    def borrow_and_write(number=1):
         with pool.connection() as connection:
-            connection.execute(WRITE)
+            connection.execute(WRITE.format(number))
 
     return borrow_and_write
 
@@ -81,7 +85,8 @@ def of_asyncpg(url, **options):
     async def open_pool():
         return await asyncpg.create_pool(url, min_size=2, **options)
 
-    return partial(resolve_awaitable(open_pool()).execute, WRITE)
+    pool = resolve_awaitable(open_pool())
+    return lambda number=1: pool.execute(WRITE.format(number))
 
 
 def of_django(url, **options):
@@ -90,28 +95,35 @@ def of_django(url, **options):
     backend = {"ENGINE": "django.db.backends.postgresql", "OPTIONS": dict(parse_qsl(parts.query))}
     handler = ConnectionHandler({"default": server | backend | options})
 
-    def handle_request():
+    def handle_request(number=1):
         with ExitStack() as request:
             database = handler["default"]
             database.close_if_unusable_or_obsolete()  # as on `request_started` and `request_finished`
             request.callback(database.close_if_unusable_or_obsolete)
-            request.enter_context(database.cursor()).execute(WRITE)
+            request.enter_context(database.cursor()).execute(WRITE.format(number))
 
     return handle_request
 
 
+def push(client, number=1):
+    return client.rpush("visits", number)
+
+
+def careful_redis(module=redis):
+    return {"socket_timeout": 2, "retry": module.retry.Retry(NoBackoff(), 1, (redis.ReadOnlyError,))}
+
+
 def of_redis(url, module=redis, **options):
-    return partial(module.from_url(url, **options).incr, "visits")
+    return partial(push, module.from_url(url, **options))
 
 
 def of_redis_by_host(url, **options):
-    return partial(redis.Redis(urlsplit(url).hostname, urlsplit(url).port, **options).incr, "visits")
+    return partial(push, redis.Redis(urlsplit(url).hostname, urlsplit(url).port, **options))
 
 
 PRE_PING = partial(of_sqlalchemy, pool_pre_ping=True)
 PERSISTENT = partial(of_django, CONN_MAX_AGE=600, CONN_HEALTH_CHECKS=True)
 OF_ASYNC_REDIS = partial(of_redis, module=redis.asyncio)
-CAREFUL_REDIS = {"socket_timeout": 2, "retry_on_error": [redis.ReadOnlyError]}
 
 ROWS = {
     "Postgres": {
@@ -128,9 +140,9 @@ ROWS = {
     "Redis": {
         "redis-py 8": (
             [of_redis, of_redis_by_host, partial(of_redis, health_check_interval=1)],
-            partial(of_redis, **CAREFUL_REDIS),
+            partial(of_redis, **careful_redis()),
         ),
-        "`redis.asyncio` 8": ([OF_ASYNC_REDIS], partial(OF_ASYNC_REDIS, **CAREFUL_REDIS)),
+        "`redis.asyncio` 8": ([OF_ASYNC_REDIS], partial(OF_ASYNC_REDIS, **careful_redis(redis.asyncio))),
     },
 }
 """For each system and the beginning of each row, the usual setups and the careful one."""

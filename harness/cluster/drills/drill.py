@@ -2,22 +2,34 @@
 
 import sys
 import threading
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from math import inf
-from typing import cast
+from typing import TypeVar, cast
 
+from cutheal.clock import monotonic
 from cutheal.coroutines import running_loop, wait_in_thread
+from cutheal.errors import CuthealError
+from cutheal.harness.checkers.history import Call, HistoryWriter, Kind
+from cutheal.harness.checkers.operation import FINAL_READ_PREFIX
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.drills.caller import Caller
-from cutheal.harness.cluster.drills.examiner import Examiner
-from cutheal.harness.cluster.drills.results import DRILLS, HISTORY_NAME, DrillResult, NotRecovered
+from cutheal.harness.cluster.drills import records
+from cutheal.harness.cluster.drills.application import Application
+from cutheal.harness.cluster.drills.calling import greenlets
+from cutheal.harness.cluster.drills.calling.caller import WORK_KEY, Caller
+from cutheal.harness.cluster.drills.calling.event_loops import plan_for_loop
+from cutheal.harness.cluster.drills.calling.ledger import Ledger
+from cutheal.harness.cluster.drills.examiner import Examiner, Target
+from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
+from cutheal.harness.cluster.drills.results import HISTORY_NAME, DrillResult, DrillVerdict, NotRecovered
+from cutheal.harness.cluster.drills.staging.node_target import NodeTarget, find_node
+from cutheal.harness.cluster.drills.staging.system_target import SystemTarget, check_system
+from cutheal.harness.cluster.drills.verdict.account import final_read
+from cutheal.harness.cluster.drills.verdict.judgment import judge
 from cutheal.harness.cluster.nodes.host_sockets import from_this_host
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.cluster.systems.failover import step_timeout_s
-from cutheal.harness.cluster.systems.restoration import restore_system
+from cutheal.harness.cluster.systems.failover import only_system, step_timeout_s
 from cutheal.harness.faults.active import mark_block_exit
 from cutheal.harness.machine.waits.interruption import RETRY_REAL_S, InterruptibleCalls
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
@@ -26,9 +38,7 @@ from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-CALL = "cluster.drill()"
-
-CALLERS_MAX = 100
+T = TypeVar("T")
 
 LAST_CALL_REAL_S = 1.0
 """After a failure, a call gets this long to end by itself, which leaves its client in a better state."""
@@ -37,80 +47,79 @@ INTERRUPT_FOR_REAL_S = 5.0
 
 
 class Drill:
-    """One drill. `Cluster.drill` documents the arguments and the errors."""
+    """The threads of one drill. `Cluster.drill` documents the errors."""
 
-    def __init__(
-        self,
-        cluster: ClusterParts,
-        part: Part,
-        event: str,
-        operation: Callable[[], object],
-        *,
-        within_real_s: float,
-        callers: int,
-        key: str | None,
-    ) -> None:
-        _check_arguments(event, operation, within_real_s, callers)
-        _check_system(cluster, part, event)
-        self._cluster, self._part, self._event, self._operation = cluster, part, event, operation
-        self._within_real_s, self._caller_count, self._key = within_real_s, callers, key
+    def __init__(self, parts: ClusterParts, plan: DrillPlan, system: Part | None = None) -> None:
+        parts.deployment.require(CALL)
+        self._make_target: Callable[[Application], Target]
+        if plan.node is None:
+            system = system or only_system(parts, "drill(...)")
+            check_system(parts, system, plan.event)
+            self._make_target = partial(SystemTarget, parts, system, plan)
+        else:
+            self._make_target = partial(NodeTarget, parts, find_node(parts, plan.node), plan)
+        self._parts, self._plan, self._system = parts, plan, system
         self._stopping = threading.Event()
         self._conductor = InterruptibleCalls()
+        self._guard = greenlets.BlockageGuard()
         self._result: DrillResult | None = None
         self._errors: list[BaseException] = []
 
     def start(self) -> DrillResult:
-        """Run the drill. If its operation needs the test's event loop, return a coroutine that runs it."""
-        if running_loop() is None:
+        """Run the drill. If its functions need the test's event loop, return a coroutine that runs it."""
+        plan = plan_for_loop(self._plan)
+        if plan is None:
             return self._run()
-        try:
-            first = self._operation()
-        except Exception:  # noqa: BLE001 - the drill calls it again, and reports that
-            return self._run()
-        if not isinstance(first, Awaitable):
-            return self._run()
-        self._cluster.faults.untested[self] = (
+        self._plan = plan
+        self._parts.faults.untested[self] = (
             f"the drill never ran; in an asynchronous test, write `await {CALL}`"
         )
-        return cast("DrillResult", self._run_beside_loop(first))
+        return cast("DrillResult", self._run_beside_loop())
 
-    async def _run_beside_loop(self, first: Awaitable[object]) -> DrillResult:
-        del self._cluster.faults.untested[self]
-        operation, begun = self._operation, iter([first])
-
-        async def in_loop() -> object:
-            result = next(begun, None) or operation()
-            return await result if isinstance(result, Awaitable) else result
-
-        self._operation = in_loop
+    async def _run_beside_loop(self) -> DrillResult:
+        del self._parts.faults.untested[self]
         return await wait_in_thread(self._run)
 
     def _run(self) -> DrillResult:
-        self._cluster.waits.wait_primary(self._part, step_timeout_s(self._cluster))
-        with Recording(self._cluster, HISTORY_NAME) as recording:
+        plan = self._plan
+        if self._system:
+            self._parts.waits.wait_primary(self._system, step_timeout_s(self._parts))
+        ledger = None if plan.done is None else Ledger(plan.done, plan.callers, plan.within_real_s)
+        with Recording(self._parts, HISTORY_NAME) as recording:
             callers = [
-                Caller(number, self._operation, recording.writer) for number in range(self._caller_count)
+                Caller(index, plan.operation, recording.writer, ledger) for index in range(plan.callers)
             ]
-            conductor = threading.Thread(
-                target=self._conduct, args=[callers], name="cutheal-drill", daemon=True
-            )
-            try:
-                conductor.start()
-                for caller in callers[1:]:
-                    run = from_this_host(partial(self._run_further_caller, caller))
-                    threading.Thread(
-                        target=copy_context().run, args=[run], name="caller of a drill", daemon=True
-                    ).start()
-                callers[0].run(self._stopping)
-                conductor.join()
-            finally:  # After Ctrl-C or the test's timeout, the event must not go on.
-                self._stopping.set()
-                while conductor.is_alive():
-                    self._conductor.interrupt()
-                    conductor.join(RETRY_REAL_S)
+            application = Application(self._parts, callers, ledger)
+            with application.watching_threads(), self._guard:
+                self._run_threads(application, self._make_target(application))
+            if ledger and callers[0].is_resting:
+                _write_final_read(recording.writer, ledger)
         if any(isinstance(error, NotRecovered) for error in self._errors) and running_loop() is None:
             _close_django_connections()
         return self._outcome()
+
+    def _run_threads(self, application: Application, target: Target) -> None:
+        first, *further = application.callers
+        conductor = threading.Thread(
+            target=self._conduct, args=[application, target], name="cutheal-drill", daemon=True
+        )
+        try:
+            conductor.start()
+            threading.Thread(
+                target=self._watch, args=[application, conductor], name="watchdog of a drill", daemon=True
+            ).start()
+            for caller in further:
+                run = from_this_host(partial(self._run_further_caller, caller))
+                threading.Thread(
+                    target=copy_context().run, args=[run], name="caller of a drill", daemon=True
+                ).start()
+            first.run(self._stopping)
+            conductor.join()
+        finally:  # After Ctrl-C or the test's timeout, the event must not go on.
+            self._stopping.set()
+            while conductor.is_alive():
+                self._conductor.interrupt()
+                conductor.join(RETRY_REAL_S)
 
     def _run_further_caller(self, caller: Caller) -> None:
         try:
@@ -121,16 +130,45 @@ class Drill:
         finally:
             _close_django_connections()
 
-    def _conduct(self, callers: Sequence[Caller]) -> None:
-        examiner = Examiner(self._cluster, self._part, callers, self._event, self._within_real_s)
-        self._result = self._attempt(lambda: examiner.run(self._key))
+    def _watch(self, application: Application, conductor: threading.Thread) -> None:
+        while conductor.is_alive():
+            self._guard.note_progress()
+            if self._guard.has_intervened:
+                application.abandon(Unsupported(greenlets.BLOCKED, call=CALL))
+            if application.ledger:
+                application.ledger.interrupt_if_blocked()
+            conductor.join(RETRY_REAL_S)
+
+    def _conduct(self, application: Application, target: Target) -> None:
+        remedy = "make it work without a fault first"
+        if any(
+            drill.verdict in (DrillVerdict.NOT_RECOVERED, DrillVerdict.EXITED) for drill in self._parts.drills
+        ):
+            remedy = "if an earlier drill has left the application broken, restart it"
+        examiner = Examiner(application, target, self._plan.within_real_s, remedy)
+        self._result = self._attempt(lambda: self._examine(examiner, application))
         was_aborted = self._stopping.is_set()
         self._stopping.set()
-        if examiner.has_begun_event and not was_aborted:
-            self._attempt(lambda: restore_system(self._cluster, self._part))
-        self._end_calls(callers)
+        if examiner.needs_restoration and not was_aborted:
+            self._attempt(target.restore)
+        self._end_calls(application)
 
-    def _attempt(self, step: Callable[[], DrillResult | None]) -> DrillResult | None:
+    def _examine(self, examiner: Examiner, application: Application) -> DrillResult:
+        since = monotonic()
+        try:
+            transcript = examiner.run()
+        except CuthealError as error:
+            self._parts.drills.append(
+                records.of_error(self._parts, self._plan, error, since, application.snapshot())
+            )
+            raise
+        judgment = judge(transcript, self._plan.allowed)
+        self._parts.drills.append(records.of_judgment(self._parts, self._plan, transcript, judgment))
+        if judgment.verdict is not DrillVerdict.RECOVERED:
+            raise NotRecovered(judgment.message)
+        return judgment.result
+
+    def _attempt(self, step: Callable[[], T]) -> T | None:
         try:
             return self._conductor.call(step)
         except BaseException as error:  # noqa: BLE001 - it is raised in the test's thread
@@ -138,18 +176,13 @@ class Drill:
             self._errors.append(error)
             return None
 
-    def _end_calls(self, callers: Sequence[Caller]) -> None:
+    def _end_calls(self, application: Application) -> None:
         def have_ended() -> bool:
-            return all(caller.has_ended for caller in callers)
-
-        def interrupt() -> None:
-            for caller in callers:
-                caller.interrupt()
+            return all(caller.has_ended for caller in application.callers)
 
         with suppress(WaitTimeout):
-            wait_for(
-                "the last calls", have_ended, bool, LAST_CALL_REAL_S if self._errors else self._within_real_s
-            )
+            within_real_s = LAST_CALL_REAL_S if self._errors else self._plan.within_real_s
+            wait_for("the last calls", have_ended, bool, within_real_s)
         try:
             wait_for(
                 "blocked calls to end",
@@ -157,11 +190,11 @@ class Drill:
                 bool,
                 INTERRUPT_FOR_REAL_S,
                 RETRY_REAL_S,
-                interrupt=interrupt,
+                interrupt=application.interrupt,
             )
         except WaitTimeout:
             verdict = "".join(f": {error}" for error in self._errors[:1])
-            self._cluster.nodes[0].state.on_progress(
+            self._parts.nodes[0].state.on_progress(
                 f"the drill is over, but cannot end its last call{verdict}"
             )
 
@@ -173,40 +206,17 @@ class Drill:
         for other in others:
             first.add_note(f"and then {type(other).__name__}: {other}")
             # The test may expect the first error, and would then pass with a system that is broken.
-            self._cluster.faults.untested[self] = f"the drill could not restore {self._part}: {other}"
+            self._parts.faults.untested[self] = f"the drill could not restore the cluster: {other}"
         raise first
+
+
+def _write_final_read(writer: HistoryWriter, ledger: Ledger) -> None:
+    process = f"{FINAL_READ_PREFIX}1"
+    writer.write(process, Kind.INVOKE, Call(f="read", key=WORK_KEY))
+    writer.write(process, Kind.OK, Call(f="read", key=WORK_KEY, value=[*final_read(ledger.log)]))
 
 
 def _close_django_connections() -> None:
     """Close those of this thread. pytest-django cannot clean up with a broken one, or beside an open one."""
     if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
         sys.modules["django.db"].connections.close_all()
-
-
-def _check_arguments(event: object, operation: object, within_real_s: object, callers: int) -> None:
-    if event not in DRILLS:
-        raise ValueError(f"{CALL}: expected one of the events {', '.join(DRILLS)}, got {event!r}")
-    if not callable(operation):
-        raise TypeError(
-            f"{CALL}: expected a function, such as lambda: client.incr('visits'), got {operation!r}"
-        )
-    if not isinstance(within_real_s, int | float) or not 0 < within_real_s < inf:
-        raise ValueError(
-            f"{CALL}: within_real_s: expected a number of seconds above 0, got {within_real_s!r}"
-        )
-    if type(callers) is not int or not 1 <= callers <= CALLERS_MAX:
-        raise ValueError(f"{CALL}: callers: expected an integer from 1 to {CALLERS_MAX}, got {callers!r}")
-
-
-def _check_system(cluster: ClusterParts, part: Part, event: str) -> None:
-    cluster.deployment.require(CALL)
-    if part.key not in cluster.deployment.systems:
-        raise Unsupported(
-            "only a whole system can be drilled; use program=cutheal.systems.Nodecore()", call=CALL
-        )
-    if len(part.voters or part.programs) < 2 and event != "outage":
-        raise Unsupported(
-            f"{part} has one server, so none could take over; give it more with nodes=", call=CALL
-        )
-    if not cluster.leaders.is_undisturbed(cluster.deployment.nodes_of(part)):
-        raise Unsupported(f"a node of {part} is down or cut off; call cluster.restore() first", call=CALL)

@@ -1,10 +1,15 @@
 """What the clients of a system have sent to its nodes, apart from the servers' and cutheal's own traffic."""
 
+import os
 from collections import Counter
+from collections.abc import Iterator
 
+from cutheal.clock import monotonic
+from cutheal.harness.cluster.drills.verdict.observations import SUBPROCESS, TEST_PROCESS, OpenConnection
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.machine.sockets.sockets import SocketTable
+from cutheal.harness.machine.sockets.sockets import ESTABLISHED, SocketTable, inodes_of
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
+from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 from cutheal.harness.network.namespaces.switch_faults import switch_must_respond
 from cutheal.harness.programs.part import Part
 
@@ -18,6 +23,9 @@ class ClientTraffic:
         self._forwarder = links.forwarder_of(self._nodes[0].name, str(part))
         self._hosts = links.require_hosts(str(part)) if links.uses_namespaces else None
         self._own = {name: roster.own_connections[name] for name in part.programs}
+        self._has_half_open = False
+        self.do_hosts_use_primary_address = part.needs_operator
+        """Packets do not show by which name a host has found a node. Other systems have smarter clients."""
 
     @property
     def is_known(self) -> bool:
@@ -37,28 +45,70 @@ class ClientTraffic:
     def packets(self) -> Counter[str]:
         """Return how many packets other nodes and client hosts have sent to each node so far."""
         packets = Counter[str]()
+        for (_, target), count in self.packets_by_route().items():
+            packets[target] += count
+        return packets
+
+    def packets_by_route(self) -> Counter[tuple[str, str]]:
+        """Return the same numbers by their sender and their target."""
+        packets = Counter[tuple[str, str]]()
         if self._hosts is None:
             return packets
         with switch_must_respond():
             pairs = self._hosts.switch.counts().pairs
         for (source, target), counts in pairs.items():
             if target in self._own and source not in (*self._own, self._hosts.test_host):
-                packets[target] += counts.passed + counts.lost
+                packets[source, target] += counts.passed + counts.lost
         return packets
 
-    def open_connections(self) -> Counter[str]:
-        """Return how many connections clients hold to each node. A silent node never learns of a close."""
+    def open_connections(self) -> list[OpenConnection]:
+        """Return the connections that neither end has closed. A silent node never learns of a close."""
         with SocketTable() as table:
-            held_ports = {client.local[1] for client in table.connected() if client.inode}
-        held = Counter(
-            seen.target for seen in self.connections() if seen.is_open and seen.client_port in held_ports
-        )
-        if self._hosts is None:
-            return held
-        for host in set(self._hosts.names) - {*self._own, self._hosts.test_host}:
+            inodes = {client.local[1]: client.inode for client in table.connected(ESTABLISHED)}
+        of_test = inodes_of([os.getpid()])
+        forwarded = [
+            OpenConnection(
+                holder=seen.source or (TEST_PROCESS if inodes[seen.client_port] in of_test else SUBPROCESS),
+                target=seen.target,
+                last_sent=seen.last_sent,
+                is_unanswered=seen.last_sent > max(seen.last_served, seen.accepted),
+                is_by_primary_address=seen.is_by_primary_address,
+            )
+            for seen in self.connections()
+            if seen.is_open and seen.client_port in inodes
+        ]
+        with switch_must_respond():
+            return [*forwarded, *(self._open_from_hosts(self._hosts) if self._hosts else ())]
+
+    def _open_from_hosts(self, hosts: Hosts) -> Iterator[OpenConnection]:
+        for host in set(hosts.names) - {*self._own, hosts.test_host}:
+            for seen in hosts.connections_of(host):
+                if (target := hosts.name_at(seen.remote_ip)) and target in self._own:
+                    is_same_tick = seen.sent_ago_ms == seen.received_ago_ms
+                    yield OpenConnection(
+                        holder=host,
+                        target=target,
+                        last_sent=monotonic() - seen.sent_ago_ms / 1000,
+                        is_unanswered=None if is_same_tick else seen.sent_ago_ms < seen.received_ago_ms,
+                        is_by_primary_address=self.do_hosts_use_primary_address,
+                    )
+
+    def lose_replies(self, node: str) -> None:
+        """Let no client get another reply from a node on the connections that it has now."""
+        ports = [seen.client_port for seen in self.connections() if seen.is_open and seen.target == node]
+        with switch_must_respond():
+            self._forwarder.lose_replies(node, ports)
+            if self._hosts:
+                for host in {source for source, target in self.packets_by_route() if target == node}:
+                    self._hosts.switch.make_half_open(host, node)
+                    self._has_half_open = True
+
+    def reset_half_open(self) -> None:
+        """Reset the hosts' connections that `lose_replies` has hit. Forwarded ones end with the server."""
+        if self._hosts and self._has_half_open:
+            self._has_half_open = False
             with switch_must_respond():
-                held.update(peer for peer in self._hosts.peers_of(host) if peer and peer in self._own)
-        return held
+                self._hosts.switch.reset_half_open()
 
     def has_used_api(self, since: float) -> bool:
         """Return whether the test itself has used the `api` of a node since a CLOCK_MONOTONIC time."""

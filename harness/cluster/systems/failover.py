@@ -20,6 +20,7 @@ from cutheal.harness.faults.catalog import SwitchOver
 from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -100,11 +101,17 @@ class Failover:
         """Return the node to remove, once it can be. Raises Unsupported if no other could take over."""
         return self._prepare(self._formation) if self._formation else self._find_old()
 
-    def replace(self, old: Node, on_return: Callable[[], None] = lambda: None) -> Node:
-        """Remove a node, and return the leader of the others. `on_return` is called when the node is back."""
+    def replace(
+        self,
+        old: Node,
+        on_return: Callable[[], None] = lambda: None,
+        on_removal: Callable[[], None] = lambda: None,
+    ) -> Node:
+        """Remove a node, and return the leader of the others. The callbacks concern the old node."""
         with self._primary.held() if self._primary else nullcontext():
             self._remove(old, on_return)
             self.removed_at = monotonic()
+            on_removal()
             new = self._wait_for_successor(old)
             self._cluster.leaders.note_failover(old, new, self._key)
             if self._by is FailoverKind.SWITCHOVER:
@@ -180,7 +187,7 @@ class Failover:
         )
         if problem:
             raise Unsupported(problem, call=CALL)
-        self._wait_for_replicas(formation, old)  # Even a replica that counts as in sync can be behind.
+        self.wait_for_replicas(formation, old)  # Even a replica that counts as in sync can be behind.
         return old
 
     def _require_leader_soon(self, reason: str) -> None:
@@ -193,7 +200,8 @@ class Failover:
         except ConditionNotMet as error:
             raise ConditionNotMet(f"{CALL}: {reason}") from error
 
-    def _wait_for_replicas(self, formation: Formation, leader: Node) -> None:
+    def wait_for_replicas(self, formation: Formation, leader: Node) -> None:
+        """Wait until the replicas have all that a leader has now."""
         goal: int | None = None
 
         def require_caught_up() -> None:
@@ -274,6 +282,17 @@ class Failover:
 def step_timeout_s(cluster: ClusterParts) -> float:
     """Return the scaled seconds that each step of a failover or a drill gets by default."""
     return ELECTION_WITHIN_S + boot_timeout_s(cluster.deployment.spec.program, cluster.time_scale)
+
+
+def only_system(parts: ClusterParts, member: str) -> Part:
+    """Return the system that a member of `Cluster` means. Raises Unsupported unless there is just one."""
+    systems = parts.deployment.systems or parts.deployment.systems_of_one_program()
+    if len(systems) > 1:
+        raise several_systems(list(systems), member)
+    if not systems:
+        reason = "only a system such as those in cutheal.systems has this; use node.address instead"
+        raise Unsupported(reason, call=f"cluster.{member}")
+    return next(iter(systems.values()))
 
 
 def several_systems(keys: Sequence[str], member: str) -> Unsupported:

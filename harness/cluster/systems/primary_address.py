@@ -40,12 +40,15 @@ class PrimaryAddress:
         self.find_leader = find_leader
         self.target: str | None = None
         """The node to which new connections go."""
+        self.moved_at = 0.0
+        """The CLOCK_MONOTONIC time just before its last move."""
         self.problem: Exception | None = None
         """Why the last survey or move has failed, if it has."""
         self._forwarder = forwarder
         self._goal: str | None = None
         self._aimed_at = 0.0
         self._is_held = False
+        self._is_pinned = False
         self._is_closed = False
         self._changed = threading.Condition()
         self._threads = [
@@ -91,6 +94,17 @@ class PrimaryAddress:
         finally:
             self._is_held = False
 
+    @contextmanager
+    def pinned(self) -> Iterator[None]:
+        """Stay at the current node during a block, even if the delay passes."""
+        self._is_pinned = True
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._is_pinned = False
+                self._changed.notify_all()
+
     def close(self) -> None:
         """Stop following the leader. This returns when no query of a node is in progress."""
         with self._changed:
@@ -116,7 +130,7 @@ class PrimaryAddress:
         with self._changed:
             while not self._is_closed:
                 left_real_s = self._aimed_at + self.delay_real_s - monotonic()
-                if left_real_s <= 0:
+                if left_real_s <= 0 and not self._is_pinned:
                     with self._noting_problems():
                         self._move()
                 # The test may change the delay at any time.
@@ -126,6 +140,7 @@ class PrimaryAddress:
 
     def _move(self) -> None:
         if self._goal is not None and self._goal != self.target:
+            self.moved_at = monotonic()
             self._forwarder.move_primary(*self.for_test, Primary(self.for_hosts.host, self._goal))
             self.target = self._goal
 

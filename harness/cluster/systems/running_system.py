@@ -1,9 +1,10 @@
 """`RunningSystem`: one of the whole systems in a cluster, as a test sees it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from math import inf
 from typing import TYPE_CHECKING, Any
 
+from cutheal.harness.cluster.drills.plan import DrillPlan
 from cutheal.harness.cluster.drills.results import DrillResult
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
@@ -114,11 +115,15 @@ class RunningSystem:
             )
         return primary
 
-    def drill(
+    def drill(  # noqa: PLR0913 - all but two are optional keywords
         self,
         event: str,
-        operation: Callable[[], object],
+        operation: Callable[..., object],
         *,
+        done: Callable[[], object] | None = None,
+        allow: str | Collection[str] = (),
+        node: Node | str | None = None,
+        for_s: float | None = None,
         within_real_s: float = 30,
         callers: int = 1,
         key: str | None = None,
@@ -130,9 +135,8 @@ class RunningSystem:
         """
         from cutheal.harness.cluster.drills.drill import Drill  # noqa: PLC0415 - it imports asyncio
 
-        return Drill(
-            self._cluster, self._part, event, operation, within_real_s=within_real_s, callers=callers, key=key
-        ).start()
+        plan = DrillPlan(event, operation, done, allow, node, for_s, within_real_s, callers, key)
+        return Drill(self._cluster, plan, self._part).start()
 
     def leader(self, *, key: str | None = None) -> Node | None:
         """Return its leader, or None if there is none right now. See `Cluster.leader`.

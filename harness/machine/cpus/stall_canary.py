@@ -100,6 +100,10 @@ class Canary:
         """Return the wall-clock seconds lost since this time, by which a deadline should be extended."""
         return min(sum(_part_after(stall, since) for stall in self._stalls_so_far()), STRETCH_MAX_REAL_S)
 
+    def stalls_since(self, since: float) -> list[Stall]:
+        """Return the stalls that have ended since this time, and the current one."""
+        return [stall for stall in self._stalls_so_far() if stall.ended > since]
+
     def _run(self) -> None:
         while not self._stopping.wait(max(0.0, self._due_at - monotonic())):
             self._record_wakeup()

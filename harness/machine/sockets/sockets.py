@@ -9,15 +9,18 @@ looks up a socket of its own, and falls back to the slower /proc/net files if th
 
 import os
 import socket
+import struct
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec import Struct
 
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets import sock_diag
+from cutheal.harness.machine.sockets.socket_state import INET_DIAG_INFO
 
 SocketAddress = tuple[str, int]
 
@@ -28,10 +31,14 @@ _IPV4_MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 
 CONNECTED = sum(1 << state for state in (1, 2, 4, 5, 8, 9, 11))
 """A mask of the TCP states ESTABLISHED, SYN_SENT, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING."""
+ESTABLISHED = 1 << 1
 CONNECTING = 1 << 2
 LISTENING = 1 << 10
 LOCALHOST_6 = "::1"
 """The only IPv6 address that is reported, because Node.js and others resolve `localhost` to it."""
+
+_DATA_AGES_MS = struct.Struct("=44xI4xI")
+"""The fields `last_data_sent` and `last_data_recv` of `struct tcp_info`."""
 
 _PROC_FILES = {socket.IPPROTO_TCP: ("tcp", "tcp6"), socket.IPPROTO_UDP: ("udp", "udp6")}
 
@@ -43,6 +50,14 @@ class Socket(Struct, frozen=True):
     remote: SocketAddress
     inode: int
     user: int
+
+
+class Activity(NamedTuple):
+    """For how long one end of a connection has sent and received no data. Both are 0 if that is unknown."""
+
+    remote_ip: str
+    sent_ago_ms: int = 0
+    received_ago_ms: int = 0
 
 
 class SocketTable(AbstractContextManager["SocketTable"]):
@@ -85,13 +100,24 @@ class SocketTable(AbstractContextManager["SocketTable"]):
         entry = sock_diag.look_up(self._netlink, socket.AF_INET, protocol, local, remote)
         return entry.inode if entry else 0
 
-    def connected(self) -> list[Socket]:
+    def connected(self, states: int = CONNECTED) -> list[Socket]:
         """Return both ends of all TCP connections over IPv4, including those on IPv6 sockets."""
-        return list(self._dump(CONNECTED))
+        return list(self._dump(states))
 
     def connecting(self) -> list[Socket]:
         """Return the TCP sockets whose SYN has got no response yet."""
         return list(self._dump(CONNECTING))
+
+    def activity(self) -> list[Activity]:
+        """Return the TCP sockets that are connected or connecting, and that neither end has closed."""
+        states = ESTABLISHED | CONNECTING
+        if socket.IPPROTO_TCP not in self._diag_protocols:
+            return [Activity(sock.remote[0]) for sock in self._dump(states)]
+        return [
+            Activity(ip, *_DATA_AGES_MS.unpack_from(info))
+            for entry in sock_diag.dump_tcp(self._netlink, states, INET_DIAG_INFO)
+            if (ip := _ipv4(entry.remote_ip)) and (info := entry.attribute(INET_DIAG_INFO))
+        ]
 
     def listening(self, at: SocketAddress | None = None) -> list[Socket]:
         """Return all listening TCP sockets, or only those that would accept a connection to `at`."""

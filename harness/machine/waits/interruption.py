@@ -97,7 +97,7 @@ class InterruptibleCalls:
             if self._blocked_at is None:
                 self._blocked_at = stack
             elif caller.native_id is not None:
-                _shut_down_awaited_connections(caller.native_id)
+                shut_down_awaited_connections(caller.native_id)
             if not isinstance(sys.unraisablehook, _UnraisableFilter):
                 sys.unraisablehook = _UnraisableFilter()
             _raise_in_thread(caller.ident)
@@ -141,7 +141,8 @@ def _handle_wake_signal() -> None:
     signal.signal(WAKE_SIGNAL, lambda *_: None)
 
 
-def _shut_down_awaited_connections(thread_id: int) -> None:
+def shut_down_awaited_connections(thread_id: int) -> None:
+    """End a thread's wait for TCP connections, also inside a C library."""
     with suppress(*THREAD_MOVED_ON):
         if call := blocked_call(thread_id):
             for descriptor in {*call.descriptors(select.POLLIN), *call.descriptors(select.POLLOUT)}:

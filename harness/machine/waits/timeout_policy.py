@@ -23,6 +23,7 @@ class TimeoutPolicy:
 
     def __init__(self, time_scale: float, canary: Canary) -> None:
         self.time_scale = time_scale
+        self.canary = canary
         self.stalled_s_since = canary.stalled_s_since
         """Returns the seconds lost to stalls since a CLOCK_MONOTONIC time."""
         self.worst_since = canary.worst_since

@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Any, TypeVar
 
 from cutheal.clock import monotonic
@@ -52,6 +52,11 @@ def wait_with_watchdog(
         raise WaitTimeout(
             name, monotonic() - started_at, f"still {describe_blocked(blocked.stack)}"
         ) from None
+
+
+def interrupting(after_real_s: float) -> AbstractContextManager[InterruptibleCalls]:
+    """Return a block whose calls are interrupted from some time on."""
+    return _watchdog(after_real_s, lambda: -RETRY_REAL_S, RETRY_REAL_S)
 
 
 @contextmanager

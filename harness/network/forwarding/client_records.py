@@ -2,6 +2,7 @@
 
 import socket
 from collections import deque
+from collections.abc import Collection
 from dataclasses import dataclass
 from time import monotonic
 from typing import NamedTuple
@@ -39,13 +40,15 @@ class AcceptedClient:
     source: str | None = None
     last_sent: float = 0.0
     last_served: float = 0.0
+    loses_replies: bool = False
 
-    def on_data(self, from_client: bool, _chunk: memoryview) -> None:
-        """Note the time of a request, or that it has got a response."""
+    def on_data(self, from_client: bool, _chunk: memoryview) -> bool:
+        """Note the time of a request, or that it has got a response. Return whether to drop the data."""
         if from_client:
             self.last_sent = monotonic()
-        else:
+        elif not self.loses_replies:
             self.last_served = self.last_sent
+        return self.loses_replies and not from_client
 
     def summary(self, target: str) -> ForwardedConnection:
         """Return what the test's process learns about it."""
@@ -69,6 +72,11 @@ class RecentClients(deque[AcceptedClient]):
 
     def __init__(self) -> None:
         super().__init__(maxlen=CLIENTS_MAX)
+
+    def lose_replies(self, client_ports: Collection[int]) -> None:
+        """Drop all that the server sends on the present connections from these ports."""
+        for client in self:
+            client.loses_replies |= client.client_port in client_ports
 
     def used_since(self, since: float, target: str) -> list[ForwardedConnection]:
         """Return those that are open, or that have been used since a time."""

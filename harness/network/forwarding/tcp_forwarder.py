@@ -11,8 +11,11 @@ from cutheal.harness.network.forwarding.relay import Relay, Side, SocketAddress
 
 _UNUSED_JITTER = Random(0)
 
-OnData = Callable[[bool, memoryview], None]
-"""A callback that sees all traffic. Its arguments are whether the client sent the bytes, and the bytes."""
+OnData = Callable[[bool, memoryview], bool | None]
+"""A callback that sees all traffic. Its arguments are whether the client sent the bytes, and the bytes.
+
+If it returns True, the bytes are dropped.
+"""
 
 
 def ignore_data(_from_client: bool, _chunk: memoryview) -> None:
@@ -60,8 +63,8 @@ class TcpForwarder:
         """Close both sockets, and discard unsent data."""
         self._end(End.FIN)
 
-    def _show(self, sender: Side, data: memoryview) -> None:
-        self._on_data(sender is self._relay.client, data)
+    def _show(self, sender: Side, data: memoryview) -> bool | None:
+        return self._on_data(sender is self._relay.client, data)
 
     def _end(self, end: End) -> None:
         if self._is_closed:

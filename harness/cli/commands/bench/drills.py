@@ -20,7 +20,8 @@ from cutheal.harness.network.namespaces.hosts.unavailable import namespace_probl
 from cutheal.harness.network.proxies.backends import title
 from cutheal.harness.network.proxies.toxiproxy_api import Proxy
 
-Operation = Callable[[], object]
+Functions = tuple[Callable[[int], object], Callable[[], object]]
+"""The operation of a drill, and its `done`."""
 
 LIBPQ_TIMEOUTS = {
     "connect_timeout": 2,
@@ -33,31 +34,34 @@ MODES = {True: "namespace mode", False: "proxy mode"}
 
 
 @contextmanager
-def _count_in_redis(redis: Any, url: str) -> Iterator[Operation]:
-    with redis.from_url(url, socket_timeout=2, retry_on_error=[redis.ReadOnlyError]) as client:
-        yield partial(client.incr, "visits")
+def _append_in_redis(redis: Any, url: str) -> Iterator[Functions]:
+    retry = redis.retry.Retry(redis.backoff.NoBackoff(), 1, (redis.ReadOnlyError,))
+    with redis.from_url(url, socket_timeout=2, retry=retry) as client:
+        yield partial(client.rpush, "orders"), partial(client.lrange, "orders", 0, -1)
 
 
 @contextmanager
-def _commit_in_postgres(psycopg: Any, url: str) -> Iterator[Operation]:
-    def commit() -> None:
+def _insert_in_postgres(psycopg: Any, url: str) -> Iterator[Functions]:
+    def execute(statement: str, *values: object) -> object:
         with psycopg.connect(url, **LIBPQ_TIMEOUTS) as connection:
-            connection.execute("SELECT txid_current()")  # A standby refuses this.
+            cursor = connection.execute(statement, values)
+            return cursor.description and cursor.fetchall()
 
-    yield commit
+    execute("CREATE TABLE orders (number int)")
+    yield partial(execute, "INSERT INTO orders VALUES (%s)"), partial(execute, "SELECT number FROM orders")
 
 
 class CarefulClient(NamedTuple):
     """A client that recovers from every event, and the seconds that all five drills of it should take."""
 
     library: str
-    open_at: Callable[[Any, str], AbstractContextManager[Operation]]
+    open_at: Callable[[Any, str], AbstractContextManager[Functions]]
     goal_s: float
 
 
 CLIENTS = {
-    "redis": CarefulClient("redis", _count_in_redis, 30),
-    "postgres": CarefulClient("psycopg", _commit_in_postgres, 45),
+    "redis": CarefulClient("redis", _append_in_redis, 35),
+    "postgres": CarefulClient("psycopg", _insert_in_postgres, 50),
 }
 
 
@@ -86,8 +90,8 @@ def _time_drills(run: BenchRun, system: Any, client: CarefulClient) -> list[Samp
         started_at = monotonic()
         with _start(run, system) as cluster:
             starts_s += monotonic() - started_at
-            with client.open_at(library, cluster.primary_url) as operation:
-                cluster.drill(event, operation)
+            with client.open_at(library, cluster.primary_url) as (operation, done):
+                cluster.drill(event, operation, done=done)
     return [(monotonic() - began, starts_s)]
 
 

@@ -36,7 +36,7 @@ from cutheal.harness.machine.processes.process import (
 from cutheal.harness.machine.processes.users import closed_parent
 from cutheal.harness.machine.sockets.host_sockets import socket_on
 from cutheal.harness.machine.sockets.ports import HOST, Reservations
-from cutheal.harness.machine.sockets.sockets import SocketAddress
+from cutheal.harness.machine.sockets.sockets import Activity, SocketAddress
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.forwarding.forwarded_primary import Primary
@@ -300,6 +300,10 @@ class Hosts:
         self.silent.add(node)
         self.power_off(node)
 
+    def lose_replies(self, node: str, client_ports: list[int]) -> None:
+        """Drop all that a node sends on the present forwarded connections from these ports."""
+        self._forwarder.request(do="lose_replies", host=self._host_of(node), ports=client_ports)
+
     def reserve_primary(self, port: int) -> str:  # noqa: ARG002 - the subnet has every port free
         """Return the IP address for another primary address."""
         return f"{self._subnet}.{next(self._primary_numbers)}"
@@ -310,9 +314,9 @@ class Hosts:
         self.primaries = self.primaries | {ip: primary}  # Other threads may be reading it.
         self._write_names()
 
-    def peers_of(self, name: str) -> list[str | None]:
-        """Return the host at the other end of each connection that a host has, or is trying to open."""
-        return list(map(self.name_at, self._forwarder.request(do="peers", host=name)["peers"]))
+    def connections_of(self, name: str) -> list[Activity]:
+        """Return each connection that a host has, or is trying to open."""
+        return [Activity(*row) for row in self._forwarder.request(do="peers", host=name)["peers"]]
 
     def remove_containers(self) -> None:
         """Remove all containers and their volumes at once. If the launcher is gone, the reaper does that."""

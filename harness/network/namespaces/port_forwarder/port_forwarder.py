@@ -102,9 +102,10 @@ class PortForwarder:
                 self._primaries.setdefault(address, ForwardedPrimary(self._loop, address, target)).move(
                     target
                 )
+            case "lose_replies":
+                self._hosts[command["host"]].clients.lose_replies(command["ports"])
             case "peers":
-                connected = self._hosts[command["host"]].namespace.socket_table.connected()
-                return {"peers": [sock.remote[0] for sock in connected if sock.inode]}
+                return {"peers": self._hosts[command["host"]].namespace.socket_table.activity()}
             case "status":
                 self._scan_all()
                 return {"listening": {name: host.listening for name, host in self._hosts.items()}}

@@ -85,6 +85,10 @@ class SwitchControl(CommandClient):
         """Forward the packets of a host again."""
         self._execute("power_on", host=host)
 
+    def make_half_open(self, source: str, target: str) -> None:
+        """Drop every packet of the connections that one host has opened to another so far."""
+        self._execute("make_half_open", source=source, target=target)
+
     def reset_half_open(self) -> None:
         """Reset both ends of every connection that `half_open` has silenced."""
         self._execute("reset_half_open")

@@ -28,6 +28,13 @@ from cutheal.harness.network.namespaces.switch.watches import Watch, WatchCounts
 
 _MESSAGE_BYTES_MAX = 4096
 
+_HOST_COMMANDS = {
+    "unplug": Switch.detach,
+    "power_off": Switch.power_off,
+    "drop_sockets": Switch.drop_sockets,
+    "power_on": Switch.power_on,
+}
+
 
 def main(argv: Sequence[str]) -> int:
     """Serve until the process is killed.
@@ -62,14 +69,10 @@ class SwitchServer:
         match command["do"]:
             case "set_rules":
                 switch.set_rules(convert(command["rules"], list[PacketRule]))
-            case "unplug":
-                switch.detach(command["host"])
-            case "power_off":
-                switch.power_off(command["host"])
-            case "drop_sockets":
-                switch.drop_sockets(command["host"])
-            case "power_on":
-                switch.power_on(command["host"])
+            case name if name in _HOST_COMMANDS:
+                _HOST_COMMANDS[name](switch, command["host"])
+            case "make_half_open":
+                switch.table.routes[command["source"], command["target"]].make_half_open(None)
             case "reset_half_open":
                 switch.reset_half_open()
             case "dump":

@@ -94,6 +94,8 @@ class AddressProxyServer:
                 self._systems.scan()
             case "set_silent":
                 self._systems.set_silent_nodes(command["nodes"])
+            case "lose_replies":
+                self._systems.lose_replies(command["node"], command["ports"])
             case "move_primary":
                 self._systems.move_primary(socket_address(command["address"]), command["node"])
             case "callers":

@@ -36,6 +36,10 @@ class SystemForwarder:
         """Make the proxies open and close their ports as the servers have, at once."""
         self._process.send(do="scan")
 
+    def lose_replies(self, node: str, client_ports: list[int]) -> None:
+        """Drop all that a node sends on the present forwarded connections from these ports."""
+        self._process.send(do="lose_replies", node=node, ports=client_ports)
+
     def reserve_primary(self, port: int) -> str:
         """Return the IP address for another primary address."""
         return Address(self._reserve(port)).host

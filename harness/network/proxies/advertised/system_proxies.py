@@ -92,9 +92,9 @@ class SystemProxy(TcpAddressProxy):
         accepted.source = name
         record = self._log.recorder(name, self.node)
 
-        def on_data(from_client: bool, chunk: memoryview) -> None:
-            accepted.on_data(from_client, chunk)
+        def on_data(from_client: bool, chunk: memoryview) -> bool:
             record(from_client, chunk)
+            return accepted.on_data(from_client, chunk)
 
         self._forward(accepted.connection, name, on_data)
 
@@ -125,6 +125,12 @@ class SystemProxies:
         for proxy in self._proxies:
             proxy.set_silent_nodes(nodes)
         self.scan()
+
+    def lose_replies(self, node: str, client_ports: Collection[int]) -> None:
+        """Drop all that a node sends on the present connections from these ports."""
+        for proxy in self._proxies:
+            if proxy.node == node:
+                proxy.clients.lose_replies(client_ports)
 
     def move_primary(self, address: SocketAddress, node: str) -> None:
         """Make a primary address lead to a node."""

@@ -1,0 +1,37 @@
+"""Turns the arguments of `cluster.check` into the clients and the plan of one block."""
+
+from collections.abc import Sequence
+
+from cutheal.harness.cluster.checks import check_plan
+from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
+from cutheal.harness.cluster.checks.client_choice import Connect, choose_clients
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.workload.clients import Functions, Store
+from cutheal.harness.workload.plan import WorkloadPlan
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+def prepare_check(  # noqa: PLR0913, PLR0917 - these are the arguments of `Cluster.check`
+    parts: ClusterParts,
+    model: str,
+    store: Store | None,
+    plan: WorkloadPlan | None,
+    nodes: Sequence[Node | str],
+    connect: Connect | None,
+    within_s: float,
+    no_answer: Sequence[type[Exception]],
+    functions: Functions,
+) -> CheckedWorkload:
+    """Return a block that has not been entered yet."""
+    clients = choose_clients(parts.deployment, model, store, nodes, connect, functions)
+    workload = check_plan.plan_for(model, clients.functions, plan, len(clients.nodes), parts.keys.used)
+    if clients.is_log and plan is None:
+        workload = check_plan.for_a_log(workload)
+    workload = check_plan.scale_plan(workload, parts.mode.speedup)
+    if "setup" in functions or check_plan.has_own_keys(plan):
+        parts.keys.fixed_by_test = True
+    return CheckedWorkload(
+        parts, model, clients.functions, workload, clients.nodes, clients.connect, within_s, no_answer
+    )

@@ -1,0 +1,160 @@
+"""The application of a drill, as the thread that conducts the drill sees and steers it."""
+
+import re
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from math import inf
+from statistics import median_high
+
+from cutheal.clock import monotonic
+from cutheal.excerpt import excerpt
+from cutheal.harness.cluster.drills.calling.caller import Caller
+from cutheal.harness.cluster.drills.calling.failures import MESSAGE_CHARS_MAX, raised
+from cutheal.harness.cluster.drills.calling.ledger import JOB_MIN_REAL_S, Ledger
+from cutheal.harness.cluster.drills.verdict.observations import Period, Snapshot, Surroundings
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.machine.logs.log_tail import last_lines
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
+from cutheal.stacks import describe_blocked
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+SAMPLE_CALLS = 3
+"""So many calls of each caller show how the application behaves."""
+
+AIM_JOBS = 10
+"""An event waits for the middle of a job for as long as this many jobs take."""
+
+LOG_LINES = 500
+_ERROR_LINE = re.compile(
+    r"^(?!\s)(.*((Error|Exception):|\b(ERROR|CRITICAL|FATAL|error|panic)\b)|[\w.]+\.[A-Z]\w+: )"
+)
+"""A line that reports an error. The frames of a stack trace are indented."""
+
+
+class Application:
+    """The callers of a drill, the ledger of their work, and the nodes that belong to no system."""
+
+    def __init__(self, parts: ClusterParts, callers: Sequence[Caller], ledger: Ledger | None = None) -> None:
+        self.callers, self.ledger = callers, ledger
+        self.nodes = [node for node in parts.nodes if node.state.part is None]
+        self.call_real_s = 0.0
+        """How long a call takes without a fault."""
+        self._parts = parts
+        self._began = monotonic()
+        self._dead_threads: list[str] = []
+        self._abandoned_for: Exception | None = None
+
+    def snapshot(self) -> Snapshot:
+        """Return all that the callers have done so far."""
+        now, work = monotonic(), self.ledger.log if self.ledger else None
+        stalls = self._parts.deployment.timeouts.canary.stalls_since(self._began)
+        periods = [Period(stall.ended - stall.late_real_s, stall.ended) for stall in stalls]
+        return Snapshot(now, [caller.log() for caller in self.callers], work, periods)
+
+    def surroundings(self, since: float) -> Surroundings:
+        """Return the errors since a time, and where the calls in progress are."""
+        stacks = (caller.function.stack() for caller in self.callers)
+        return Surroundings(
+            dead_threads=tuple(dict.fromkeys(self._dead_threads)),
+            logged_errors={node.name: line for node in self.nodes if (line := _last_error(node, since))},
+            blocked_at=dict(enumerate(map(describe_blocked, stacks))),
+        )
+
+    def wait(self, name: str, condition: Callable[[Snapshot], bool]) -> Snapshot:
+        """Wait for a condition that has its own deadline, and return the snapshot that has met it."""
+
+        def observe() -> Snapshot:
+            if self._abandoned_for:
+                raise self._abandoned_for
+            self._parts.waits.check_alive()
+            return self.snapshot()
+
+        return wait_for(name, observe, condition, inf, describe=lambda seen: f"{len(seen.calls)} calls")
+
+    def happens(self, name: str, condition: Callable[[], bool], within_real_s: float) -> bool:
+        """Wait for something that need not happen, and return whether it has."""
+        stalled_s_since = self._parts.deployment.timeouts.stalled_s_since
+        with suppress(WaitTimeout):
+            return wait_for(name, condition, bool, within_real_s, stalled_s_since=stalled_s_since)
+        return False
+
+    def request_calls(self, count: int) -> Callable[[], bool]:
+        """Have each caller make some calls whatever the backlog. The result says whether they have ended."""
+        for caller in self.callers:
+            caller.calls_wanted = len(caller.calls) + count
+        return lambda: all(len(caller.calls) >= caller.calls_wanted for caller in self.callers)
+
+    def abandon(self, reason: Exception) -> None:
+        """Make no further call, and let the next wait for the callers raise an error."""
+        self._abandoned_for = reason
+        self.rest()
+
+    def rest(self) -> None:
+        """Make no further call of the operation. The readings of `done()` go on."""
+        for caller in self.callers:
+            caller.is_resting = True
+
+    def interrupt(self) -> None:
+        """Try to end all calls in progress."""
+        for owner in (*self.callers, self.ledger):
+            if owner:
+                owner.function.interrupt()
+
+    def measure(self) -> None:
+        """Note how long a call and a job take. Call this before the event."""
+        seen = self.snapshot()
+        self.call_real_s = median_high(call.ended - call.began for call in seen.calls)
+        if self.ledger and (done_at := self.ledger.log.done_at):
+            self.ledger.job_real_s = (max(done_at.values()) - seen.calls[0].ended) / len(done_at)
+
+    def wait_for_mid_work(self) -> bool:
+        """Wait for the middle of a job or of a call, and return whether one is long enough for that."""
+        ledger = self.ledger
+
+        def is_in_mid_work(caller: Caller) -> bool:
+            if ledger and ledger.is_in_mid_job(caller.calls):
+                return True
+            busy_real_s = monotonic() - (caller.busy_since or inf)
+            is_slow = self.call_real_s > max(JOB_MIN_REAL_S, ledger.job_real_s / 2 if ledger else 0)
+            return is_slow and self.call_real_s / 5 < busy_real_s < self.call_real_s / 2
+
+        within_real_s = AIM_JOBS * max(self.call_real_s, ledger.job_real_s if ledger else 0)
+        return self.happens("work in progress", lambda: any(map(is_in_mid_work, self.callers)), within_real_s)
+
+    def without_readings(self) -> AbstractContextManager[None]:
+        """Return a block in which `done()` is not called."""
+        return self.ledger.suspended() if self.ledger else nullcontext()
+
+    @contextmanager
+    def exits_postponed(self) -> Iterator[None]:
+        """Report no exit of the application in a block, which must not leave the system half repaired."""
+        with ExitStack() as stack:
+            for node in self.nodes:
+                stack.enter_context(node.lifecycle.crashes.postponed())
+            yield
+
+    @contextmanager
+    def watching_threads(self) -> Iterator[None]:
+        """Note each thread of this process that an exception ends during a block."""
+        report = threading.excepthook
+
+        def note(death: threading.ExceptHookArgs) -> None:
+            if isinstance(death.exc_value, Exception):
+                self._dead_threads.append(f"it {raised(death.exc_value).text}")
+            report(death)
+
+        threading.excepthook = note
+        try:
+            yield
+        finally:
+            threading.excepthook = report
+
+
+def _last_error(node: Node, since: float) -> str | None:
+    lines = last_lines(node.log.path, LOG_LINES, node.log.size_at(round(since * 1e9)))
+    return next(
+        (excerpt(line, MESSAGE_CHARS_MAX) for line in reversed(lines) if _ERROR_LINE.match(line)), None
+    )

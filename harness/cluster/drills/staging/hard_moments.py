@@ -1,0 +1,100 @@
+"""Waits for the two moments of a failover that an application would otherwise meet only by chance."""
+
+from cutheal.clock import monotonic
+from cutheal.harness.cluster.drills.application import SAMPLE_CALLS, Application
+from cutheal.harness.cluster.drills.staging.usage import BATCH_REAL_S, Usage
+from cutheal.harness.cluster.drills.verdict.observations import TEST_PROCESS, OpenConnection, Period
+from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
+
+HOLD_REAL_S = 2.0
+"""The callers get this long, and the time of two calls, to reach a write. One that only reads never does."""
+
+WAITING_REAL_S = 0.3
+"""A request that has had no reply for this long is held, and not merely on its way."""
+
+TICK_REAL_S = 0.02
+"""The kernel knows the time of a request only this exactly."""
+
+REPLICA_WITHIN_REAL_S = 20.0
+"""After a switchover, the primary address waits this long for a client that is backing off."""
+
+
+def wait_for_held_calls(
+    application: Application, traffic: ClientTraffic, leader: str, usage: Usage
+) -> float | None:
+    """Return since when every caller has been waiting for a write that the leader holds, or None.
+
+    A request that the kernel has acknowledged is never sent again, so neither a connect timeout nor
+    TCP_USER_TIMEOUT ends that wait. Left to chance, a client that has only those would often pass.
+    """
+    began = monotonic()
+
+    def are_all_held() -> bool:
+        seen = application.snapshot()
+        patient = [log for log in seen.callers if not any(call.failure for call in log.calls[-1:])]
+        if not patient:  # Their timeouts are shorter than the wait below.
+            return bool(_waiting_requests(traffic, leader, began, 0))
+        # A call may work before its write, and a worker's blocking read has no reply either.
+        overdue_real_s = application.call_real_s + WAITING_REAL_S
+        if not all(seen.is_past(log.busy_since, overdue_real_s) for log in patient):
+            return False
+        first_began = min(log.busy_since or began for log in patient)
+        return bool(_waiting_requests(traffic, leader, first_began, WAITING_REAL_S))
+
+    application.request_calls(SAMPLE_CALLS)
+    within_real_s = HOLD_REAL_S + 2 * application.call_real_s + (BATCH_REAL_S if usage.is_occasional else 0)
+    are_held = application.happens("the callers to wait for a write", are_all_held, within_real_s)
+    return monotonic() - WAITING_REAL_S if are_held else None
+
+
+def has_held_work(application: Application, traffic: ClientTraffic, leader: str, since: float) -> bool:
+    """Return whether calls are still accepted during a hold, while a write in the background waits."""
+    seen = application.snapshot()
+    is_accepting = all(
+        any(call.began > since and not call.failure for call in log.calls) for log in seen.callers
+    )
+    waiting = _waiting_requests(traffic, leader, since, WAITING_REAL_S)
+    return seen.work is not None and is_accepting and any(request.is_unanswered for request in waiting)
+
+
+def _waiting_requests(
+    traffic: ClientTraffic, server: str, since: float, for_real_s: float
+) -> list[OpenConnection]:
+    """Return the connections on which a request that was sent since a time may have waited for a while."""
+    sent = Period(since - TICK_REAL_S, monotonic() - for_real_s)
+    return [
+        each
+        for each in traffic.open_connections()
+        if each.target == server and each.is_unanswered is not False and sent.includes(each.last_sent)
+    ]
+
+
+def wait_for_visits(application: Application, traffic: ClientTraffic, replica: str, usage: Usage) -> set[str]:
+    """Wait until each client of the primary address has met the old leader as a replica.
+
+    Return the clients that have not. Such a client may stay on a replica for good, and would still pass.
+    """
+    since, packets_before = monotonic(), traffic.packets_by_route()
+    missing = set(usage.followers)
+
+    def have_all_come() -> bool:
+        sent = (
+            seen for seen in traffic.connections() if seen.is_by_primary_address and seen.last_sent > since
+        )
+        missing.difference_update(
+            (seen.source or TEST_PROCESS for seen in sent),
+            (source for source, _ in traffic.packets_by_route() - packets_before),
+            # An open connection stays with the replica, wherever the address leads.
+            (
+                held.holder
+                for held in traffic.open_connections()
+                if held.target == replica and held.holder != TEST_PROCESS
+            ),
+            (node.name for node in application.nodes if not node.is_running),
+        )
+        return not missing
+
+    application.request_calls(1)
+    within_real_s = REPLICA_WITHIN_REAL_S + application.call_real_s
+    application.happens(f"the clients to reach {replica}", have_all_come, within_real_s)
+    return missing

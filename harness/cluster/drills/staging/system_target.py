@@ -1,0 +1,143 @@
+"""A whole system as the target of a drill: makes sure that the application depends on what the event hits."""
+
+from collections.abc import Callable, Collection
+from dataclasses import replace
+
+from cutheal.harness.checkers.verdict import Inconclusive
+from cutheal.harness.cluster.drills.application import Application
+from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
+from cutheal.harness.cluster.drills.staging.system_events import Stage
+from cutheal.harness.cluster.drills.staging.usage import Usage, sample_usage
+from cutheal.harness.cluster.drills.verdict.observations import (
+    TEST_PROCESS,
+    OpenConnection,
+    Snapshot,
+    Staged,
+    Surroundings,
+)
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.systems.restoration import restore_system
+from cutheal.harness.programs.part import Part
+from cutheal.harness.programs.protocol import Unsupported
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+STALE_REAL_S = 5.0
+"""Keepalives and health checks get this long to end the idle connections to the old leader."""
+
+OCCASIONAL_TRAFFIC = (
+    "Most calls send nothing to the leader, so the traffic that the drill saw may be another client's. "
+    "Pass done= to check that the work is done."
+)
+
+
+def check_system(parts: ClusterParts, system: Part, event: str) -> None:
+    """Raise Unsupported if a system cannot go through an event."""
+    if system.key not in parts.deployment.systems:
+        raise Unsupported(
+            "only a whole system can be drilled; use program=cutheal.systems.Nodecore()", call=CALL
+        )
+    if len(system.voters or system.programs) < 2 and event != "outage":
+        raise Unsupported(
+            f"{system} has one server, so none could take over; give it more with nodes=", call=CALL
+        )
+    if not parts.leaders.is_undisturbed(parts.deployment.nodes_of(system)):
+        raise Unsupported(f"a node of {system} is down or cut off; call cluster.restore() first", call=CALL)
+
+
+class SystemTarget:
+    """Implements `Target`."""
+
+    def __init__(self, parts: ClusterParts, system: Part, plan: DrillPlan, application: Application) -> None:
+        self._parts, self._system, self._plan, self._application = parts, system, plan, application
+        self._stage = Stage(parts, system, application)
+
+    def prepare(self, should_stop: Callable[[Snapshot], bool]) -> None:
+        """Raise Inconclusive unless the application talks to the server that the event would hit."""
+        stage = self._stage
+        stage.key = self._parts.leaders.key_or_default(list(self._system.programs), self._plan.key)
+        usage = stage.usage = self._sample(stage.target().name, should_stop)
+        if not usage.nodes:
+            address = "primary_url" if self._system.key in self._parts.deployment.primaries else "url"
+            raise Inconclusive(
+                f"the operation does not talk to {self._system}; point the application at cluster.{address}"
+            )
+        if (target := stage.target().name) not in usage.nodes:
+            raise Inconclusive(
+                f"the operation talks to {', '.join(sorted(usage.nodes))}, but not to the leader {target}; "
+                "make it write, or pass its key="
+            )
+
+    def stage(self) -> Staged:
+        """Stage the event, and return when the system takes writes again."""
+        with self._application.exits_postponed():
+            return self._stage.run(self._plan.event, self._stage.target(), self._plan.for_s)
+
+    def confirm(self, staged: Staged, should_stop: Callable[[Snapshot], bool]) -> Staged | None:
+        """Raise Inconclusive unless the application has moved to the new leader."""
+        application, usage = self._application, self._sample(staged.new, should_stop)
+        if should_stop(application.snapshot()):
+            return None
+        has_moved = any(name in usage.nodes for name in self._writers(staged.new))
+        if not has_moved:  # The system may have elected yet another leader since the event.
+            staged = replace(staged, new=self._stage.target().name)
+        if not has_moved and staged.new not in usage.nodes:
+            raise Inconclusive(
+                f"after {staged.description}, the operation succeeds without reaching {staged.new}; "
+                "make it write, and fail if the write does"
+            )
+        application.happens(
+            f"the connections to {staged.old} to end",
+            lambda: not self._stale(self._stage.traffic.open_connections(), staged),
+            STALE_REAL_S,
+        )
+        is_occasional = self._stage.usage.is_occasional or (has_moved and usage.is_occasional)
+        if is_occasional and not application.ledger:
+            return replace(staged, warnings=(*staged.warnings, OCCASIONAL_TRAFFIC))
+        return staged
+
+    def surroundings(self, staged: Staged) -> Surroundings:
+        """Return the errors of the application, and its connections."""
+        around = self._application.surroundings(staged.began)
+        with self._application.without_readings():
+            connections = self._stage.traffic.open_connections()
+        return replace(
+            around,
+            connections=connections,
+            stale=self._stale(connections, staged),
+            is_old_running=self._parts.deployment.node(staged.old).is_running,
+        )
+
+    def restore(self) -> bool:
+        """Make the system whole, and return whether a server had to be started for that."""
+        was_whole = all(node.is_running for node in self._parts.deployment.nodes_of(self._system))
+        with self._application.exits_postponed():
+            restore_system(self._parts, self._system)
+        self._stage.traffic.reset_half_open()
+        return not was_whole
+
+    def _sample(self, leader: str, should_stop: Callable[[Snapshot], bool]) -> Usage:
+        traffic = self._stage.traffic
+        return sample_usage(self._parts, self._application, traffic, self._writers(leader), should_stop)
+
+    def _writers(self, leader: str) -> Collection[str]:
+        return self._system.programs if self._system.any_node_takes_writes else [leader]
+
+    def _stale(self, connections: list[OpenConnection], staged: Staged) -> list[OpenConnection]:
+        """Return the connections on which a write would fail. A client may choose a replica on purpose."""
+        is_silent = staged.event == "silence"
+        if staged.old in self._writers(staged.new) and not is_silent:
+            return []
+        counts_all = is_silent and not self._parts.workloads  # The clients of a check know every server.
+        return [
+            connection
+            for connection in connections
+            if connection.target == staged.old
+            and (connection.is_by_primary_address or counts_all)
+            and not self._is_used_by_done(connection)
+        ]
+
+    def _is_used_by_done(self, connection: OpenConnection) -> bool:
+        ledger = self._application.ledger
+        readings = ledger.readings if ledger and connection.holder == TEST_PROCESS else []
+        return any(reading.includes(connection.last_sent) for reading in readings)

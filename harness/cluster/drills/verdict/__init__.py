@@ -1,0 +1,1 @@
+"""The verdict of a drill, as pure functions of what was recorded. Start at `judgment.py`."""

@@ -1,0 +1,123 @@
+"""Explains a failed drill: how the calls end, which work is wrong, and where the connections lead."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
+
+from cutheal.excerpt import pluralize
+from cutheal.harness.cluster.drills.verdict.observations import (
+    SUBPROCESS,
+    TEST_PROCESS,
+    EndedCall,
+    OpenConnection,
+    Snapshot,
+    Staged,
+    Surroundings,
+    WorkLog,
+)
+from cutheal.harness.cluster.drills.verdict.recovery import Attempt
+
+HANGS_AFTER_REAL_S = 1.0
+CALLS_SHOWN_MAX = 3
+
+IN_MID_WRITE = (
+    "The machine died in the middle of its write. Only a read timeout or TCP keepalives notice that."
+)
+MAY_BE_REPLICATION = "A server that replicates asynchronously can itself lose its last writes in a failover."
+SEE_CLIENTS = "The manual lists fixes for the usual clients in docs/guides/failover.md."
+SEE_QUEUES = "The manual lists fixes in docs/guides/workers.md (job queues) and failover.md (clients)."
+
+
+def explain_late_caller(
+    seen: Snapshot, index: int, staged: Staged, attempt: Attempt, around: Surroundings
+) -> Iterator[str]:
+    """Yield the first lines of the message for a caller that has missed the limit."""
+    caller, within_real_s = seen.callers[index], attempt.within_real_s
+    calls = [call for call in caller.calls if call.ended > staged.began]
+    busy_since = caller.busy_since or seen.at
+    busy_real_s = seen.at - busy_since
+    # A call that is on its way to the same timeout as the earlier ones does not hang.
+    timeout_real_s = max((call.ended - call.began for call in calls if call.failure), default=0)
+    hangs = busy_real_s > max(min(HANGS_AFTER_REAL_S, within_real_s), timeout_real_s)
+    verb = "hangs" if hangs else "fails"
+    yield f"{within_real_s:g} s after {attempt.description}, the operation still {verb}"
+    if failures := _describe_failures(calls):
+        yield failures
+    if hangs:
+        yield f"For {busy_real_s:.1f} s, a call has been {around.blocked_at.get(index, 'blocked')}"
+        if staged.event == "silence" and staged.hold and busy_since <= (staged.hold.waiting_since or 0):
+            yield IN_MID_WRITE
+    elif not failures and calls:
+        yield f"A call took {max(call.ended - call.began for call in calls):.1f} s."
+
+
+def explain_late_work(seen: Snapshot, work: WorkLog, attempt: Attempt) -> Iterator[str]:
+    """Yield the first lines of the message for an application that accepts calls, and does not work."""
+    accepted = [call for call in seen.calls if not call.failure and call.ended >= attempt.since]
+    done = sum(call.number in work.done_at for call in accepted)
+    yield f"{attempt.within_real_s:g} s after {attempt.description}, calls succeed, but the work is not done"
+    yield f"done() shows {done or 'none'} of the {pluralize(len(accepted), 'call')} accepted since then."
+
+
+def describe_calls(calls: Sequence[EndedCall], work: WorkLog, staged: Staged) -> Iterator[str]:
+    """Yield a line for each of the first calls whose work is missing or repeated."""
+    for call in calls[:CALLS_SHOWN_MAX]:
+        offset_real_s = call.ended - staged.began
+        when = (
+            f"{abs(offset_real_s):.1f} s {'before' if offset_real_s < 0 else 'after'} the {name_of(staged)}"
+        )
+        line = f"Call {call.number} {'failed' if call.failure else 'was accepted'} {when}"
+        if call.ended - call.began > HANGS_AFTER_REAL_S:
+            line += f", having taken {call.ended - call.began:.1f} s"
+        if count := work.counts.get(call.number):
+            line += f". done() shows it {count} times"
+        elif call.number in work.done_at:
+            line += ". done() showed it earlier, but no longer does"
+        yield f"{line}."
+    if len(calls) > CALLS_SHOWN_MAX:
+        yield f"The drill's history has {pluralize(len(calls) - CALLS_SHOWN_MAX, 'more such call')}."
+
+
+def name_of(staged: Staged) -> str:
+    """Return an event as a noun."""
+    return staged.event.replace("_", " ")
+
+
+def describe_errors(around: Surroundings) -> Iterator[str]:
+    """Yield the errors that the application has shown apart from its calls."""
+    yield from (f"{node} has logged: {error}" for node, error in around.logged_errors.items())
+    yield from (f"A thread of the test's process has died: {thread}" for thread in around.dead_threads)
+
+
+def describe_connections(
+    connections: Sequence[OpenConnection], staged: Staged, around: Surroundings
+) -> Iterator[str]:
+    """Yield a sentence for each process or node that holds some of these connections."""
+    old, new = staged.old, staged.new
+    if new and not connections:
+        yield f"No client has a connection to the system, and {new} takes writes."
+    for holder in sorted({connection.holder for connection in connections}):
+        held = Counter(each.target for each in around.connections if each.holder == holder)
+        subject = holder.capitalize() if holder in (TEST_PROCESS, SUBPROCESS) else holder
+        if old == new or not held[old]:
+            listed = ", ".join(f"{pluralize(count, 'connection')} to {name}" for name, count in held.items())
+            yield f"{subject} has {listed}, and {new} takes writes."
+        else:
+            state = "now a replica" if around.is_old_running else "down"
+            yield (
+                f"{subject} still has {pluralize(held[old], 'connection')} to {old}, "
+                f"which is {state}, and {held[new] or 'none'} to {new}."
+            )
+
+
+def _describe_failures(calls: Sequence[EndedCall]) -> str | None:
+    failures = [call.failure for call in calls if call.failure]
+    if not failures:
+        return None
+    last = failures[-1]
+    alike = len(
+        list(takewhile(lambda call: call.failure and call.failure.kind == last.kind, reversed(calls)))
+    )
+    if alike > 1:
+        return f"{alike} calls in a row {last.text}"
+    return f"{len(failures)} of {pluralize(len(calls), 'call')} failed, and the last of those {last.text}"

@@ -1,0 +1,50 @@
+"""The reasons why a drill cannot reach a verdict. Each function returns one line with a remedy, or None."""
+
+from cutheal.excerpt import pluralize
+from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged
+from cutheal.harness.cluster.drills.verdict.recovery import successes_while_away
+
+FIRST_CALLS_WITHIN_REAL_S = 10.0
+"""A call before the event gets at least this long, because it may have to import and to connect."""
+
+UNREADABLE_REAL_S = 15.0
+"""`done()` may fail for this much longer than the limit. That covers one call that has to be interrupted."""
+
+
+def work_before_event(seen: Snapshot, within_real_s: float) -> str | None:
+    """Find a `done()` that does not show the work of a healthy application."""
+    work, calls = seen.work, seen.calls
+    if work is None or not calls:
+        return None
+    if vanished := work.done_at.keys() - work.counts.keys():
+        return f"done() no longer shows {min(vanished)}; make it return all finished numbers in every call"
+    real_s = max(within_real_s, FIRST_CALLS_WITHIN_REAL_S)
+    if not seen.is_past(max([calls[0].ended, *work.done_at.values()]), real_s):
+        return None
+    if work.problem:
+        return f"before the event, done() {work.problem}; make it work without a fault first"
+    shown = f"{len(work.done_at) or 'none'} of {pluralize(len(calls), 'accepted call')}"
+    return (
+        f"before the event, done() shows {shown} after {real_s:g} s; "
+        "make it return the numbers that the operation has received, and check that the worker runs"
+    )
+
+
+def unreadable_work(seen: Snapshot, since: float, within_real_s: float) -> str | None:
+    """Find a `done()` that keeps failing although the system is back."""
+    work = seen.work
+    if work and work.problem and seen.is_past(max(since, work.read_at), within_real_s + UNREADABLE_REAL_S):
+        return f"after the event, done() {work.problem}; let it open a new connection in each call"
+    return None
+
+
+def unused_node(seen: Snapshot, staged: Staged) -> str | None:
+    """Find an operation that does not need the application's only node."""
+    successes = successes_while_away(seen, staged)
+    if not successes or staged.away is None or any(call.failure for call in seen.calls):
+        return None
+    if seen.work is None:
+        return f"the operation succeeds while {staged.node} is down; pass done= to check the node's work"
+    if any(staged.away.includes(seen.work.done_at.get(call.number, 0)) for call in successes):
+        return f"work is done while {staged.node} is down; make done() show only what the node has finished"
+    return None
