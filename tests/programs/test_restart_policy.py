@@ -119,12 +119,12 @@ def test_a_fault_is_not_undone(cluster_factory: Any, tmp_path: Path, fault: str)
 
 
 def test_a_crash_loop_is_slowed_down_and_ends_with_its_cause(cluster_factory: Any, tmp_path: Path) -> None:
-    worker = SteeredWorker(cluster_factory, tmp_path, restart="on-failure")
+    worker = SteeredWorker(cluster_factory, tmp_path, "function", restart="on-failure")
     (tmp_path / "broken").touch()
     start = monotonic()
     worker.node.injector.start_again()
-    worker.wait_logged("no broker", 5)
-    assert monotonic() - start > restarts.DELAY_MAX_REAL_S
+    worker.wait_logged("no broker", 7)
+    assert monotonic() - start > 3 * restarts.DELAY_MAX_REAL_S
     (tmp_path / "broken").unlink()
     worker.node.lifecycle.wait_ready()
     worker.cluster.check_alive()
