@@ -73,6 +73,7 @@ nav:
           - guides/reports.md
       - Drill an application:
           - guides/failover.md
+          - guides/workers.md
           - guides/link.md
           - guides/sweep.md
       - Search a system for bugs:
@@ -111,6 +112,7 @@ nav:
       - reference/api.md
       - reference/cuts.md
       - reference/systems.md
+      - reference/drills.md
       - reference/programs.md
       - reference/compose-keys.md
       - reference/checkers.md

@@ -32,14 +32,19 @@ async def lifespan(app):
 app = FastAPI(lifespan=lifespan)
 
 
-@app.post("/orders")
-async def place_order():
-    return await app.state.pool.fetchval("INSERT INTO orders DEFAULT VALUES RETURNING id")
+@app.post("/orders/{number}")
+async def place_order(number: int):
+    await app.state.pool.execute("INSERT INTO orders VALUES ($1)", number)
+
+
+@app.get("/orders")
+async def list_orders():
+    return [row["number"] for row in await app.state.pool.fetch("SELECT number FROM orders")]
 
 
 async def migrate():
     async with open_pool() as pool:
-        await pool.execute("CREATE TABLE orders (id serial)")
+        await pool.execute("CREATE TABLE orders (number int)")
 
 
 UVICORN = [sys.executable, "-m", "uvicorn", "--host={host}", "--port={port}", f"{Path(__file__).stem}:app"]
@@ -51,8 +56,9 @@ DATABASE = Postgres(user="shop", password="secret", database="shop")
 
 @pytest.mark.cluster(nodes={"db": DATABASE, "shop": SHOP})
 def test_the_shop_takes_orders_again(cluster):
+    shop = cluster["shop"].api
     for event in ("switchover", "silence"):
-        cluster.drill(event, lambda: cluster["shop"].api.post("/orders"))
+        cluster.drill(event, lambda n: shop.post(f"/orders/{n}"), done=lambda: shop.get("/orders").json())
 
 
 if __name__ == "__main__":

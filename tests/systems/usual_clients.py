@@ -133,7 +133,13 @@ ROWS = {
         "Django with `CONN_MAX_AGE`": ([PERSISTENT], with_libpq_settings(PERSISTENT)),
         "asyncpg's pool": (
             [of_asyncpg],
-            partial(of_asyncpg, target_session_attrs="read-write", timeout=2, command_timeout=2),
+            partial(
+                of_asyncpg,
+                target_session_attrs="read-write",
+                timeout=2,
+                command_timeout=2,
+                max_inactive_connection_lifetime=3,
+            ),
         ),
     },
     "MySQL": {"SQLAlchemy with PyMySQL": ([of_sqlalchemy, PRE_PING], of_careful_pymysql)},

@@ -4,6 +4,7 @@ import re
 import subprocess
 import sys
 import sysconfig
+from textwrap import indent
 from zipfile import ZipFile
 
 import pytest
@@ -18,7 +19,7 @@ ORDINARY_USER = "1000:1000"
 
 
 def verdicts(output):
-    return sorted(re.findall(r"^test_(\w+)\.py\S+ +(\w+) +((?:not )?recovered) ", output, re.MULTILINE))
+    return sorted(re.findall(r"^test_(\w+)\.py\S+ +(\w+).*?  ((?:not )?recovered\S*) ", output, re.MULTILINE))
 
 
 def without_numbers(text):
@@ -27,7 +28,7 @@ def without_numbers(text):
 
 def test_an_ordinary_user_gets_the_same_verdicts_from_the_wheel(engine, tmp_path):
     careless, fix = examples(ROOT / "README.md", "py")
-    careful = re.sub(r"options = .*\n", fix, careless)
+    careful = re.sub(r"    options = .*\n", indent(fix, "    "), careless)
     project, installed = tmp_path / "project", tmp_path / "installed"
     project.mkdir()
     (project / "test_careful.py").write_text(careful)
