@@ -40,7 +40,7 @@ class EndpointReport:
     log_path: Path
     last_lines: tuple[str, ...]
     restarts: int = 0
-    """How often the container engine restarted it after it exited."""
+    """How often a restart policy restarted it after it exited."""
     misplaced: str = ""
     """Advice if it listens on an address other than the expected one."""
     metrics: str = ""

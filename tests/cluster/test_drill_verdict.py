@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cutheal.harness.cluster.drills.calling.failures import failure_of
 from cutheal.harness.cluster.drills.calling.numbers import parse_numbers
 from cutheal.harness.cluster.drills.verdict.account import is_settled
 from cutheal.harness.cluster.drills.verdict.doubts import NO_WRITE_HELD
@@ -131,6 +132,15 @@ def test_the_system_is_never_down_for_longer_than_the_application(first_failure,
 def test_missing_work_gets_the_whole_limit_before_the_account_is_closed(read_at, is_missing):
     seen = Snapshot(100, [caller()], work([9] if is_missing else [], read_at=read_at))
     assert is_settled(seen, 60, within_real_s=10, quiet_real_s=1) is (read_at > (70 if is_missing else 61))
+
+
+def test_a_job_is_accepted_even_if_its_handle_cannot_fetch_a_status():
+    class Handle:
+        @property
+        def status(self):
+            raise ConnectionError
+
+    assert failure_of(Handle()) is None
 
 
 FORMS = [

@@ -1,5 +1,7 @@
 """Decides from its result or its exception whether a call has failed."""
 
+from contextlib import suppress
+
 from cutheal.excerpt import excerpt
 from cutheal.harness.cluster.drills.verdict.observations import Failure
 
@@ -12,11 +14,18 @@ def failure_of(result: object) -> Failure | None:
     if isinstance(result, BaseException):
         return raised(result)
     for name in ("status_code", "status"):
-        if isinstance(status := getattr(result, name, None), int) and status >= FIRST_ERROR_STATUS:
+        if isinstance(status := _attribute(result, name), int) and status >= FIRST_ERROR_STATUS:
             return Failure(f"status {status}", f"returned status {status}")
-    if isinstance(status := getattr(result, "returncode", None), int) and status:
+    if isinstance(status := _attribute(result, "returncode"), int) and status:
         return Failure(f"exit status {status}", f"returned exit status {status}")
     return Failure("False", "returned False") if result is False else None
+
+
+def _attribute(result: object, name: str) -> object:
+    """The handle of a job may ask a server for its status. The job is accepted even if that fails."""
+    with suppress(Exception):
+        return getattr(result, name)
+    return None
 
 
 def raised(error: BaseException) -> Failure:
