@@ -143,6 +143,13 @@ def test_a_job_is_accepted_even_if_its_handle_cannot_fetch_a_status():
     assert failure_of(Handle()) is None
 
 
+@pytest.mark.parametrize("wrapper", ["database error", "it is read-only"])
+def test_the_cause_of_a_failure_is_shown_once(wrapper):
+    error = RuntimeError(wrapper)
+    error.__cause__ = OSError("read-only")
+    assert failure_of(error).text.count("read-only") == 1
+
+
 FORMS = [
     int,
     str,

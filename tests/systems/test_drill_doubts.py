@@ -58,6 +58,10 @@ def test_work_before_the_write_is_not_taken_for_a_held_write(postgres):
         postgres.drill("silence", sign_up, within_real_s=4)
 
 
+def test_a_transaction_that_gets_replies_up_to_its_write_counts_as_held(cluster, client):
+    assert cluster.drill("silence", lambda: client.pipeline().incr("visits").execute()).warnings == ()
+
+
 def test_the_address_waits_for_a_caller_that_backs_off_in_a_switchover(postgres):
     connections = []
 

@@ -29,7 +29,7 @@ AIM_JOBS = 10
 
 LOG_LINES = 500
 _ERROR_LINE = re.compile(
-    r"^(?!\s)(.*((Error|Exception):|\b(ERROR|CRITICAL|FATAL|error|panic)\b)|[\w.]+\.[A-Z]\w+: )"
+    r"^(?!\s)(.*((Error|Exception): \S|\b(ERROR|CRITICAL|FATAL|error|panic)\b)|[\w.]+\.[A-Z]\w+: \S)"
 )
 """A line that reports an error. The frames of a stack trace are indented."""
 

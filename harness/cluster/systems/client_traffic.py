@@ -63,19 +63,23 @@ class ClientTraffic:
 
     def open_connections(self) -> list[OpenConnection]:
         """Return the connections that neither end has closed. A silent node never learns of a close."""
+        of_test = inodes_of([os.getpid()])  # A socket may open or close between two of these three looks.
         with SocketTable() as table:
-            inodes = {client.local[1]: client.inode for client in table.connected(ESTABLISHED)}
-        of_test = inodes_of([os.getpid()])
+            sockets = {
+                (client.local[1], "{}:{}".format(*client.remote)): client
+                for client in table.connected(ESTABLISHED)
+            }
+        of_test |= inodes_of([os.getpid()])
         forwarded = [
             OpenConnection(
-                holder=seen.source or (TEST_PROCESS if inodes[seen.client_port] in of_test else SUBPROCESS),
+                holder=seen.source or (TEST_PROCESS if client.inode in of_test else SUBPROCESS),
                 target=seen.target,
                 last_sent=seen.last_sent,
                 is_unanswered=seen.last_sent > max(seen.last_served, seen.accepted),
                 is_by_primary_address=seen.is_by_primary_address,
             )
             for seen in self.connections()
-            if seen.is_open and seen.client_port in inodes
+            if seen.is_open and (client := sockets.get((seen.client_port, seen.dialed)))
         ]
         with switch_must_respond():
             return [*forwarded, *(self._open_from_hosts(self._hosts) if self._hosts else ())]
@@ -84,12 +88,11 @@ class ClientTraffic:
         for host in set(hosts.names) - {*self._own, hosts.test_host}:
             for seen in hosts.connections_of(host):
                 if (target := hosts.name_at(seen.remote_ip)) and target in self._own:
-                    is_same_tick = seen.sent_ago_ms == seen.received_ago_ms
                     yield OpenConnection(
                         holder=host,
                         target=target,
                         last_sent=monotonic() - seen.sent_ago_ms / 1000,
-                        is_unanswered=None if is_same_tick else seen.sent_ago_ms < seen.received_ago_ms,
+                        is_unanswered=seen.sent_ago_ms < seen.received_ago_ms,
                         is_by_primary_address=self.do_hosts_use_primary_address,
                     )
 

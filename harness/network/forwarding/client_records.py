@@ -26,6 +26,8 @@ class ForwardedConnection(NamedTuple):
     is_by_primary_address: bool = False
     source: str | None = None
     """The node that has opened it, if one has. In namespace mode, no node passes the forwarder."""
+    dialed: str = ""
+    """The `ip:port` to which the client has connected, while the connection is open."""
 
 
 @dataclass(slots=True)
@@ -64,6 +66,7 @@ class AcceptedClient:
             self.last_served,
             self.is_by_primary_address,
             self.source,
+            "{}:{}".format(*self.connection.getsockname()) if is_open else "",
         )
 
 

@@ -29,6 +29,17 @@ def _attribute(result: object, name: str) -> object:
 
 
 def raised(error: BaseException) -> Failure:
-    """Return an exception as a failure."""
-    name, message = type(error).__name__, excerpt(str(error).strip().partition("\n")[0], MESSAGE_CHARS_MAX)
-    return Failure(name, f"raised {name}: {message}" if message else f"raised {name}")
+    """Return an exception as a failure. If it hides the message of its cause, show that too."""
+    text, cause = f"raised {_describe(error)}", error.__cause__
+    if cause is not None and _first_line(cause) not in str(error):
+        text += f" (caused by {_describe(cause)})"
+    return Failure(type(error).__name__, text)
+
+
+def _describe(error: BaseException) -> str:
+    name, message = type(error).__name__, excerpt(_first_line(error), MESSAGE_CHARS_MAX)
+    return f"{name}: {message}" if message else name
+
+
+def _first_line(error: BaseException) -> str:
+    return str(error).strip().partition("\n")[0]

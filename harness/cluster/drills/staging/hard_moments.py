@@ -7,7 +7,7 @@ from cutheal.harness.cluster.drills.verdict.observations import TEST_PROCESS, Op
 from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
 
 HOLD_REAL_S = 2.0
-"""The callers get this long, and the time of two calls, to reach a write. One that only reads never does."""
+"""The callers get this long, and the time of three calls, to reach a write. A reader never does."""
 
 WAITING_REAL_S = 0.3
 """A request that has had no reply for this long is held, and not merely on its way."""
@@ -32,17 +32,19 @@ def wait_for_held_calls(
     def are_all_held() -> bool:
         seen = application.snapshot()
         patient = [log for log in seen.callers if not any(call.failure for call in log.calls[-1:])]
-        if not patient:  # Their timeouts are shorter than the wait below.
-            return bool(_waiting_requests(traffic, leader, began, 0))
+        if not patient:  # Their timeouts are shorter than the waits below.
+            return bool(_requests(traffic, leader, began, 0))
         # A call may work before its write, and a worker's blocking read has no reply either.
         overdue_real_s = application.call_real_s + WAITING_REAL_S
         if not all(seen.is_past(log.busy_since, overdue_real_s) for log in patient):
             return False
-        first_began = min(log.busy_since or began for log in patient)
-        return bool(_waiting_requests(traffic, leader, first_began, WAITING_REAL_S))
+        requests = _requests(traffic, leader, min(log.busy_since or began for log in patient), WAITING_REAL_S)
+        # A pipeline gets replies up to its write, so only a much longer wait shows that the write is held.
+        are_long_overdue = all(seen.is_past(log.busy_since, 2 * overdue_real_s) for log in patient)
+        return any(request.is_unanswered or are_long_overdue for request in requests)
 
     application.request_calls(SAMPLE_CALLS)
-    within_real_s = HOLD_REAL_S + 2 * application.call_real_s + (BATCH_REAL_S if usage.is_occasional else 0)
+    within_real_s = HOLD_REAL_S + 3 * application.call_real_s + (BATCH_REAL_S if usage.is_occasional else 0)
     are_held = application.happens("the callers to wait for a write", are_all_held, within_real_s)
     return monotonic() - WAITING_REAL_S if are_held else None
 
@@ -53,19 +55,15 @@ def has_held_work(application: Application, traffic: ClientTraffic, leader: str,
     is_accepting = all(
         any(call.began > since and not call.failure for call in log.calls) for log in seen.callers
     )
-    waiting = _waiting_requests(traffic, leader, since, WAITING_REAL_S)
+    waiting = _requests(traffic, leader, since, WAITING_REAL_S)
     return seen.work is not None and is_accepting and any(request.is_unanswered for request in waiting)
 
 
-def _waiting_requests(
-    traffic: ClientTraffic, server: str, since: float, for_real_s: float
-) -> list[OpenConnection]:
-    """Return the connections on which a request that was sent since a time may have waited for a while."""
-    sent = Period(since - TICK_REAL_S, monotonic() - for_real_s)
+def _requests(traffic: ClientTraffic, server: str, since: float, age_real_s: float) -> list[OpenConnection]:
+    """Return the connections whose last request was sent since a time, and is at least so old."""
+    sent = Period(since - TICK_REAL_S, monotonic() - age_real_s)
     return [
-        each
-        for each in traffic.open_connections()
-        if each.target == server and each.is_unanswered is not False and sent.includes(each.last_sent)
+        each for each in traffic.open_connections() if each.target == server and sent.includes(each.last_sent)
     ]
 
 

@@ -102,8 +102,10 @@ class Stage:
         if callable(held):
             self.traffic.lose_replies(leader.name)
             resolve_awaitable(held())
-        replicated_at = monotonic()
-        failover.wait_for_replicas(self._formation, leader)
+        # A write that escapes the hold, as with synchronous_commit=off, may not even be in the log yet.
+        replicated_at = monotonic() if waiting_since else began
+        if callable(held) or self._application.ledger:
+            failover.wait_for_replicas(self._formation, leader)
         return Hold(waiting_since, has_held_work, replicated_at, inf)
 
     def _switch_over(self, failover: Failover, old: Node) -> Staged:

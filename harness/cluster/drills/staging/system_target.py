@@ -9,6 +9,7 @@ from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
 from cutheal.harness.cluster.drills.staging.system_events import Stage
 from cutheal.harness.cluster.drills.staging.usage import Usage, sample_usage
 from cutheal.harness.cluster.drills.verdict.observations import (
+    SUBPROCESS,
     TEST_PROCESS,
     OpenConnection,
     Snapshot,
@@ -128,12 +129,13 @@ class SystemTarget:
         is_silent = staged.event == "silence"
         if staged.old in self._writers(staged.new) and not is_silent:
             return []
-        counts_all = is_silent and not self._parts.workloads  # The clients of a check know every server.
+        # The clients of a check know every server, and a slow tool of cutheal's can look like a subprocess.
+        counts_direct = is_silent and not self._parts.workloads
         return [
             connection
             for connection in connections
             if connection.target == staged.old
-            and (connection.is_by_primary_address or counts_all)
+            and (connection.is_by_primary_address or (counts_direct and connection.holder != SUBPROCESS))
             and not self._is_used_by_done(connection)
         ]
 

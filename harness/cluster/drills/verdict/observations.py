@@ -91,8 +91,8 @@ class OpenConnection(NamedTuple):
     holder: str
     target: str
     last_sent: float = 0.0
-    is_unanswered: bool | None = False
-    """None if the last request and the last reply were too close together to know their order."""
+    is_unanswered: bool = False
+    """Whether the server is known to have sent nothing since the last request."""
     is_by_primary_address: bool = True
 
 
