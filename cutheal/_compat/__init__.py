@@ -14,6 +14,7 @@ projects that treat warnings as errors.
 - `interfaces` has the old commands and routes, and `error_names` the names of exceptions in JSON.
 - `names` has the old names that `cutheal` itself exports.
 - `sweep_keys` has the keys that a sweep's call sites and findings had in release 0.8.
+- `system_hooks` and `system_fields` keep the members that systems have gained apart from those of subclasses.
 - `programs` has `ForeignProgram`, and `own_host` the old name of `netns=`.
 """
 

@@ -5,6 +5,7 @@ from dataclasses import KW_ONLY, dataclass
 from urllib.parse import quote
 
 from cutheal import ProgramError
+from cutheal._compat.system_fields import naming_collision
 from cutheal.systems.ready_made import ReadyMade
 
 NAME = re.compile(r"\w[\w.-]{0,31}", re.ASCII)
@@ -32,7 +33,8 @@ class WithAccount(ReadyMade):
     def __post_init__(self) -> None:
         super().__post_init__()
         if problem := self._account_problem():
-            raise ProgramError(f"{type(self).__name__}: {problem}")
+            with naming_collision(self, problem.partition(":")[0]):
+                raise ProgramError(f"{type(self).__name__}: {problem}")
 
     def _account_problem(self) -> str | None:
         for argument, name in (("user", self.user), ("database", self.database)):

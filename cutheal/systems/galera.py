@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
+from cutheal._compat.system_hooks import call_hook
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.sql_tools import MariaDbCli
 from cutheal.systems.mysql_dialects import (
@@ -126,7 +127,7 @@ class Galera(MySqlServer):
         return dict.fromkeys(names, self._program(command, connect, ready=_is_synced, timeout_s=5))
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return self.primary_url(addresses[0])
+        return str(call_hook(self, "primary_url", address=addresses[0]))
 
     def primary_url(self, address: HostPort) -> str:
         return f"mysql://{self._userinfo('root')}{address}/{self._database}"

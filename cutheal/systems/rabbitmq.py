@@ -23,6 +23,7 @@ from cutheal import (
     NodePlan,
     NotInstalled,
 )
+from cutheal._compat.system_hooks import call_hook
 from cutheal.systems.accounts import WithAccount, literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S, connection, receive, send
@@ -198,8 +199,12 @@ class RabbitMQ(WithAccount):
         "default_user",
         "default_pass",
         "default_vhost",
-        "management.path_prefix",
     )
+
+    def _settings_problem(self) -> str | None:
+        if str(self._setting("management.path_prefix", "")).strip("/"):
+            return "management.path_prefix has to stay /, because cutheal finds the leaders there"
+        return None
 
     def installation(self) -> Installation:
         return self._find(SOFTWARE)
@@ -244,7 +249,7 @@ class RabbitMQ(WithAccount):
         return dict.fromkeys(names, node)
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return self.primary_url(addresses[0])
+        return str(call_hook(self, "primary_url", address=addresses[0]))
 
     def primary_url(self, address: HostPort) -> str:
         user, password, virtual_host = (quote(part, safe="") for part in self._login)

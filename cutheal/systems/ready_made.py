@@ -11,6 +11,12 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from cutheal import Command, DistributedSystem, ExternalProgram, Node, NodePlan, ProgramError, Unsupported
+from cutheal._compat.system_fields import (
+    admit_subclass,
+    has_own_version,
+    naming_collision,
+    store_version,
+)
 from cutheal.systems.admin.errors import NO_ANSWER
 from cutheal.systems.downloads import NotFetched
 from cutheal.systems.environment import environment_for
@@ -49,8 +55,9 @@ class ReadyMade(DistributedSystem):
         nodes: The number of servers that hold data. The default is the smallest that survives one failure.
         settings: The server's own settings, by their own names. They may contain placeholders.
         bin_dir: The directory of the server's executables. The default is PATH, and where packages put them.
-        version: The beginning of the server's version, such as "16", "7.4" or "valkey 9". PostgreSQL, Redis,
-            Valkey, MySQL, MongoDB and RabbitMQ are fetched from conda-forge if no installed server has it.
+        version: The beginning of the server's version, such as "16" or "valkey 9", or an image such as
+            "postgres:16-alpine". PostgreSQL, Redis, Valkey, MySQL, MongoDB and RabbitMQ are fetched from
+            conda-forge if no installed server has that version.
         netns: Whether each node gets a network namespace. `Postgres`, `Redis` and `MySQL` can do without.
             By default, they follow the cluster's other programs, or else what the machine allows.
 
@@ -78,6 +85,10 @@ class ReadyMade(DistributedSystem):
     _highest_minor: ClassVar[int] = 19
     """How high the second number of its versions goes. The float 3.1 may have been written as 3.10."""
 
+    def __init_subclass__(cls, **keywords: Any) -> None:
+        super().__init_subclass__(**keywords)
+        admit_subclass(cls)
+
     def __post_init__(self) -> None:
         system = type(self).__name__
         if type(self.nodes) is not int or not self.fewest_nodes <= self.nodes <= NODES_MAX:
@@ -91,9 +102,10 @@ class ReadyMade(DistributedSystem):
         bin_dir: object = self.bin_dir
         if bin_dir is not None and not isinstance(bin_dir, str | Path):
             raise ProgramError(f"{system}: bin_dir: expected a directory, got {bin_dir!r}")
-        self._settle_netns()
-        named = self._named_version
-        object.__setattr__(self, "version", named and str(named))  # 16 and "16" describe the same system.
+        with naming_collision(self, "netns"):
+            self._settle_netns()
+        with naming_collision(self, "version"):
+            store_version(self, self._named_version)
         for name, value in flattened(self.settings).items():
             if comparable(name) in map(comparable, self.reserved):
                 remedy = (
@@ -136,16 +148,18 @@ class ReadyMade(DistributedSystem):
             ProgramError: There is no such version, a checksum is wrong, or the cache cannot take it.
         """
         __tracebackhide__ = True
-        if self.version is None:
+        if self._named_version is None:
             return
         try:
-            self._named_installation()
+            with naming_collision(self, "version"):
+                self._named_installation()
         except NotFetched as missing:
             download = missing.download
         else:
             return
         try:
-            download.fetch(tell)
+            with naming_collision(self, "version"):
+                download.fetch(tell)
         except ProgramError as error:
             raise error.with_traceback(None) from None  # The message says it all, and the frames have URLs.
 
@@ -167,8 +181,10 @@ class ReadyMade(DistributedSystem):
 
     @property
     def _named_version(self) -> NamedVersion | None:
+        if has_own_version(self) or self.version is None:
+            return None
         try:
-            return None if self.version is None else parse_version(self.version, self._highest_minor)
+            return parse_version(self.version, self._highest_minor)
         except ValueError as error:
             raise ProgramError(f"{type(self).__name__}: version: {error}") from None
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from cutheal._compat.system_hooks import call_hook, refuse_methods_as_attributes
 from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.distributed import DistributedSystem, HostPort
@@ -26,6 +27,7 @@ class Part:
     def __init__(
         self, key: str, system: DistributedSystem, programs: Mapping[str, Program] | None = None
     ) -> None:
+        refuse_methods_as_attributes(system)
         self.key = key
         self.system = system
         self._prefix = f"{key}-" if key else ""
@@ -71,7 +73,8 @@ class Part:
 
     def primary_url(self, address: HostPort) -> str | None:
         """Return the URL for its primary address, or None if it has none."""
-        return resolve_awaitable(self.system.primary_url(address))
+        url: str | None = call_hook(self.system, "primary_url", address=address)
+        return url
 
     def client_addresses(self, addresses: Mapping[str, str]) -> list[HostPort]:
         """Return those of some nodes' addresses that its clients use, in the same order."""
