@@ -50,7 +50,6 @@ class Etcd(ReadyMade):
     )
     last_words = r'(?<= C \| etcdmain: ).*|(?<=^panic: ).*|(?<="level":"fatal",).*?(?=,"stacktrace"|$)'
     reserved = (
-        "config-file",  # With a file, etcd ignores all flags.
         "name",
         "data-dir",
         "listen-client-urls",
@@ -62,6 +61,9 @@ class Etcd(ReadyMade):
     )
 
     def _settings_problem(self) -> str | None:
+        file = self._setting("config-file")
+        if file and self.nodes > 1 and "{" not in str(file):
+            return "config-file replaces all flags, so each member needs its own; put {name} in the path"
         if is_off(self._setting("enable-grpc-gateway")):
             return "enable-grpc-gateway has to stay on, because cutheal finds the leader there"
         return None

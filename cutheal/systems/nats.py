@@ -65,7 +65,6 @@ class Nats(ReadyMade):
         "host",
         "listen",
         "http_port",
-        "http_base_path",
         "server_name",
         "cluster.routes",
         "jetstream.store_dir",
@@ -77,6 +76,8 @@ class Nats(ReadyMade):
             is_off(self._setting(name)) for name in ("jetstream", "jetstream.enabled", "jetstream.enable")
         ):
             return "jetstream has to stay enabled, because only its streams have leaders"
+        if str(self._setting("http_base_path", "")).strip("/"):
+            return "http_base_path has to stay /, because cutheal finds the leaders there"
         for name in ("http", "monitor_port"):
             if not str(self._setting(name, free_port(8222))).endswith(str(free_port(8222))):
                 return f"{name} cannot be changed, because cutheal relies on it"

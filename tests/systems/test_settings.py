@@ -11,10 +11,12 @@ from cutheal.systems import (
     Nats,
     Patroni,
     Postgres,
+    RabbitMQ,
     RedisCluster,
     RedisSentinel,
 )
 from cutheal.systems.postgres_settings import missing_standbys
+from cutheal.systems.ready_made import free_port
 from tests.systems.contract import require
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
@@ -84,6 +86,18 @@ def test_nats_reads_sizes_durations_and_subjects(start):
     assert api.request("old.subject", "hello")["stream"] == "cutheal"
 
 
+def test_a_single_etcd_takes_its_own_file(start, tmp_path):
+    port, file = free_port(2379), tmp_path / "etcd.yml"
+    urls = f"listen-client-urls: http://0.0.0.0:{port}\nadvertise-client-urls: http://etcd1:{port}"
+    file.write_text(f"name: etcd1\ndata-dir: own\nenable-grpc-gateway: true\n{urls}\n")
+    assert (start(Etcd(1, settings={"config-file": str(file)})).leader().data_dir / "own").exists()
+
+
+@pytest.mark.parametrize(("system", "name"), [(Nats, "http_base_path"), (RabbitMQ, "management.path_prefix")])
+def test_the_root_is_accepted_as_a_base_path(start, system, name):
+    assert start(system(1, settings={name: "/"})).leader()
+
+
 def test_galera_reads_quotes_and_dashes(start):
     settings = {"innodb-buffer-pool-size": "256M", "wsrep-provider-options": '"evs.suspect_timeout=PT6S"'}
     api = start(Galera(1, settings=settings)).nodes[0].api
@@ -102,6 +116,9 @@ def test_galera_reads_quotes_and_dashes(start):
         (MongoReplicaSet, "net.tls.mode", "requireTLS"),
         (Nats, "jetstream", "off"),
         (Nats, "http", 8001),
+        (Nats, "http_base_path", "/nats"),
+        (Etcd, "config-file", "/etc/etcd.yml"),
+        (RabbitMQ, "management.path_prefix", "/rabbit"),
         (Patroni, "tags.nofailover", True),
         (Patroni, "synchronous_mode", "sometimes"),
         (Patroni, "default_transaction_isolation", "serializable"),
