@@ -7,6 +7,15 @@ Version = tuple[int, ...]
 
 NOTATION = re.compile(r"(?:(?P<product>[a-z]{2,})(?:[ :=-]+|$))?(?:v?(?P<numbers>\d+(?:\.\d+)*))?", re.ASCII)
 
+IMAGE_PARTS = re.compile(
+    r"^\w[\w.:/-]*/(?=[a-z]+:)|@sha256:\w+$"
+    r"|-(alpine|management|debian|buster|bullseye|bookworm|trixie|ubuntu|focal|jammy|noble|oracle|oraclelinux"
+    r"|ubi|linux|scratch|jre|temurin)[\d.]*(-\d+)?(-r\d+)?(?=[-@]|$)"
+)
+"""The registry, digest and variant of an image. Another suffix, such as "-rc1", changes the server."""
+
+PRODUCTS_OF_IMAGES = {"postgres": "postgresql", "mongo": "mongodb"}
+
 
 class NamedVersion(NamedTuple):
     """What a test asks for. `product` is in lowercase, and None for the system's usual server."""
@@ -19,19 +28,19 @@ class NamedVersion(NamedTuple):
 
 
 def parse_version(given: object, highest_minor: int) -> NamedVersion:
-    """Read a value such as "16", 7.4 or "valkey 9".
+    """Read a value such as "16", 7.4, "valkey 9" or "postgres:16-alpine".
 
     Raises:
         ValueError: It is no version, or a float that may have lost the 0 of a number up to `highest_minor`.
     """
     is_readable = isinstance(given, str | int | float) and not isinstance(given, bool)
-    found = NOTATION.fullmatch(str(given).strip().lower()) if is_readable else None
+    found = NOTATION.fullmatch(IMAGE_PARTS.sub("", str(given).strip().lower())) if is_readable else None
     if not found or not found[0]:
-        raise ValueError(f'expected a string such as "16" or "7.4", got {given!r}')
+        raise ValueError(f'expected a string such as "16" or "7.4-alpine", got {given!r}')
     numbers = numbers_in(found["numbers"] or "")
     if isinstance(given, float) and numbers and 0 < 10 * numbers[1] <= highest_minor:
         raise ValueError(f'a float cannot tell {given} from {given}0; write "{given}" or "{given}0"')
-    return NamedVersion(found["product"], numbers)
+    return NamedVersion(PRODUCTS_OF_IMAGES.get(found["product"], found["product"]), numbers)
 
 
 def begins_with(version: Version, numbers: Version) -> bool:

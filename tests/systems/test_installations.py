@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cutheal import NotInstalled, ProgramError
-from cutheal.systems import BY_NAME, Etcd, MySQL, Nats, Patroni, Postgres, RabbitMQ, Redis
+from cutheal.systems import BY_NAME, Etcd, MongoReplicaSet, MySQL, Nats, Patroni, Postgres, RabbitMQ, Redis
 from tests.systems.contract import require
 
 
@@ -59,6 +59,33 @@ def test_an_installed_server_that_matches_is_used_wherever_it_is(install, versio
     matching = install("postgres", "echo PostgreSQL 96.4")
     Postgres(version=version).prepare(pytest.fail)
     assert Postgres(version=version).installation().server == matching
+
+
+@pytest.mark.parametrize(
+    ("system", "image", "version"),
+    [
+        (Postgres, "postgres:16", "postgresql 16"),
+        (Postgres, "16.4-alpine3.20", "16.4"),
+        (Patroni, "docker.io/library/postgres:16-bookworm@sha256:0a1b", "postgresql 16"),
+        (Redis, "valkey/valkey:9-alpine", "valkey 9"),
+        (Redis, "bitnami/redis:7.4.1-debian-12-r3", "redis 7.4.1"),
+        (MySQL, "8.4-oraclelinux9", "8.4"),
+        (MySQL, "mariadb:10.11-jammy", "mariadb 10.11"),
+        (MongoReplicaSet, "mongo:8-noble", "mongodb 8"),
+        (RabbitMQ, "rabbitmq:4-management-alpine", "rabbitmq 4"),
+        (Etcd, "localhost:5000/coreos/etcd:v3.5.21", "etcd 3.5.21"),
+    ],
+)
+def test_a_version_may_be_written_as_an_image(system, image, version):
+    assert system(version=image) == system(version=version)
+
+
+@pytest.mark.parametrize(
+    "image", ["postgres:latest", "postgres:alpine", "18-rc1", "postgis/postgis:16-3.4", "mongo:16"]
+)
+def test_an_image_without_a_clear_version_of_the_server_is_refused(image):
+    with pytest.raises(ProgramError, match="version: "):
+        Postgres(version=image).installation()
 
 
 def test_a_number_and_its_string_describe_the_same_system():
