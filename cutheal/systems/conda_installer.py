@@ -51,7 +51,7 @@ class Progress(InstallerReporter):
         emit("progress", size=sum(self._received))
 
 
-async def install(channel: str, packages: list[str], version: str, cache: str) -> None:
+async def install(channel: str, packages: list[str], version: str, cache: str, environment: str) -> None:
     """Install the newest release of the first package that `version` names, with the other packages."""
     scratch = Path(cache, "download")
     client = rattler.Client([RetryMiddleware(RETRIES)])
@@ -70,7 +70,7 @@ async def install(channel: str, packages: list[str], version: str, cache: str) -
     if unverifiable := [record.file_name for record in records if not record.sha256]:
         raise ValueError(f"the index has no SHA-256 checksum for {unverifiable[0]}")
     exact = next(str(record.version) for record in records if record.name.normalized == packages[0])
-    prefix = Path(cache, f"{packages[0]}-{exact}")
+    prefix = Path(cache, f"{environment}-{exact}")
     emit("solved", version=exact, prefix=str(prefix), size=sum(record.size or 0 for record in records))
     shutil.rmtree(prefix, ignore_errors=True)  # It may have been made for another path or machine.
     await rattler.install(
@@ -86,8 +86,10 @@ async def install(channel: str, packages: list[str], version: str, cache: str) -
 
 def exit_with_parent() -> None:
     """Wait for the end of stdin, which comes however the parent exits."""
-    sys.stdin.read()
-    os._exit(1)
+    try:
+        sys.stdin.read()  # The connection is reset instead if the parent has left an event unread.
+    finally:
+        os._exit(1)
 
 
 def main() -> None:
@@ -100,7 +102,8 @@ def main() -> None:
         emit("unsolvable" if isinstance(error, SolverError) else "failed", cause=str(error))
     else:
         emit("installed")
-    os._exit(0)  # rattler's threads may still be at work, and would crash an interpreter that shuts down.
+    finally:
+        os._exit(0)  # rattler's threads may still be at work, and would crash an interpreter that shuts down.
 
 
 if __name__ == "__main__":

@@ -52,6 +52,7 @@ class Download:
         numbers: The beginning of its version.
         oldest: The oldest version that is worth offering instead.
         hint: Ends the error for a version that does not exist.
+        add_ons: Further packages. Each choice of them has its own environment, so none changes while in use.
     """
 
     name: str
@@ -59,13 +60,20 @@ class Download:
     numbers: Version
     oldest: Version = ()
     hint: str = ""
+    add_ons: Sequence[str] = ()
 
     def __str__(self) -> str:
-        return f"{self.name} {dotted(self.numbers)}".strip()
+        server = f"{self.name} {dotted(self.numbers)}".strip()
+        return f"{server} with {' and '.join(self.add_ons)}" if self.add_ons else server
+
+    @property
+    def _environment(self) -> str:
+        """The name of its directory in the cache, without the version."""
+        return "+".join([self.packages[0], *self.add_ons])
 
     def cached(self) -> Path | None:
         """Return the directory of its executables, if it has been fetched."""
-        prefix = server_cache.find_cached(self.packages[0], self.numbers)
+        prefix = server_cache.find_cached(self._environment, self.numbers)
         return prefix and prefix / "bin"
 
     def fetch(self, tell: Callable[[str], None]) -> None:
@@ -82,6 +90,10 @@ class Download:
             raise NotInstalled(f"{self} is not installed; to fetch it, {GET_THE_EXTRA}")
         if problem := find_problem("py-rattler"):
             raise NotInstalled(f"cannot fetch {self}: {problem}")
+        if problem := server_cache.path_problem(cache, self.packages[0], self._environment):
+            raise ProgramError(
+                f"cannot fetch {self} into {cache}: {problem}; set XDG_CACHE_HOME to another directory"
+            )
         waiting = f"{self}: waiting for another process that is fetching into {cache}"
         try:
             with server_cache.exclusive_use(cache, lambda: tell(waiting)) as lock:
@@ -109,7 +121,8 @@ class Download:
     def _install(self, channel: str, cache: Path, lock: int, tell: Callable[[str], None]) -> None:
         request = {
             "channel": channel,
-            "packages": list(self.packages),
+            "packages": [*self.packages, *self.add_ons],
+            "environment": self._environment,
             "version": dotted(self.numbers),
             "cache": str(cache),
         }

@@ -7,6 +7,7 @@ once it has a marker, which is written last.
 import fcntl
 import os
 import platform
+import re
 import shutil
 import stat
 from collections.abc import Callable, Iterator
@@ -19,6 +20,15 @@ MACHINE_CACHE = Path("/var/cache/cutheal/servers")
 """Root's cache, because its servers run as `nobody`, who cannot enter /root. Other users may read it."""
 
 MARKER = "cutheal-installed"
+
+PREFIX_BYTES_MAX = 255
+"""The executables of a conda package have this much room for the path of their environment."""
+
+BREAKS_ANY_SERVER = r"[:{}]"
+"""A colon separates the entries of PATH, and braces mark the placeholders of a command."""
+
+BREAKS_PACKAGE = {"postgresql": r'["$`]', "rabbitmq-server": r"""[\s"$`'&;|<>()]"""}
+"""These servers pass their own path to a shell: `initdb` in double quotes, and RabbitMQ without any."""
 
 
 def own_cache() -> Path:
@@ -38,6 +48,19 @@ def find_cached(package: str, numbers: Version) -> Path | None:
     }
     newest = max((version for version in matches if begins_with(version, numbers)), default=None)
     return None if newest is None else matches[newest]
+
+
+def path_problem(cache: Path, package: str, environment: str) -> str | None:
+    """Return why a package could not run from a cache, which need not exist yet, or None if it could."""
+    for pattern in filter(None, (BREAKS_ANY_SERVER, BREAKS_PACKAGE.get(package))):
+        if found := re.search(pattern, str(cache)):
+            return f"the server cannot run from a path that contains {found[0]!r}"
+    if len(os.fsencode(cache / f"{environment}-10.10.10")) > PREFIX_BYTES_MAX:
+        return f"the server's directory would have a path of over {PREFIX_BYTES_MAX} bytes"
+    existing = next(filter(os.path.exists, [cache, *cache.parents]))
+    if os.statvfs(existing).f_flag & getattr(os, "ST_NOEXEC", 0):  # Only Linux has the flag.
+        return "the file system is mounted with noexec"
+    return None
 
 
 def mark_complete(prefix: Path) -> None:

@@ -50,8 +50,12 @@ class Software:
     example: str = ""
     fork: "Software | None" = None
 
-    def find(self, bin_dir: str | Path | None, named: NamedVersion | None = None) -> "Installation":
+    def find(
+        self, bin_dir: str | Path | None, named: NamedVersion | None = None, add_ons: Sequence[str] = ()
+    ) -> "Installation":
         """Return the server in `bin_dir`, or else wherever it is installed. It downloads nothing.
+
+        `add_ons` are further packages on conda-forge that a fetched server needs.
 
         Raises:
             NotInstalled: It is not there. If it can be fetched, the error is a `NotFetched`.
@@ -73,7 +77,7 @@ class Software:
         if bin_dir is not None:
             raise self.mismatch(named, others[0]) if others else self.absent(bin_dir)
         if product.packages:
-            return self._fetched(product, named)
+            return self.fetched(named, add_ons)
         wanted = f"{product.name} {dotted(named.numbers)}".strip()
         instead = f", but {others[0]} is" if others else ""
         remedy = "cutheal cannot fetch it, so install it and pass its bin_dir="
@@ -93,11 +97,14 @@ class Software:
             )
         return product
 
-    def _fetched(self, product: "Software", named: NamedVersion) -> "Installation":
+    def fetched(self, named: NamedVersion, add_ons: Sequence[str]) -> "Installation":
+        """Return the server in the cache, whatever is installed. Raises NotFetched."""
+        product = self.product(named)
         fork = None if named.product else self.fork
         download = Download(
             name=product.name,
             packages=product.packages,
+            add_ons=add_ons,
             numbers=named.numbers,
             oldest=product.oldest,
             hint=f', or one of {fork.name} as in "{fork.example}"' if fork else "",

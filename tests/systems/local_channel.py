@@ -56,6 +56,7 @@ class LocalChannel(ThreadingHTTPServer):
         self.host = f"127.0.0.1:{self.server_port}"
         self.url = f"http://{self.host}/conda-forge"
         self.requests: list[str] = []
+        self.on_request = lambda: None
         self.login: str | None = None
         self.records: dict[str, dict] = {}
         self.packages: dict[str, bytes] = {}
@@ -83,6 +84,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         channel = self.server
         channel.requests.append(self.path)
+        channel.on_request()
         subdir, _, name = urlsplit(self.path).path.partition("/conda-forge/")[2].partition("/")
         index = {"packages": channel.records if subdir == "noarch" else {}}
         body = json.dumps(index).encode() if name == "repodata.json" else channel.packages.get(name)

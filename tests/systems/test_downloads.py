@@ -1,6 +1,7 @@
 """A named version is fetched once, and each way in which that can fail has one line with the remedy."""
 
 import os
+import signal
 import socket
 import stat
 import subprocess
@@ -13,7 +14,7 @@ import psutil
 import pytest
 
 from cutheal import NotInstalled, ProgramError
-from cutheal.systems import Redis, downloads, server_cache
+from cutheal.systems import Postgres, RabbitMQ, Redis, downloads, server_cache
 from tests.systems.contract import require
 from tests.systems.local_channel import LocalChannel
 
@@ -189,9 +190,12 @@ def test_a_process_that_waits_for_another_does_not_fetch_again(channel):
     assert (first.returncode, len(channel.downloads)) == (0, 1)
 
 
-def test_a_killed_download_leaves_no_process_and_nothing_that_counts(channel, cache):
+@pytest.mark.parametrize("has_unread_event", [False, True])
+def test_a_killed_download_leaves_no_process_and_nothing_that_counts(channel, cache, has_unread_event):
     channel.may_finish.clear()
     with subprocess.Popen([sys.executable, "-c", FETCH]) as killed:
+        if has_unread_event:
+            channel.on_request = lambda: killed.send_signal(signal.SIGSTOP)
         assert channel.is_half_sent.wait(WITHIN_REAL_S)
         assert psutil.Process(killed.pid).children()
         killed.kill()
@@ -214,17 +218,37 @@ def test_an_unfinished_or_moved_installation_is_fetched_again(channel, marker):
     assert len(channel.downloads) == 2
 
 
-def test_a_full_disk_is_named(channel, cache):
+@pytest.mark.parametrize(
+    ("system", "directory"),
+    [(RabbitMQ, "my home"), (Postgres, "$a"), (Redis, "a:b"), (Redis, "long" * 60)],
+    ids=["space", "dollar", "colon", "long"],
+)
+def test_a_path_that_the_server_cannot_run_from_is_refused_first(
+    channel, cache, monkeypatch, system, directory
+):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(cache.parents[1] / directory))
+    with pytest.raises(ProgramError, match=r"^.*XDG_CACHE_HOME.*$"):
+        system(version=91).prepare(print)
+    assert channel.requests == []
+
+
+def test_a_space_is_no_obstacle_for_other_servers(cache, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(cache.parents[1] / "my home"))
+    assert "my home" in fetch(92)[0].server.parts
+
+
+@pytest.mark.parametrize(("option", "cause"), [("size=2m", "full"), ("noexec", "noexec")])
+def test_an_unfit_disk_is_named(channel, cache, option, cause):
     channel.publish("91.9.0", ballast=bytes(4_000_000))
     mount = ["unshare", "--map-root-user", "--mount", "sh", "-c"]
     if subprocess.call([*mount, "true"]):
         pytest.skip("This needs a mount namespace.")
-    script = 'mount -t tmpfs -o size=2m,mode=755 none "$XDG_CACHE_HOME" && exec "$@"'
+    script = f'mount -t tmpfs -o {option},mode=755 none "$XDG_CACHE_HOME" && exec "$@"'
     ran = subprocess.run(
         [*mount, script, "sh", sys.executable, "-c", FETCH], capture_output=True, text=True, check=False
     )
     (line,) = ran.stderr.splitlines()
-    assert (str(cache) in line, "full" in line, "XDG_CACHE_HOME" in line) == (True, True, True)
+    assert (str(cache) in line, cause in line, "XDG_CACHE_HOME" in line) == (True, True, True)
 
 
 def test_a_cache_that_cannot_be_created_is_named(cache):
