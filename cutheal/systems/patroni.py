@@ -24,6 +24,7 @@ from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
+from cutheal.systems.postgres_extensions import find_with_extensions
 from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
 from cutheal.systems.postgres_server import REJECTION, PostgresServer
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
@@ -123,7 +124,7 @@ class Patroni(PostgresServer):
 
     `settings` are those of Patroni's dynamic configuration, and those of postgresql.conf. `bin_dir` may have
     Patroni, PostgreSQL, etcd, or several of them. `version` is that of Patroni, or with a name, as in
-    "postgresql 16", that of PostgreSQL. See `ReadyMade` for the arguments.
+    "postgresql 16", that of PostgreSQL. See `Postgres` and `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=Patroni(settings={"synchronous_mode": True}))
@@ -319,7 +320,9 @@ class Patroni(PostgresServer):
         return self._postgres().version
 
     def _postgres(self) -> Installation:
-        return POSTGRES.find(self._bin_dir_of(POSTGRES), self._named_postgres)
+        return find_with_extensions(
+            POSTGRES, self._bin_dir_of(POSTGRES), self._named_postgres, self._cutheal_extensions
+        )
 
     def _etcd(self) -> etcd.Etcd:
         return etcd.Etcd(bin_dir=self._bin_dir_of(etcd.SOFTWARE))

@@ -13,6 +13,7 @@ from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
 from cutheal.systems.either_mode import EitherMode, route
+from cutheal.systems.postgres_extensions import find_with_extensions
 from cutheal.systems.postgres_locale import initdb_options
 from cutheal.systems.postgres_server import OWN_RULES, REJECTION, SOFTWARE, PostgresServer
 from cutheal.systems.postgres_settings import replication_problem
@@ -71,7 +72,8 @@ RECEIVED_BYTES = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_
 class Postgres(PostgresServer, EitherMode):
     """A PostgreSQL primary with one standby. Only a failover or a drill promotes a standby.
 
-    `settings` are those of postgresql.conf. See `ReadyMade` for the arguments.
+    `settings` are those of postgresql.conf, and the locale options of initdb. `extensions` lists the names
+    that CREATE EXTENSION has to find, such as "vector". See `ReadyMade` for the other arguments.
 
     Example:
         @pytest.mark.cluster(program=Postgres())
@@ -89,7 +91,7 @@ class Postgres(PostgresServer, EitherMode):
         return super()._settings_problem() or replication_problem(self._parameters, self.nodes - 1)
 
     def installation(self) -> Installation:
-        return self._find(SOFTWARE)
+        return find_with_extensions(SOFTWARE, self.bin_dir, self._named_version, self._cutheal_extensions)
 
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         names, port, found = self._names(prefix, "pg"), free_port(5432), self.installation()

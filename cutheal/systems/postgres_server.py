@@ -1,14 +1,16 @@
 """What `Postgres` and `Patroni` have in common."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
-from cutheal import SQL, Clients, File, HostPort, Node, Refused, Unreplicated
+from cutheal import SQL, Clients, File, HostPort, Node, ProgramError, Refused, Unreplicated
+from cutheal._compat.system_fields import accept_argument
 from cutheal.systems import libpq
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
+from cutheal.systems.postgres_extensions import parse_extensions
 from cutheal.systems.postgres_locale import initdb_options, without_initdb_settings
 from cutheal.systems.postgres_settings import as_parameters, missing_standbys
 from cutheal.systems.ready_made import (
@@ -69,6 +71,11 @@ class PostgresServer(WithAccount):
     """The base class of systems that consist of a PostgreSQL primary and its standbys."""
 
     nodes: int = 2
+    _: KW_ONLY
+    _cutheal_extensions: Sequence[str] = ()
+    """The argument `extensions`. A subclass may use that name for a member of its own."""
+    if TYPE_CHECKING:
+        extensions: Sequence[str] = ()
 
     client_errors = ("psycopg:Error", "psycopg2:Error", "asyncpg:PostgresError", "asyncpg:InterfaceError")
     # A session ends with FATAL too, so these are only the words of a server that cannot start.
@@ -80,6 +87,18 @@ class PostgresServer(WithAccount):
     needs_majority = False
     _highest_minor = 29
     reserved = ("port", "listen_addresses", "data_directory", "hba_file", "primary_conninfo")
+
+    def __new__(cls, *_arguments: object, **_keywords: object) -> Self:
+        """Make the class accept `extensions=` before its first instance is initialized."""
+        accept_argument(cls, "extensions")
+        return super().__new__(cls)
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        try:
+            object.__setattr__(self, "_cutheal_extensions", parse_extensions(self._cutheal_extensions))
+        except ValueError as error:
+            raise ProgramError(f"{type(self).__name__}: extensions: {error}") from None
 
     def _settings_problem(self) -> str | None:
         if is_on(self._parameters.get("default_transaction_read_only")):
@@ -145,6 +164,8 @@ class PostgresServer(WithAccount):
     def upgrade_problem(self, new: Self) -> str | None:
         if initdb_options(new.settings) != initdb_options(self.settings):
             return "the locale is fixed when the data directory is created; keep it the same"
+        if dropped := sorted({*self._cutheal_extensions} - {*new._cutheal_extensions}):
+            return f"the data may need the extension {dropped[0]}; keep that in extensions="
         old_major, new_major = self._postgres_version()[0], new._postgres_version()[0]
         if old_major == new_major:
             return None

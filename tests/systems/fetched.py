@@ -11,6 +11,7 @@ from cutheal.systems import MongoReplicaSet, MySQL, Postgres, Redis
 from cutheal.systems.downloads import Download
 
 POSTGRES = ("16", "18")
+EXTENSIONS = ("vector", "postgis")
 REDIS = ("7.4", "8")
 MYSQL = ("8.4", "9")
 VALKEY = "valkey 9"
@@ -23,6 +24,7 @@ def fetch_servers() -> Path:
     for system, versions in ((Postgres, POSTGRES), (Redis, (*REDIS, VALKEY)), (MySQL, MYSQL)):
         for version in versions:
             system(version=version).prepare(print)
+    Postgres(version=POSTGRES[0], extensions=EXTENSIONS).prepare(print)
     mongodb.prepare(print)
     return mongodb.installation().server.resolve()
 
