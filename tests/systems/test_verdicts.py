@@ -10,7 +10,7 @@ import redis
 import sqlalchemy
 
 from cutheal import BadLoad
-from cutheal.systems import Postgres, RedisSentinel
+from cutheal.systems import Postgres, Redis, RedisSentinel
 from tests.systems.contract import require, wait_for_writes, within_s
 from tests.systems.test_in_a_cluster import Files
 
@@ -161,6 +161,18 @@ class TestSentinel:
             clients.stop()
             last = [add for add in clients.history().operations if (add.f, add.outcome) == ("add", "ok")][-1]
             new.api.call("SREM", last.key, last.value)
+
+
+@pytest.mark.cluster(program=Redis())
+def test_a_request_through_the_api_tests_a_failover_only_if_there_is_no_other_client(cluster):
+    cluster.fail_over().api.call("GET", "color")
+    assert cluster.parts.take_doubts() == []
+    cluster.restore()
+    new = cluster.fail_over()
+    with redis.Redis(new.host, new.port) as client:
+        client.set("color", "red")
+    assert new.api.call("GET", "color") == "red"
+    assert "no client met" in only_doubt(cluster)
 
 
 SHARED_CLUSTER = """

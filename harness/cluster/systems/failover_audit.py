@@ -65,12 +65,17 @@ class FailoverAudit:
                 f"a client kept talking to the isolated {self._old}: no cut applies to the test's own "
                 "connections; use by='silence', or run the client as a node"
             )
-        if self._was_met or (self._was_connected and self._has_sent()):
+        if self._was_met or (self._was_connected and self._has_sent()) or self._tests_only_servers():
             return None
         return (
             "no client met the failover: none sent anything between the fault and the new leader, or came "
             f"back to a connection to {self._old}; use cluster.drill(), which keeps a client busy"
         )
+
+    def _tests_only_servers(self) -> bool:
+        """Return whether there is no client, and the test has examined the outcome with `node.api`."""
+        has_client = self._traffic.connections() or self._traffic.packets().total()
+        return not has_client and self._traffic.has_used_api(self._ended)
 
     def _has_sent(self) -> bool:
         return any(seen.last_sent > self._began for seen in self._traffic.connections())
