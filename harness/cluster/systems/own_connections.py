@@ -1,8 +1,8 @@
 """Tells cutheal's own connections to the nodes of a system from those of the test's clients.
 
 Both reach a node through the same forwarder. An audit hook (PEP 578) sees those of cutheal's checks and of
-`node.api` being made. A Python socket is then known by its port. A tool such as psql is known by the node's
-address in its arguments, and accounts for the next connection to that node.
+`node.api` being made. A Python socket then gets a source address that no client uses. A tool such as psql is
+known by the node's address in its arguments, and accounts for the next connection to that node.
 """
 
 import re
@@ -26,6 +26,9 @@ from cutheal.harness.network.namespaces.hosts.bypass import ACCEPTED_WITHIN_REAL
 
 TOOL_RUNS_MAX = 10_000
 
+OWN_IP = "127.0.0.77"
+"""A port would not do as a mark, because the kernel may give the same one to a client a moment later."""
+
 _LOOPBACK_ADDRESS = re.compile(r"127\.\d+\.\d+\.\d+")
 
 
@@ -43,6 +46,8 @@ class OwnConnections:
     def __init__(self, ip: str) -> None:
         self.connected_at: dict[int, float] = {}
         """When a Python socket last connected from each port."""
+        self.unmarked_ports: set[int] = set()
+        """The ports of those sockets that could not be bound to `OWN_IP`."""
         self.tool_runs: deque[_ToolRun] = deque(maxlen=TOOL_RUNS_MAX)
         _BY_IP[ip] = self
         _install_audit_hook()
@@ -56,14 +61,11 @@ class OwnConnections:
         """Return those of all connections to the node that are not cutheal's."""
         accepted = attrgetter("accepted")
         certain, others = [], []
-        matched_ports = set()  # cutheal's last connection from each has been found, so a later one is not its
         for seen in sorted(connections, key=accepted):
             if seen.is_by_primary_address or seen.source:
                 certain.append(seen)
-            elif seen.client_port in matched_ports or not self._is_own_socket(seen):
+            elif not self._is_own_socket(seen):
                 others.append(seen)
-            elif seen.accepted >= self.connected_at[seen.client_port]:
-                matched_ports.add(seen.client_port)
         for run in self.tool_runs.copy():
             index = bisect_left(others, run.since, key=accepted)
             if index < len(others) and others[index].accepted <= run.until:
@@ -71,8 +73,10 @@ class OwnConnections:
         return others + certain
 
     def _is_own_socket(self, connection: ForwardedConnection) -> bool:
-        connected = self.connected_at.get(connection.client_port)
-        return connected is not None and connected > connection.accepted - ACCEPTED_WITHIN_REAL_S
+        if connection.client_ip == OWN_IP:
+            return True
+        port, since = connection.client_port, connection.accepted - ACCEPTED_WITHIN_REAL_S
+        return port in self.unmarked_ports and self.connected_at[port] > since
 
 
 class _ThreadState(threading.local):
@@ -99,9 +103,13 @@ def _on_audit_event(event: str, arguments: tuple[Any, ...]) -> None:
 def _on_connect(connecting: socket.socket, address: object) -> None:
     own = _BY_IP.get(str(address[0])) if isinstance(address, tuple) else None
     if own is not None and is_own_call():
-        with suppress(OSError):  # It has a port already.
-            connecting.bind(("", 0))
-        own.connected_at[connecting.getsockname()[1]] = monotonic()
+        for ip in (OWN_IP, ""):
+            with suppress(OSError):  # It is bound already, or this system has only 127.0.0.1.
+                connecting.bind((ip, 0))
+        ip, port = connecting.getsockname()[:2]
+        own.connected_at[port] = monotonic()
+        if ip != OWN_IP:
+            own.unmarked_ports.add(port)
 
 
 def _on_tool_run(argv: str) -> None:

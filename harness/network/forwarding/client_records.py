@@ -28,6 +28,7 @@ class ForwardedConnection(NamedTuple):
     """The node that has opened it, if one has. In namespace mode, no node passes the forwarder."""
     dialed: str = ""
     """The `ip:port` to which the client has connected, while the connection is open."""
+    client_ip: str = ""
 
 
 @dataclass(slots=True)
@@ -36,6 +37,7 @@ class AcceptedClient:
 
     accepted: float
     server_port: int
+    client_ip: str
     client_port: int
     connection: socket.socket
     is_by_primary_address: bool
@@ -67,6 +69,7 @@ class AcceptedClient:
             self.is_by_primary_address,
             self.source,
             "{}:{}".format(*self.connection.getsockname()) if is_open else "",
+            self.client_ip,
         )
 
 

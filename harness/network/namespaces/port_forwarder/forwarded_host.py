@@ -75,9 +75,8 @@ class ForwardedHost:
     ) -> None:
         """Relay a connection from the test's namespace to a port of the host."""
         with suppress(OSError):  # The client has reset it already.
-            accepted = AcceptedClient(
-                monotonic(), port, client.getpeername()[1], client, is_by_primary_address
-            )
+            peer = client.getpeername()
+            accepted = AcceptedClient(monotonic(), port, peer[0], peer[1], client, is_by_primary_address)
             if is_tracked:
                 self.clients.append(accepted)
             self._relay(client, self.namespace.new_socket, self._server_at(port), accepted.on_data)

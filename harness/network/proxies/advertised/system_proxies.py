@@ -78,7 +78,7 @@ class SystemProxy(TcpAddressProxy):
         """Relay a connection that this or the primary address has accepted."""
         with suppress(OSError):  # The client has reset it already.
             peer = client.getpeername()
-            accepted = AcceptedClient(monotonic(), port, peer[1], client, is_by_primary_address)
+            accepted = AcceptedClient(monotonic(), port, peer[0], peer[1], client, is_by_primary_address)
             self._identify(peer, client.getsockname(), partial(self._track, accepted))
 
     def _accept(self, client: socket.socket, _address: SocketAddress) -> None:
