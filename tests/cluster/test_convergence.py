@@ -27,6 +27,15 @@ def weights(node: Node) -> list[float]:
     return [instance.weight for instance in node.api.instances("stock")]
 
 
+@pytest.mark.cluster(nodes=3, config={"timings.sync_delay_s": 20, "timings.verify_s": 36_000})
+def test_restore_returns_only_when_the_nodes_agree(cluster: Cluster) -> None:
+    lasting = (("preserved.heart.beat.timeout", "3600000"), ("preserved.ip.delete.timeout", "3600000"))
+    register = partial(cluster["s1"].api.register, "stock", Instance("127.0.0.1", 9, metadata=lasting))
+    cluster.wait_until(register, lambda _response: True, within_s=WITHIN_S)
+    cluster.restore()
+    assert [weights(node) for node in cluster.nodes] == [[1]] * 3
+
+
 def test_every_kind_of_persistent_write_has_reached_a_slow_follower(cluster: Cluster) -> None:
     leader, follower, _ = leader_first(cluster)
     register = partial(leader.api.register, "stock", INSTANCE, ephemeral=False)

@@ -66,3 +66,7 @@ def test_digest_is_the_same_as_in_earlier_releases() -> None:
     buckets, digest = digests_after(LISTS["registered"])
     assert digest == "2c3a1b3c3126b0560c3a2c7d72ae10b1"
     assert set(buckets) == {digest, "0" * 32}
+
+
+def test_there_are_as_many_buckets_as_released_members_expect() -> None:
+    assert len(DigestTable().live_digests()) == len(DigestTable().tombstone_digests()) == 16
