@@ -93,7 +93,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         title = passed_headline(record, timeline, operations)
     else:
         title = headline.headline(record, timeline, findings)
-    drill = next((drill for drill in reversed(record.drills) if drill.downtime_real_s is not None), None)
+    drill = next((drill for drill in record.drills[-1:] if drill.downtime_real_s is not None), None)
     document = {
         "drill": drill and [timeline.ms(drill.since_ns), timeline.ms(drill.until_ns)],
         "test": record.test or path.name,

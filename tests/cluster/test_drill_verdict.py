@@ -85,6 +85,11 @@ def test_accepted_calls_without_work_are_no_recovery_but_only_a_reading_shows_th
     assert has_recovered(seen._replace(work=seen.work._replace(read_at=29)), ATTEMPT) is None
 
 
+def test_a_call_after_the_last_reading_is_not_counted_as_lost():
+    seen = Snapshot(60, [caller(range(10, 60))], work(missing=[3, *range(9, 60)], read_at=9))
+    assert judgment_of(seen).result.lost == 1
+
+
 @given(st.integers(2, 10))
 def test_work_that_keeps_being_dropped_is_no_recovery_even_if_loss_is_allowed(every):
     seen = Snapshot(60, [caller()], work(missing=range(10, 60, every)))

@@ -214,6 +214,14 @@ def test_done_runs_in_the_thread_of_the_test_and_earlier_numbers_do_not_matter(c
         assert database.execute("SELECT count(*) FROM sent").fetchone() == (20 + result.accepted,)
 
 
+@pytest.mark.slow
+def test_a_done_that_hangs_on_the_silent_server_is_interrupted_and_not_blamed(cluster, client):
+    with redis.from_url(cluster.primary_url, socket_timeout=None) as reader:
+        read = partial(reader.lrange, "orders", 0, -1)
+        result = cluster.drill("silence", partial(client.rpush, "orders"), done=read, within_real_s=9)
+    assert "done()" in result.warnings[-1]
+
+
 def test_both_functions_may_be_asynchronous_and_a_set_shows_no_duplicates(cluster):
     async def test():
         async with redis.asyncio.from_url(cluster.primary_url, **careful_redis(redis.asyncio)) as client:

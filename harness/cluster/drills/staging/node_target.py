@@ -19,7 +19,7 @@ GRACE_S = 30.0
 """A deployment waits this long, on the node's clock, between SIGTERM and SIGKILL. So does Kubernetes."""
 
 NOTICE_REAL_S = 0.5
-"""The node stays down for this long, and for the time of two calls or jobs, so that its absence shows."""
+"""The node stays down for this long, and for two calls or two short jobs, so that its absence shows."""
 
 NO_WORK_IN_PROGRESS = (
     "No work was known to be in progress when the node was stopped, so a node that loses such work may "
@@ -81,7 +81,8 @@ class NodeTarget:
     def _stay_away(self) -> Period:
         application, stopped_at = self._application, monotonic()
         ledger = application.ledger
-        real_s = NOTICE_REAL_S + 2 * max(application.call_real_s, ledger.job_real_s if ledger else 0)
+        job_real_s = min(ledger.job_real_s, NOTICE_REAL_S) if ledger else 0
+        real_s = NOTICE_REAL_S + 2 * max(application.call_real_s, job_real_s)
         if ledger:  # The node's last work must not look as if it were done without the node.
             application.happens("a reading", lambda: ledger.log.read_at > stopped_at, real_s)
         since = monotonic()

@@ -36,9 +36,12 @@ def account_of(calls: Sequence[EndedCall], work: WorkLog, staged: Staged) -> Acc
 
 
 def _history_of(call: EndedCall, work: WorkLog) -> tuple[Operation, Operation]:
-    """Each number is a set of its own, so that a finding names exactly one call."""
+    """Each number is a set of its own, so that a finding names exactly one call.
+
+    In a drill that has not recovered, the last reading can be older than some calls, and cannot judge those.
+    """
     number = call.number
-    outcome, returned = (Outcome.INFO, None) if call.failure else (Outcome.OK, 1)
+    outcome, returned = (Outcome.INFO, None) if call.failure or call.ended > work.read_at else (Outcome.OK, 1)
     elements = (number,) * work.counts.get(number, 0)
     return (
         Operation(
