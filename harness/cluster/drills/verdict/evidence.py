@@ -64,7 +64,7 @@ def describe_calls(calls: Sequence[EndedCall], work: WorkLog, staged: Staged) ->
     for call in calls[:CALLS_SHOWN_MAX]:
         offset_real_s = call.ended - staged.began
         when = (
-            f"{abs(offset_real_s):.1f} s {'before' if offset_real_s < 0 else 'after'} the {name_of(staged)}"
+            f"{abs(offset_real_s):.1f} s {'before' if offset_real_s < 0 else 'after'} the {start_of(staged)}"
         )
         line = f"Call {call.number} {'failed' if call.failure else 'was accepted'} {when}"
         if call.ended - call.began > HANGS_AFTER_REAL_S:
@@ -78,9 +78,9 @@ def describe_calls(calls: Sequence[EndedCall], work: WorkLog, staged: Staged) ->
         yield f"The drill's history has {pluralize(len(calls) - CALLS_SHOWN_MAX, 'more such call')}."
 
 
-def name_of(staged: Staged) -> str:
-    """Return an event as a noun."""
-    return staged.event.replace("_", " ")
+def start_of(staged: Staged) -> str:
+    """Return the start of an event, worded to follow "after the"."""
+    return "kill" if staged.event == "kill" else f"{staged.event.replace('_', ' ')} began"
 
 
 def describe_errors(around: Surroundings) -> Iterator[str]:

@@ -103,7 +103,7 @@ def _explain_account(transcript: Transcript, work: WorkLog, wrong: Account) -> I
         problems.append(f"the work of {pluralize(len(wrong.duplicated), 'call')} was done more than once")
     subject, article = (staged.node, "its") if staged.node else ("the application", "the")
     after_real_s = recovery.recovered_at(decided, staged.ended) - staged.began
-    recovered = f"{subject} recovered {after_real_s:.1f} s after {article} {evidence.name_of(staged)}"
+    recovered = f"{subject} recovered {after_real_s:.1f} s after {article} {evidence.start_of(staged)}"
     yield f"{recovered}, but {', and '.join(problems)}"
     yield from evidence.describe_calls(wrong.lost, work, staged)
     yield from evidence.describe_calls(wrong.duplicated, work, staged)
