@@ -1,46 +1,87 @@
-"""Drills a Celery worker: does it take jobs again after its broker has failed over?
+"""Drills a Celery worker: is every invoice sent, whatever happens to the broker or to the worker?
 
 Needs `apt install redis-server` and `pip install celery redis`.
+
+No setting keeps Celery from losing a job when Redis fails. So the application records each order before it
+submits the job, and a periodic task submits the job again while the invoice is missing.
 """
 
+import os
+import socket
+import sqlite3
 import sys
+from contextlib import closing
 from pathlib import Path
-from uuid import uuid4
+from threading import Event
 
 import pytest
 from celery import Celery
 
-from cutheal import Command, ExternalProgram, LogLine
+from cutheal import DRILLS, Command, ExternalProgram, LogLine
 from cutheal.systems import Redis
 
 app = Celery()
+app.conf.broker_transport_options = {
+    "socket_timeout": 2,
+    "socket_connect_timeout": 2,
+    "health_check_interval": 2,
+    "socket_keepalive": True,
+    "socket_keepalive_options": {socket.TCP_KEEPIDLE: 1, socket.TCP_KEEPINTVL: 1, socket.TCP_KEEPCNT: 2},
+}
+app.conf.broker_pool_limit = 0
+app.conf.beat_schedule = {"resubmit": {"task": "resubmit", "schedule": 2}}
 
 
-@app.task(name="greet")
-def greet(name):
-    print(f"hello, {name}")
+def query(statement, *values):
+    with closing(sqlite3.connect(os.environ["INVOICES"])) as database, database:
+        return database.execute(statement, values).fetchall()
 
 
-CELERY = [
-    sys.executable,
-    "-m",
-    "celery",
-    "-A",
-    Path(__file__).stem,
-    "worker",
-    "--pool=solo",
-    "--loglevel=info",
-]
-SETTINGS = {"CELERY_BROKER_URL": "{primary_url[broker]}", "PYTHONPATH": str(Path(__file__).parent)}
-WORKER = ExternalProgram(Command(CELERY, env=SETTINGS), ready=LogLine(r" ready\."), boot_real_s=60)
+def place_order(number):
+    query("INSERT INTO orders VALUES (?)", number)
+    send_invoice.delay(number)
 
 
-@pytest.mark.cluster(nodes={"broker": Redis(), "worker": WORKER})
-def test_the_worker_takes_jobs_again(cluster):
-    def run_a_job():
-        name = uuid4().hex
-        with app.connection_for_write(cluster.primary_url) as connection:
-            greet.apply_async([name], connection=connection)
-        cluster["worker"].log.wait_for(f"hello, {name}", within_s=5)
+@app.task(name="send_invoice")
+def send_invoice(number):
+    if not query("SELECT 1 FROM invoices WHERE number = ?", number):
+        Event().wait(0.2)  # the job's work
+        query("INSERT OR IGNORE INTO invoices VALUES (?)", number)
 
-    cluster.drill("kill", run_a_job, within_real_s=60)
+
+@app.task(name="resubmit")
+def resubmit():
+    for (number,) in query("SELECT number FROM orders EXCEPT SELECT number FROM invoices"):
+        send_invoice.delay(number)
+
+
+def sent_invoices():
+    return query("SELECT number FROM invoices")
+
+
+CELERY = f"-m celery -A {Path(__file__).stem} worker --beat -c 1 -l info --without-mingle --without-gossip"
+ENV = {"CELERY_BROKER_URL": "{primary_url[broker]}", "PYTHONPATH": str(Path(__file__).parent)}
+
+
+@pytest.fixture(scope="module")
+def cluster(cluster_factory_module, tmp_path_factory):
+    database = str(tmp_path_factory.mktemp("shop") / "invoices.db")
+    command = Command([sys.executable, *CELERY.split()], env=ENV | {"INVOICES": database})
+    worker = ExternalProgram(command, ready=LogLine(r" ready\."), restart="always", boot_real_s=60)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("INVOICES", database)
+        query("CREATE TABLE orders (number PRIMARY KEY)")
+        query("CREATE TABLE invoices (number PRIMARY KEY)")
+        cluster = cluster_factory_module(nodes={"broker": Redis(), "worker": worker})
+        patch.setenv("CELERY_BROKER_URL", cluster.primary_url)
+        yield cluster
+
+
+@pytest.mark.parametrize("event", DRILLS)
+def test_invoices_survive_the_broker(cluster, event):
+    cluster.drill(event, place_order, done=sent_invoices)
+
+
+@pytest.mark.parametrize("event", ["kill", "rolling_restart"])
+def test_invoices_survive_the_worker(cluster, event):
+    cluster.drill(event, place_order, done=sent_invoices, node="worker")
