@@ -27,22 +27,22 @@ from tests.systems.usual_clients import LIBPQ, careful_redis
 pytestmark = pytest.mark.takes_long
 
 CARELESS = """
-import redis, sys, time
+import redis, sys, threading
 client = redis.from_url(sys.argv[1], socket_timeout=5)
 print("ready", flush=True)
 while True:
     if job := client.blpop("jobs", 1):
-        time.sleep(float(sys.argv[2]))
+        threading.Event().wait(float(sys.argv[2]))  # the job's own work
         client.rpush("done", job[1])
 """
 
 CAREFUL = """
-import redis, sys, time
+import redis, sys, threading
 client = redis.from_url(sys.argv[1], socket_timeout=5)
 print("ready", flush=True)
 while True:
     if client.lindex("taken", 0) or client.blmove("jobs", "taken", 1):
-        time.sleep(float(sys.argv[2]))
+        threading.Event().wait(float(sys.argv[2]))  # the job's own work
         client.lmove("taken", "done")
 """
 
@@ -115,7 +115,7 @@ def test_an_exit_without_a_supervisor_is_a_row_and_leaves_the_system_whole(clust
 
 
 STRAGGLER = """
-import redis, sys, time, traceback
+import redis, sys, threading, traceback
 client = redis.from_url(sys.argv[1])
 print("ready", flush=True)
 while True:
@@ -123,7 +123,7 @@ while True:
         client.lmove("jobs", "done")
     except redis.ReadOnlyError:
         traceback.print_exc()
-    time.sleep(0.05)
+    threading.Event().wait(0.05)  # the worker's own polling
 """
 
 

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from tests.fixtures.test_pages import MISSING, distinct_examples
 from tests.suites import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
@@ -18,3 +19,12 @@ def test_an_example_passes_in_strict_mode(name):
     ran = subprocess.run(argv, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
     # pytest collects nothing from a file that skips itself for lack of a library.
     assert ran.returncode in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED), ran.stdout + ran.stderr
+
+
+def test_the_examples_of_current_and_released_pages_pass_in_strict_mode(inner, pytester):
+    pytester.makepyfile(**{name: text for text, name in distinct_examples().items()})
+    # The block of this example's cut is empty, which strict mode rightly refuses.
+    done = inner("-q", "-rpE", "--cutheal-strict", "--deselect=test_of_13e696d_6.py::test_a_shop_recovers")
+    outcomes = done.parseoutcomes()
+    assert outcomes.pop("errors", 0) == len(MISSING.findall(done.stdout.str()))
+    assert outcomes.keys() == {"passed", "deselected"}
