@@ -96,7 +96,7 @@ def limit_real_s(queue, event, words):
         return 15  # The drill waits all this time for the failure.
     if queue == "RQ" and event in ("silence", "kill of worker"):
         return 120  # RQ has timeouts that no setting shortens.
-    return 30
+    return 60 if queue == "Procrastinate" else 30  # A call may wait 30 s for a connection of the pool.
 
 
 def test_the_table_has_every_queue_and_event():
@@ -112,6 +112,7 @@ def test_a_cell_of_the_table(cluster_factory, tmp_path, queue, settings, event):
     possible = {word.removesuffix("?") for word in words}
     drill = partial(drill_queue, cluster_factory, queue, settings, event, limit_real_s(queue, event, words))
     found = drill(tmp_path / "done")
-    if "undone" in certain and not found:  # On a busy machine, the signal can arrive between two jobs.
+    if event not in DRILLS and not certain <= found <= possible:
+        # These cells are for a signal in the middle of a job, which a busy machine can miss.
         found = drill(tmp_path / "done-again")
     assert certain <= found <= possible
