@@ -16,6 +16,7 @@ from cutheal.harness.cluster.drills.verdict.observations import (
     Staged,
     Surroundings,
 )
+from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.restoration import restore_system
 from cutheal.harness.programs.part import Part
@@ -52,18 +53,23 @@ class SystemTarget:
     def __init__(self, parts: ClusterParts, system: Part, plan: DrillPlan, application: Application) -> None:
         self._parts, self._system, self._plan, self._application = parts, system, plan, application
         self._stage = Stage(parts, system, application)
+        self._hit: Node
+        """The server that the event hits, once `prepare` has found it."""
 
     def prepare(self, should_stop: Callable[[Snapshot], bool]) -> None:
         """Raise Inconclusive unless the application talks to the server that the event would hit."""
         stage = self._stage
         stage.key = self._parts.leaders.key_or_default(list(self._system.programs), self._plan.key)
-        usage = stage.usage = self._sample(stage.target().name, should_stop)
+        voters = self._system.voters
+        leader = self._parts.leaders.survey(voters, key=stage.key).leader if voters else None
+        usage = stage.usage = self._sample(leader, should_stop)
         if not usage.nodes:
             address = "primary_url" if self._system.key in self._parts.deployment.primaries else "url"
             raise Inconclusive(
                 f"the operation does not talk to {self._system}; point the application at cluster.{address}"
             )
-        if (target := stage.target().name) not in usage.nodes:
+        self._hit = stage.target()
+        if (target := self._hit.name) not in usage.nodes:
             raise Inconclusive(
                 f"the operation talks to {', '.join(sorted(usage.nodes))}, but not to the leader {target}; "
                 "make it write, or pass its key="
@@ -72,7 +78,7 @@ class SystemTarget:
     def stage(self) -> Staged:
         """Stage the event, and return when the system takes writes again."""
         with self._application.exits_postponed():
-            return self._stage.run(self._plan.event, self._stage.target(), self._plan.for_s)
+            return self._stage.run(self._plan.event, self._hit, self._plan.for_s)
 
     def confirm(self, staged: Staged, should_stop: Callable[[Snapshot], bool]) -> Staged | None:
         """Raise Inconclusive unless the application has moved to the new leader."""
@@ -117,12 +123,12 @@ class SystemTarget:
         self._stage.traffic.reset_half_open()
         return not was_whole
 
-    def _sample(self, leader: str, should_stop: Callable[[Snapshot], bool]) -> Usage:
+    def _sample(self, leader: str | None, should_stop: Callable[[Snapshot], bool]) -> Usage:
         traffic = self._stage.traffic
         return sample_usage(self._parts, self._application, traffic, self._writers(leader), should_stop)
 
-    def _writers(self, leader: str) -> Collection[str]:
-        return self._system.programs if self._system.any_node_takes_writes else [leader]
+    def _writers(self, leader: str | None) -> Collection[str]:
+        return self._system.programs if self._system.any_node_takes_writes or leader is None else [leader]
 
     def _stale(self, connections: list[OpenConnection], staged: Staged) -> list[OpenConnection]:
         """Return the connections on which a write would fail. A client may choose a replica on purpose."""
