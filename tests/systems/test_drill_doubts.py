@@ -4,6 +4,7 @@ import asyncio
 import socket
 import threading
 from contextlib import suppress
+from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -16,7 +17,9 @@ from cutheal.harness.cluster.drills.staging.system_target import OCCASIONAL_TRAF
 from cutheal.harness.cluster.drills.verdict.doubts import RESULT_TURNED_EMPTY
 from cutheal.harness.cluster.drills.verdict.evidence import IN_MID_WRITE
 from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
+from cutheal.harness.cluster.systems.own_connections import OwnConnections
 from cutheal.harness.machine.waits.waiting import pause
+from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.systems import Postgres, Redis
 from tests.systems.contract import require
 from tests.systems.usual_clients import careful_redis
@@ -160,6 +163,14 @@ def test_a_port_that_cutheal_has_just_used_can_be_that_of_a_client(cluster):
         connection.recv(100)
         clients = ClientTraffic(deployment, deployment.systems[""]).connections()
     assert port in [seen.client_port for seen in clients if seen.is_open]
+
+
+def test_a_client_that_connects_while_a_tool_of_cutheal_starts_is_still_a_client():
+    own = OwnConnections("127.0.0.9")
+    own.tool_runs.append(SimpleNamespace(since=1, until=6))
+    client = ForwardedConnection("redis1", accepted=2, port=6379, client_port=1, is_open=True, last_sent=4)
+    tool = client._replace(accepted=3, client_port=2, is_open=False)
+    assert own.others([client, tool]) == [client]
 
 
 @pytest.mark.parametrize("is_coroutine", [False, True])

@@ -2,19 +2,20 @@
 
 Both reach a node through the same forwarder. An audit hook (PEP 578) sees those of cutheal's checks and of
 `node.api` being made. A Python socket then gets a source address that no client uses. A tool such as psql is
-known by the node's address in its arguments, and accounts for the next connection to that node.
+known by the node's address in its arguments, and accounts for one of the next connections to that node.
 """
 
 import re
 import socket
 import sys
 import threading
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
+from itertools import chain
 from operator import attrgetter
 from typing import Any
 from weakref import WeakValueDictionary
@@ -67,8 +68,13 @@ class OwnConnections:
             elif not self._is_own_socket(seen):
                 others.append(seen)
         for run in self.tool_runs.copy():
-            index = bisect_left(others, run.since, key=accepted)
-            if index < len(others) and others[index].accepted <= run.until:
+            during = range(
+                bisect_left(others, run.since, key=accepted), bisect_right(others, run.until, key=accepted)
+            )
+            # A client may connect while the tool is starting, but only the client keeps its connection.
+            closed = (index for index in during if not others[index].is_open)
+            quiet = (index for index in during if others[index].last_sent <= run.until)
+            if (index := next(chain(closed, quiet), None)) is not None:
                 del others[index]
         return others + certain
 

@@ -50,11 +50,12 @@ def check_system(parts: ClusterParts, system: Part, event: str) -> None:
 class SystemTarget:
     """Implements `Target`."""
 
+    _hit: Node
+    """The server that the event hits, once `prepare` has found it."""
+
     def __init__(self, parts: ClusterParts, system: Part, plan: DrillPlan, application: Application) -> None:
         self._parts, self._system, self._plan, self._application = parts, system, plan, application
         self._stage = Stage(parts, system, application)
-        self._hit: Node
-        """The server that the event hits, once `prepare` has found it."""
 
     def prepare(self, should_stop: Callable[[Snapshot], bool]) -> None:
         """Raise Inconclusive unless the application talks to the server that the event would hit."""
