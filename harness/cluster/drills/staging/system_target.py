@@ -136,8 +136,9 @@ class SystemTarget:
         is_silent = staged.event == "silence"
         if staged.old in self._writers(staged.new) and not is_silent:
             return []
-        # The clients of a check know every server, and a slow tool of cutheal's can look like a subprocess.
-        counts_direct = is_silent and not self._parts.workloads
+        # A client that finds the leader itself, as those of a check do, stays connected to every server.
+        # And a slow tool of cutheal's can look like a subprocess.
+        counts_direct = is_silent and self._system.needs_operator and not self._parts.workloads
         return [
             connection
             for connection in connections
