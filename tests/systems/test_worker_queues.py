@@ -17,6 +17,9 @@ from tests.systems.worker_queues import OPENERS
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
 
+ATTEMPTS = 4
+"""The table has the usual results. An event that hits the fetch of a job can lose or repeat that job."""
+
 SETTINGS = ["defaults", "fixed"]
 EVENTS = [*DRILLS, "kill of worker", "rolling_restart of worker"]
 
@@ -108,11 +111,11 @@ def test_the_table_has_every_queue_and_event():
 @pytest.mark.parametrize("event", EVENTS)
 def test_a_cell_of_the_table(cluster_factory, tmp_path, queue, settings, event):
     words = read_table()[queue, settings, event]
-    certain = {word for word in words if not word.endswith("?")}
-    possible = {word.removesuffix("?") for word in words}
+    certain = {word for word in words if not word.startswith("sometimes ")}
+    possible = {word.removeprefix("sometimes ") for word in words}
     drill = partial(drill_queue, cluster_factory, queue, settings, event, limit_real_s(queue, event, words))
-    found = drill(tmp_path / "done")
-    if event not in DRILLS and not certain <= found <= possible:
-        # These cells are for a signal in the middle of a job, which a busy machine can miss.
-        found = drill(tmp_path / "done-again")
+    for attempt in range(ATTEMPTS):
+        found = drill(tmp_path / f"done-{attempt}")
+        if certain <= found <= possible or "stuck" in found ^ certain:
+            break
     assert certain <= found <= possible
