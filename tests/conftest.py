@@ -11,6 +11,9 @@ from zlib import crc32
 
 import pytest
 
+# pytester unloads what a test has imported first, and a second copy of requests rejects its own cookie jars.
+import requests  # noqa: F401
+
 from tests import quiet_summary, skip_policy
 from tests.fixtures.warm_pytest import WarmPytest
 
