@@ -83,7 +83,7 @@ def of_psycopg_pool(url):
 
 def of_asyncpg(url, **options):
     async def open_pool():
-        return await asyncpg.create_pool(url, min_size=2, **options)
+        return await asyncpg.create_pool(url, **{"min_size": 2} | options)
 
     pool = resolve_awaitable(open_pool())
     return lambda number=1: pool.execute(WRITE.format(number))
@@ -138,6 +138,7 @@ ROWS = {
                 target_session_attrs="read-write",
                 timeout=2,
                 command_timeout=2,
+                min_size=0,
                 max_inactive_connection_lifetime=3,
             ),
         ),
