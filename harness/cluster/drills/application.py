@@ -82,7 +82,7 @@ class Application:
         return False
 
     def request_calls(self, count: int) -> Callable[[], bool]:
-        """Have each caller make some calls whatever the backlog. The result says whether they have ended."""
+        """Request calls from each caller despite the backlog. Return a check of whether they have ended."""
         for caller in self.callers:
             caller.calls_wanted = len(caller.calls) + count
         return lambda: all(len(caller.calls) >= caller.calls_wanted for caller in self.callers)

@@ -22,7 +22,7 @@ def failure_of(result: object) -> Failure | None:
 
 
 def _attribute(result: object, name: str) -> object:
-    """The handle of a job may ask a server for its status. The job is accepted even if that fails."""
+    """The handle of a job may query a server for its status. The job is accepted even if that fails."""
     with suppress(Exception):
         return getattr(result, name)
     return None

@@ -55,8 +55,9 @@ def has_held_work(application: Application, traffic: ClientTraffic, leader: str,
     is_accepting = all(
         any(call.began > since and not call.failure for call in log.calls) for log in seen.callers
     )
-    waiting = _requests(traffic, leader, since, WAITING_REAL_S)
-    return seen.work is not None and is_accepting and any(request.is_unanswered for request in waiting)
+    if seen.work is None or not is_accepting:
+        return False
+    return any(request.is_unanswered for request in _requests(traffic, leader, since, WAITING_REAL_S))
 
 
 def _requests(traffic: ClientTraffic, server: str, since: float, age_real_s: float) -> list[OpenConnection]:

@@ -87,7 +87,7 @@ class Stage:
         )
 
     def _hold_writes(self, failover: Failover, leader: Node) -> Hold | None:
-        """Have the leader apply and replicate the next writes, and answer none, if the server can do that.
+        """Make the leader apply and replicate the next writes without responding, if the server can.
 
         A client that repeats such a write duplicates it. And no acknowledged write is left to lose.
         """

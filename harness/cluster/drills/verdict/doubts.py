@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from cutheal.excerpt import pluralize
 from cutheal.harness.cluster.drills.verdict.account import Account
-from cutheal.harness.cluster.drills.verdict.evidence import describe_connections
+from cutheal.harness.cluster.drills.verdict.evidence import CAME_BACK_EMPTY, THREAD_DIED, describe_connections
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged, Surroundings
 from cutheal.harness.cluster.drills.verdict.recovery import STEADY_CALLS, successes_while_away
 
@@ -40,12 +40,11 @@ def doubts_of(seen: Snapshot, staged: Staged, around: Surroundings, account: Acc
     if around.stale:
         held = " ".join(describe_connections(around.stale, staged, around))
         yield f"{held} A later request on such a connection may fail or hang."
-    for thread in around.dead_threads:
-        yield f"A thread of the test's process has died: {thread}"
+    yield from map(THREAD_DIED.format, around.dead_threads)
     if staged.node and _has_worked_without_node(seen, staged):
         yield f"The application worked without {staged.node}, so the drill cannot show that this node works."
     if staged.data_loss:
-        yield f"The servers came back empty, because {staged.data_loss}."
+        yield CAME_BACK_EMPTY.format(staged.data_loss)
     if account and account.lost_by_server:
         calls = pluralize(len(account.lost_by_server), "accepted call")
         yield f"The server did not keep the writes of {calls}. The drill does not blame the application."

@@ -24,6 +24,8 @@ IN_MID_WRITE = (
     "The machine died in the middle of its write. Only a read timeout or TCP keepalives notice that."
 )
 MAY_BE_REPLICATION = "A server that replicates asynchronously can itself lose its last writes in a failover."
+CAME_BACK_EMPTY = "The servers came back empty, because {}."
+THREAD_DIED = "A thread of the test's process has died: {}"
 SEE_CLIENTS = "The manual lists fixes for the usual clients in docs/guides/failover.md."
 SEE_QUEUES = "The manual lists fixes in docs/guides/workers.md (job queues) and failover.md (clients)."
 
@@ -86,7 +88,7 @@ def start_of(staged: Staged) -> str:
 def describe_errors(around: Surroundings) -> Iterator[str]:
     """Yield the errors that the application has shown apart from its calls."""
     yield from (f"{node} has logged: {error}" for node, error in around.logged_errors.items())
-    yield from (f"A thread of the test's process has died: {thread}" for thread in around.dead_threads)
+    yield from map(THREAD_DIED.format, around.dead_threads)
 
 
 def describe_connections(

@@ -87,7 +87,7 @@ def _explain_lateness(transcript: Transcript) -> Iterator[str]:
     yield from evidence.describe_connections(around.connections, staged, around)
     yield from evidence.describe_errors(around)
     if staged.data_loss:
-        yield f"The servers came back empty, because {staged.data_loss}."
+        yield evidence.CAME_BACK_EMPTY.format(staged.data_loss)
     yield evidence.SEE_CLIENTS if late else evidence.SEE_QUEUES
 
 
