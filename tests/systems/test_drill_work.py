@@ -285,7 +285,7 @@ def test_the_table_and_the_report_have_the_counts_and_the_length_of_an_outage(in
     require(Redis())
     result = inner("--cutheal-bundles=kept", test=LOSES_WORK)
     result.assert_outcomes(failed=1)
-    row = r"outage of 0.5 s  work not done .*  (\d+ accepted, [1-9]\d* not done, 0 twice)"
+    row = r"outage of 0.5 s  work not done .*  (\d+ accepted, [1-9]\d* not done, 0 done twice)"
     (counts,) = re.findall(row, result.stdout.str())
     (report,) = inner.pytester.path.glob("kept/*/report.html")
     assert counts in report.read_text()

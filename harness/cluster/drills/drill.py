@@ -140,11 +140,11 @@ class Drill:
             conductor.join(RETRY_REAL_S)
 
     def _conduct(self, application: Application, target: Target) -> None:
-        remedy = "make it work without a fault first"
+        remedy = "make the operation work without a fault first"
         if any(
             drill.verdict in (DrillVerdict.NOT_RECOVERED, DrillVerdict.EXITED) for drill in self._parts.drills
         ):
-            remedy = "if an earlier drill has left the application broken, restart it"
+            remedy = "if an earlier drill has left the application broken, restart the application"
         examiner = Examiner(application, target, self._plan.within_real_s, remedy)
         self._result = self._attempt(lambda: self._examine(examiner, application))
         was_aborted = self._stopping.is_set()
@@ -195,7 +195,7 @@ class Drill:
         except WaitTimeout:
             verdict = "".join(f": {error}" for error in self._errors[:1])
             self._parts.nodes[0].state.on_progress(
-                f"the drill is over, but cannot end its last call{verdict}"
+                f"the drill is over, but its last call is blocked and cannot be interrupted{verdict}"
             )
 
     def _outcome(self) -> DrillResult:

@@ -125,7 +125,10 @@ class Examiner:
         def is_final(seen: Snapshot) -> bool:
             self._require_readable(seen, since)
             if seen.is_past(seen.callers[0].busy_since, self._within_real_s):
-                raise Inconclusive("the last call of the operation hangs, so done() cannot be read")
+                raise Inconclusive(
+                    "the last call of the operation hangs, so cutheal cannot call done() in that thread; "
+                    "set a timeout on the operation's client"
+                )
             return is_settled(seen, since, self._within_real_s, quiet_real_s=2 * ledger.job_real_s)
 
         return self._application.wait("the accepted work to be done", is_final)

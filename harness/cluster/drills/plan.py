@@ -56,13 +56,16 @@ class DrillPlan:
 
     def _misfit(self) -> str | None:
         if self.allowed and self.done is None:
-            return "allow= applies to the work that done= shows; pass done= too"
+            return "allow= has no effect unless the drill counts the finished work; pass done= too"
         if self.node is not None and self.event not in NODE_EVENTS:
-            return f'node= takes "kill" (a crash) or "rolling_restart" (a deployment), got {self.event!r}'
+            return (
+                'with node=, expected the event "kill" (a crash) or "rolling_restart" (a deployment), '
+                f"got {self.event!r}"
+            )
         if self.for_s is not None and self.event != "outage":
             return f'for_s= is the length of an "outage"; leave it out for {self.event!r}'
         if self.node is not None and self.key is not None:
-            return "key= chooses a leader of the system; leave it out with node="
+            return "key= selects a server, and node= selects a node of the application; pass only one of them"
         return None
 
 
@@ -79,7 +82,7 @@ def _check_functions(operation: object, done: object) -> None:
         )
     if not _accepts(operation, 1):
         raise TypeError(
-            f"{CALL}: with done=, the operation gets a number; write lambda number: submit(number)"
+            f"{CALL}: with done=, the operation must take a number, as in lambda number: submit(number)"
         )
 
 

@@ -118,7 +118,7 @@ class DrillRecord(msgspec.Struct, frozen=True, kw_only=True):
         """The counts of the account of work, for people."""
         if self.accepted is None:
             return "not checked"
-        twice = "duplicates not checked" if self.duplicated is None else f"{self.duplicated} twice"
+        twice = "duplicates not checked" if self.duplicated is None else f"{self.duplicated} done twice"
         return f"{self.accepted} accepted, {self.lost} not done, {twice}"
 
     @property

@@ -106,5 +106,5 @@ class Caller:
 def _examine(result: object) -> tuple[Failure | None, bool]:
     """Return the failure that a result reports, and whether the result is empty."""
     if isinstance(result, Generator):
-        raise TypeError("the operation yields, so its body would never run")
+        raise TypeError("the operation yields, so its body would never run; use return in place of yield")
     return failure_of(result), type(result) in _PLAIN_TYPES and not result

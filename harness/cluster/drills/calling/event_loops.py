@@ -35,7 +35,9 @@ def plan_for_loop(plan: DrillPlan) -> DrillPlan | None:
         first.close()
         under_way.clear()
     if running_loop() is None:
-        raise Unsupported("coroutines need asyncio; under Trio, pass functions that block", call=CALL)
+        raise Unsupported(
+            "asynchronous functions need asyncio; under Trio, pass synchronous functions", call=CALL
+        )
 
     def in_loop(function: Callable[..., object]) -> Callable[..., object]:
         async def call(*arguments: object) -> object:
@@ -66,7 +68,7 @@ def _try(name: str, function: Callable[[], object], plan: DrillPlan) -> object:
     except CallBlocked as blocked:
         where = describe_blocked(blocked.stack).partition("\n")[0]
         raise Inconclusive(
-            f"before the event, {name} is {where}; make it work without a fault first"
+            f"before the event, {name} is {where}; make {name} work without a fault first"
         ) from None
     except Exception:  # noqa: BLE001 - the drill calls it again, and reports that
         return None

@@ -13,7 +13,7 @@ T = TypeVar("T")
 BLOCKED_REAL_S = 10
 
 BLOCKED = (
-    f"a library in C has blocked all greenlets for {BLOCKED_REAL_S} s, and the drill with them; make the "
+    f"a C library has blocked all greenlets for {BLOCKED_REAL_S} s, so the drill cannot continue; make the "
     "library cooperate with gevent, as psycogreen does for psycopg2, or run the application as a node"
 )
 

@@ -22,7 +22,9 @@ class NotNumbers(TypeError):
     """`done()` has returned something else than numbers."""
 
     def __init__(self, what: str) -> None:
-        super().__init__(f"{CALL}: done() has to return the finished numbers, such as [1, 2, 3], got {what}")
+        super().__init__(
+            f"{CALL}: done() must return the numbers of the finished work, such as [1, 2, 3], got {what}"
+        )
 
 
 def new_number(taken: Container[int]) -> int:

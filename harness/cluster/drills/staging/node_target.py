@@ -22,8 +22,8 @@ NOTICE_REAL_S = 0.5
 """The node stays down for this long, and for two calls or two short jobs, so that its absence shows."""
 
 NO_WORK_IN_PROGRESS = (
-    "No work was known to be in progress when the node was stopped, so a node that loses such work may "
-    "still pass. Let each job or request take 0.2 s or more."
+    "The node may have been idle when it was stopped, so the drill can miss the loss of work in progress. "
+    "Make each job or request take 0.2 s or more."
 )
 
 
@@ -34,7 +34,7 @@ def find_node(parts: ClusterParts, wanted: Node | str) -> Node:
     if node is None:
         names = ", ".join(node.name for node in nodes) or "this cluster has none"
         raise ValueError(
-            f"{CALL}: node: expected a node of the application ({names}), or None to hit the system, "
+            f"{CALL}: node: expected a node of the application ({names}), or None to target the servers, "
             f"got {wanted!r}"
         )
     if not node.is_running:

@@ -23,7 +23,7 @@ OUTAGE_REAL_S = 2.0
 NAME_CACHE_S = 5.0
 """Go reads /etc/hosts only this often, although it would see a change in DNS at once."""
 
-MISSED_REPLICA = "A client that reconnects to a replica and stays there may still pass."
+MISSED_REPLICA = "The drill can therefore miss a client that reconnects to a replica and stays there."
 
 
 def outage_s(parts: ClusterParts, for_s: float | None) -> float:
@@ -126,7 +126,8 @@ class Stage:
             old=old.name,
             new=new.name,
             warnings=tuple(
-                f"While the primary address led to a replica, {client} sent nothing. {MISSED_REPLICA}"
+                f"No request came from {client} while the primary address still led to {old.name}, "
+                f"which had become a replica. {MISSED_REPLICA}"
                 for client in sorted(missing)
             ),
         )

@@ -28,7 +28,7 @@ STALE_REAL_S = 5.0
 """Keepalives and health checks get this long to end the idle connections to the old leader."""
 
 OCCASIONAL_TRAFFIC = (
-    "Most calls send nothing to the leader, so the traffic that the drill saw may be another client's. "
+    "Most calls sent nothing to the leader, so the drill cannot confirm that the operation uses the leader. "
     "Pass done= to check that the work is done."
 )
 
@@ -37,11 +37,11 @@ def check_system(parts: ClusterParts, system: Part, event: str) -> None:
     """Raise Unsupported if a system cannot go through an event."""
     if system.key not in parts.deployment.systems:
         raise Unsupported(
-            "only a whole system can be drilled; use program=cutheal.systems.Nodecore()", call=CALL
+            "the default cluster cannot be drilled; use program=cutheal.systems.Nodecore()", call=CALL
         )
     if len(system.voters or system.programs) < 2 and event != "outage":
         raise Unsupported(
-            f"{system} has one server, so none could take over; give it more with nodes=", call=CALL
+            f"{system} has only one server, so no replica could take over; add servers with nodes=", call=CALL
         )
     if not parts.leaders.is_undisturbed(parts.deployment.nodes_of(system)):
         raise Unsupported(f"a node of {system} is down or cut off; call cluster.restore() first", call=CALL)
@@ -73,7 +73,7 @@ class SystemTarget:
         if (target := self._hit.name) not in usage.nodes:
             raise Inconclusive(
                 f"the operation talks to {', '.join(sorted(usage.nodes))}, but not to the leader {target}; "
-                "make it write, or pass its key="
+                "make the operation write, or, if each key or topic has its own leader, pass key="
             )
 
     def stage(self) -> Staged:
@@ -92,7 +92,7 @@ class SystemTarget:
         if not has_moved and staged.new not in usage.nodes:
             raise Inconclusive(
                 f"after {staged.description}, the operation succeeds without reaching {staged.new}; "
-                "make it write, and fail if the write does"
+                "make the operation write to the server, and raise an exception if the write fails"
             )
         application.happens(
             f"the connections to {staged.old} to end",

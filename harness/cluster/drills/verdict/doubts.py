@@ -11,8 +11,8 @@ from cutheal.harness.cluster.drills.verdict.recovery import STEADY_CALLS, succes
 SLOW_READING_REAL_S = 5.0
 
 NO_WRITE_HELD = (
-    "cutheal could not make the calls wait for a write as the server died. "
-    "A client that hangs or writes twice in that case may still pass."
+    "cutheal could not make sure that the server died in the middle of a write. "
+    "The drill can therefore miss a client that hangs or writes twice after a lost response."
 )
 
 RESULT_TURNED_EMPTY = (
@@ -42,17 +42,23 @@ def doubts_of(seen: Snapshot, staged: Staged, around: Surroundings, account: Acc
         yield f"{held} A later request on such a connection may fail or hang."
     yield from map(THREAD_DIED.format, around.dead_threads)
     if staged.node and _has_worked_without_node(seen, staged):
-        yield f"The application worked without {staged.node}, so the drill cannot show that this node works."
+        yield (
+            f"The application kept working while {staged.node} was down, so the drill cannot show that "
+            f"{staged.node} works again. Also run the drill without the nodes that can take over its work."
+        )
     if staged.data_loss:
         yield CAME_BACK_EMPTY.format(staged.data_loss)
     if account and account.lost_by_server:
         calls = pluralize(len(account.lost_by_server), "accepted call")
-        yield f"The server did not keep the writes of {calls}. The drill does not blame the application."
+        yield f"The server itself lost the writes of {calls}. Such a loss does not fail the drill."
     if seen.work is None:
         yield from _signs_of_hidden_errors(seen, staged)
     elif seen.work.longest_reading_real_s > SLOW_READING_REAL_S:
         real_s = seen.work.longest_reading_real_s
-        yield f"One call of done() took {real_s:.0f} s, which the downtime may include. Give it a timeout."
+        yield (
+            f"One call of done() took {real_s:.0f} s, so the reported downtime may be too long. "
+            "Set a timeout on the client that done() uses."
+        )
 
 
 def _signs_of_hidden_errors(seen: Snapshot, staged: Staged) -> Iterator[str]:

@@ -21,10 +21,13 @@ HANGS_AFTER_REAL_S = 1.0
 CALLS_SHOWN_MAX = 3
 
 IN_MID_WRITE = (
-    "The machine died in the middle of its write. Only a read timeout or TCP keepalives notice that."
+    "The server went silent before responding to this call's write. "
+    "The client needs a read timeout or TCP keepalives to stop waiting."
 )
-MAY_BE_REPLICATION = "A server that replicates asynchronously can itself lose its last writes in a failover."
-CAME_BACK_EMPTY = "The servers came back empty, because {}."
+MAY_BE_REPLICATION = (
+    "The server may be the cause: with asynchronous replication, a failover can lose the latest writes."
+)
+CAME_BACK_EMPTY = "The servers restarted without their data, because {}."
 THREAD_DIED = "A thread of the test's process has died: {}"
 SEE_CLIENTS = "The manual lists fixes for the usual clients in docs/guides/failover.md."
 SEE_QUEUES = "The manual lists fixes in docs/guides/workers.md (job queues) and failover.md (clients)."
@@ -50,7 +53,7 @@ def explain_late_caller(
         if staged.event == "silence" and staged.hold and busy_since <= (staged.hold.waiting_since or 0):
             yield IN_MID_WRITE
     elif not failures and calls:
-        yield f"A call took {max(call.ended - call.began for call in calls):.1f} s."
+        yield f"No call failed, but one call took {max(call.ended - call.began for call in calls):.1f} s."
 
 
 def explain_late_work(seen: Snapshot, work: WorkLog, attempt: Attempt) -> Iterator[str]:
@@ -58,7 +61,8 @@ def explain_late_work(seen: Snapshot, work: WorkLog, attempt: Attempt) -> Iterat
     accepted = [call for call in seen.calls if not call.failure and call.ended >= attempt.since]
     done = sum(call.number in work.done_at for call in accepted)
     yield f"{attempt.within_real_s:g} s after {attempt.description}, calls succeed, but the work is not done"
-    yield f"done() shows {done or 'none'} of the {pluralize(len(accepted), 'call')} accepted since then."
+    calls = pluralize(len(accepted), "call")
+    yield f"{calls} succeeded since then, and done() returns the numbers of {done or 'none'} of those calls."
 
 
 def describe_calls(calls: Sequence[EndedCall], work: WorkLog, staged: Staged) -> Iterator[str]:
@@ -72,9 +76,9 @@ def describe_calls(calls: Sequence[EndedCall], work: WorkLog, staged: Staged) ->
         if call.ended - call.began > HANGS_AFTER_REAL_S:
             line += f", having taken {call.ended - call.began:.1f} s"
         if count := work.counts.get(call.number):
-            line += f". done() shows it {count} times"
+            line += f". done() returns its number {count} times"
         elif call.number in work.done_at:
-            line += ". done() showed it earlier, but no longer does"
+            line += ". done() returned its number earlier, but no longer does"
         yield f"{line}."
     if len(calls) > CALLS_SHOWN_MAX:
         yield f"The drill's history has {pluralize(len(calls) - CALLS_SHOWN_MAX, 'more such call')}."
@@ -97,13 +101,13 @@ def describe_connections(
     """Yield a sentence for each process or node that holds some of these connections."""
     old, new = staged.old, staged.new
     if new and not connections:
-        yield f"No client has a connection to the system, and {new} takes writes."
+        yield f"No client is connected to any server, although {new} accepts writes."
     for holder in sorted({connection.holder for connection in connections}):
         held = Counter(each.target for each in around.connections if each.holder == holder)
         subject = holder.capitalize() if holder in (TEST_PROCESS, SUBPROCESS) else holder
         if old == new or not held[old]:
             listed = ", ".join(f"{pluralize(count, 'connection')} to {name}" for name, count in held.items())
-            yield f"{subject} has {listed}, and {new} takes writes."
+            yield f"{subject} has {listed}. The server {new} accepts writes."
         else:
             state = "now a replica" if around.is_old_running else "down"
             yield (

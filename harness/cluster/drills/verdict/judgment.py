@@ -96,9 +96,7 @@ def _explain_account(transcript: Transcript, work: WorkLog, wrong: Account) -> I
     problems = []
     if lost := len(wrong.lost):
         calls = f"{lost} of {pluralize(wrong.accepted, 'accepted call')}"
-        problems.append(
-            f"{calls} {'was' if lost == 1 else 'were'} not done {attempt.within_real_s:g} s later"
-        )
+        problems.append(f"the work of {calls} was not done {attempt.within_real_s:g} s later")
     if wrong.duplicated:
         problems.append(f"the work of {pluralize(len(wrong.duplicated), 'call')} was done more than once")
     subject, article = (staged.node, "its") if staged.node else ("the application", "the")

@@ -17,16 +17,19 @@ def work_before_event(seen: Snapshot, within_real_s: float) -> str | None:
     if work is None or not calls:
         return None
     if vanished := work.done_at.keys() - work.counts.keys():
-        return f"done() no longer shows {min(vanished)}; make it return all finished numbers in every call"
+        return (
+            f"done() returned the number {min(vanished)} earlier, but no longer does; "
+            "make done() return the numbers of all finished work every time"
+        )
     real_s = max(within_real_s, FIRST_CALLS_WITHIN_REAL_S)
     if not seen.is_past(max([calls[0].ended, *work.done_at.values()]), real_s):
         return None
     if work.problem:
-        return f"before the event, done() {work.problem}; make it work without a fault first"
-    shown = f"{len(work.done_at) or 'none'} of {pluralize(len(calls), 'accepted call')}"
+        return f"before the event, done() {work.problem}; make done() work without a fault first"
+    shown = f"{len(work.done_at) or 'none'} of {pluralize(len(calls), 'successful call')}"
     return (
-        f"before the event, done() shows {shown} after {real_s:g} s; "
-        "make it return the numbers that the operation has received, and check that the worker runs"
+        f"before the event, done() has returned the numbers of {shown} within {real_s:g} s; "
+        "make done() return the numbers that were passed to the operation, and check that the worker runs"
     )
 
 
@@ -34,7 +37,7 @@ def unreadable_work(seen: Snapshot, since: float, within_real_s: float) -> str |
     """Find a `done()` that keeps failing although the system is back."""
     work = seen.work
     if work and work.problem and seen.is_past(max(since, work.read_at), within_real_s + UNREADABLE_REAL_S):
-        return f"after the event, done() {work.problem}; let it open a new connection in each call"
+        return f"after the event, done() {work.problem}; make done() open a new connection every time"
     return None
 
 
@@ -46,5 +49,8 @@ def unused_node(seen: Snapshot, staged: Staged) -> str | None:
     if seen.work is None:
         return f"the operation succeeds while {staged.node} is down; pass done= to check the node's work"
     if any(staged.away.includes(seen.work.done_at.get(call.number, 0)) for call in successes):
-        return f"work is done while {staged.node} is down; make done() show only what the node has finished"
+        return (
+            f"done() returns new numbers while {staged.node} is down; "
+            f"make done() return only the numbers whose work {staged.node} has finished"
+        )
     return None
