@@ -11,7 +11,6 @@ import os
 import signal
 import socket
 import sys
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
@@ -19,11 +18,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from cutheal.nodecore.config import NodeConfig, url_host
 from cutheal.nodecore.consistency.service import naming_groups
 from cutheal.nodecore.core.node import Node
+from cutheal.nodecore.runtime.clock_offset import clock_offset_s
 from cutheal.nodecore.runtime.cluster_conf import LookupFailed, MemberList
 from cutheal.nodecore.runtime.driver import Runtime
 from cutheal.nodecore.runtime.logfmt import LogWriter, capture_library_logs
 from cutheal.nodecore.runtime.member_lookup import MemberLookup, create_lookup, fetch_initial_members
-from cutheal.nodecore.runtime.wire.json_codec import wall_clock_ms
 from cutheal.nodecore.setting_values import SettingsError
 from cutheal.nodecore.settings import check_raft, parse
 from cutheal.nodecore.web.application import Application
@@ -134,7 +133,7 @@ def _serve(
     log = LogWriter(config.name, config.log_level)
     capture_library_logs(log)
     dump_stacks_on(signal.SIGUSR1)
-    core = make_core(config, clock_offset_s=wall_clock_ms() / 1000 - time.monotonic())
+    core = make_core(config, clock_offset_s=clock_offset_s())
     runtime = Runtime(core, config, log, lookup)
     raft = None if sockets.raft is None else _start_raft(config, runtime, sockets.raft)
     servers = _create_servers(runtime, raft, sockets)
