@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.faults import ClusterFaults
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.stalls import short_stall_hint
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.operation import MethodCall
@@ -51,6 +52,10 @@ class ClusterParts:
         """The clients of the checks that are in progress."""
         self.doubts: list[str] = []
         """The reasons why the test shows less than it seems to, as far as no summary has them yet."""
+
+    def short_stall_since(self, since: float) -> str | None:
+        """Describe a stall since a CLOCK_MONOTONIC time that is too short for `Cluster.stall_warning`."""
+        return short_stall_hint(self.deployment, since)
 
     def was_recording(self, at: float) -> bool:
         """Return whether a history was being written at a CLOCK_MONOTONIC time."""

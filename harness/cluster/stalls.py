@@ -4,10 +4,14 @@ from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.programs.protocol import follows_time_scale, shortest_timeout_s
 
 ORDINARY_REAL_S = 0.5
-"""A machine that is merely busy delays a thread by less. Without `speed=`, a test has to tolerate that."""
+"""A machine that is merely busy delays a thread by less. Without `speed=`, such a delay excuses no failure,
+or real bugs would count as inconclusive in most parallel runs."""
+
+NOTICEABLE_REAL_S = 0.15
+"""A failure mentions a stall of this length. It is half of nodecore's shortest wall-clock timeout."""
 
 
-def stall_warning(roster: Roster, since: float) -> str:
+def stall_warning(roster: Roster, since: float, at_least_real_s: float = ORDINARY_REAL_S) -> str:
     """Describe the longest stall since a CLOCK_MONOTONIC time if it was harmful, and return "" otherwise."""
     program, timeouts = roster.spec.program, roster.timeouts
     timeout_s = shortest_timeout_s(program)
@@ -17,7 +21,7 @@ def stall_warning(roster: Roster, since: float) -> str:
     else:
         stall_real_s = timeouts.worst_freeze_since(since)
         rate = 1 / timeouts.time_scale if follows_time_scale(program) else 1
-    if stall_real_s * rate < timeout_s / 2 or (not is_accelerated and stall_real_s < ORDINARY_REAL_S):
+    if stall_real_s * rate < timeout_s / 2 or (not is_accelerated and stall_real_s < at_least_real_s):
         return ""
     if is_accelerated:
         remedy = f"use speed={max(1, int(timeout_s / 2 / stall_real_s))}"
@@ -28,3 +32,10 @@ def stall_warning(roster: Roster, since: float) -> str:
         f"this machine stalled for {stall_real_s * 1000:.0f} ms, "
         f"{effect} time out after {timeout_s:g} s; {remedy}"
     )
+
+
+def short_stall_hint(roster: Roster, since: float) -> str | None:
+    """Describe a stall that nodes may have noticed, but that is too short to make a failure inconclusive."""
+    if stall_warning(roster, since):
+        return None
+    return stall_warning(roster, since, NOTICEABLE_REAL_S) or None
