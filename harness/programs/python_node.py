@@ -70,6 +70,8 @@ def _print_traceback(error: BaseException, function: str) -> None:
         if not frame.filename.startswith("<frozen importlib") and PACKAGE not in Path(frame.filename).parents
     ]
     report.stack = traceback.StackSummary.from_list(user_frames)
+    if user_frames and user_frames[0].name == function:  # The last line is the headline, so this comes first.
+        sys.stderr.write(f"{function} was called with the node's plan (NodePlan)\n")
     sys.stderr.write("".join(report.format()))
     if isinstance(error, TypeError) and not user_frames:  # the call itself failed
         sys.stderr.write(f"{function} is called with one argument, the node's plan\n")

@@ -157,7 +157,7 @@ def refuse(_api):
 def test_a_readiness_check_that_raises_a_librarys_error_gets_a_hint(cluster_factory):
     with pytest.raises(ClientError) as error:
         cluster_factory(program=server(ready=refuse), nodes=1)
-    assert "no_answer=(ClientError,)" in error.value.__notes__[0]
+    assert "no_answer=(ClientError,)" in error.value.__notes__[-1]
 
 
 def test_a_node_without_a_port_is_not_blamed_for_one(cluster_factory):

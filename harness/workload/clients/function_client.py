@@ -11,6 +11,7 @@ from contextlib import nullcontext, suppress
 from typing import Any
 
 from cutheal.coroutines import CoroutineTimeout, resolve_awaitable
+from cutheal.excerpt import excerpt
 from cutheal.harness.checkers.history import Call, Json
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.http.request_count import counting_requests
@@ -112,6 +113,8 @@ class FunctionClient:
                 raise
             except Exception as error:
                 if not is_error_of(error, self._indeterminate_errors):
+                    given = ", ".join([f"<{type(self._connection).__name__}>", *map(repr, arguments)])
+                    error.add_note(f"cluster.check called this function with ({excerpt(given)})")
                     raise
                 error_type = Refused if self._had_no_effect(error, requests.started) else Indeterminate
                 self.close()
