@@ -818,7 +818,11 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     ) -> "CheckedWorkload":
         """Run concurrent clients for the duration of a `with` block, then check their history.
 
-        When the block ends, every key is read once more, from one node after another until one responds.
+        When the block ends, every key is read once more, from the first node that responds. For the models
+        "set" and "acknowledged", a read that shows a violation is repeated, because a write may only be late.
+        Once that read passes, the clients' other nodes are read too, unless a fault is still active or one of
+        those nodes is down.
+
         A ready-made system has its own clients, and needs neither a store nor functions.
 
         Example:
@@ -832,7 +836,9 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             nodes: The nodes that the clients connect to, or the key of a system. The default is all nodes
                 or, if the cluster has a ready-made system, those at its `addresses`.
             connect: A function that opens a connection to a node. The default is the program's own.
-            within_s: How long the final read may take, in scaled seconds.
+            within_s: How long `setup` and the final read of each key may wait for a node to respond, in
+                scaled seconds. A late write gets a quarter of this time to appear on the first node, and all
+                of it on each further node.
             no_answer: Further exceptions after which the outcome of an operation is unknown.
             functions: Your own operations. Each takes a connection, a key and, if it writes, a value:
                 `add=lambda db, key, value: ...`. `setup` takes a connection and all keys, and is called once

@@ -102,7 +102,7 @@ def _truncate(text: str, length: int = MAX_LENGTH) -> str:
 def _explain_wait(wait: TimedOutWait, divergence: str | None, statement: str, speed: float) -> str:
     duration = f"{wait.waited_real_s * speed:.1f} s"
     if divergence:
-        ending = f", still after {duration}"
+        ending = f" (waited {duration})"
         return _truncate(divergence.removeprefix(_DEFAULT_SERVICE_PREFIX), MAX_LENGTH - len(ending)) + ending
     call = _find_wait_call(statement)
     if call is None or len(call.args) < 2:

@@ -13,7 +13,7 @@ def test_timeout_reports_the_last_result_and_dumps_stacks(cluster: Cluster) -> N
     s1, *_ = cluster.nodes
     with pytest.raises(ConditionNotMet) as failure:
         cluster.wait_until(lambda: s1.api.instances("nobody"), ["somebody"], within_s=1)
-    assert "wait_until ['somebody']; last seen: []" in str(failure.value)
+    assert "['somebody']; last seen: []" in str(failure.value)
     for node in cluster.nodes:
         assert f"{node.name} {node.address} pid {node.pid} running" in str(failure.value)
         node.log.wait_for(r"in _run_timer$")

@@ -27,7 +27,7 @@ CHAINED = (
         (
             f"{WAITED} wait_converged; last seen:\nE     s1 is alone\nE     tea: s1 has 7 (for 3 s)",
             "cluster.wait_converged(within_s=20)",
-            "tea: s1 has 7, still after 2.0 s",
+            "tea: s1 has 7 (waited 2.0 s)",
         ),
         (
             "E   cutheal.NodeDied: a node ended by itself: s1 (pid 7) exited with status 1: no tea",

@@ -53,7 +53,7 @@ class Drill:
         parts.deployment.require(CALL)
         self._make_target: Callable[[Application], Target]
         if plan.node is None:
-            system = system or only_system(parts, "drill(...)")
+            system = system or only_system(parts, "drill(...)", "to drill a single node, pass node=")
             check_system(parts, system, plan.event)
             self._make_target = partial(SystemTarget, parts, system, plan)
         else:

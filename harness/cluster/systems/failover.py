@@ -284,13 +284,13 @@ def step_timeout_s(cluster: ClusterParts) -> float:
     return ELECTION_WITHIN_S + boot_timeout_s(cluster.deployment.spec.program, cluster.time_scale)
 
 
-def only_system(parts: ClusterParts, member: str) -> Part:
+def only_system(parts: ClusterParts, member: str, remedy: str = "use node.address instead") -> Part:
     """Return the system that a member of `Cluster` means. Raises Unsupported unless there is just one."""
     systems = parts.deployment.systems or parts.deployment.systems_of_one_program()
     if len(systems) > 1:
         raise several_systems(list(systems), member)
     if not systems:
-        reason = "only a system such as those in cutheal.systems has this; use node.address instead"
+        reason = f"only a system such as those in cutheal.systems has this; {remedy}"
         raise Unsupported(reason, call=f"cluster.{member}")
     return next(iter(systems.values()))
 

@@ -70,11 +70,13 @@ def logs_by_group(views: NodeViews) -> dict[str, dict[str, LogView]]:
 
 def _differing_views(views: Mapping[str, View]) -> list[str]:
     details = {name: view.details for name, view in views.items() if view.details is not None}
-    if len(details) == len(views) and (lines := differing_keys(details)):
-        return lines
+    data = {name: view.data for name, view in views.items()}
+    if len(details) == len(views) and (detailed := _differences_by_key(details)):
+        # If an entry is missing from a node, the details of that entry would only hide this.
+        summarized = _differences_by_key(data)
+        return [summarized.get(key, line) for key, line in detailed.items()]
     if len({view.digest for view in views.values()}) == 1:
         return []
-    data = {name: view.data for name, view in views.items()}
     return differing_keys(data) or ["digests differ though all keys look the same"]
 
 
@@ -89,13 +91,17 @@ def _unhealthy_members(views: Mapping[str, View], members: Mapping[str, str]) ->
 
 def differing_keys(data_by_node: Mapping[str, Mapping[str, Sequence[str]]]) -> list[str]:
     """Return one line for each key whose entries differ between the nodes."""
-    lines: list[str] = []
+    return list(_differences_by_key(data_by_node).values())
+
+
+def _differences_by_key(data_by_node: Mapping[str, Mapping[str, Sequence[str]]]) -> dict[str, str]:
+    lines: dict[str, str] = {}
     for key in sorted({key for data in data_by_node.values() for key in data}):
         holders: dict[tuple[str, ...] | None, list[str]] = defaultdict(list)
         for name, data in data_by_node.items():
             holders[tuple(data[key]) if key in data else None].append(name)
         if len(holders) > 1:
-            lines.append(_DataDifference(f"{key}: {_describe_holders(holders)}"))
+            lines[key] = _DataDifference(f"{key}: {_describe_holders(holders)}")
     return lines
 
 

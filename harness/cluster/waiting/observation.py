@@ -61,17 +61,18 @@ class Observation(Generic[T]):
     def __post_init__(self) -> None:
         if not callable(self.callback):
             raise TypeError(
-                f"expected a function that is called until it returns what is expected, such as lambda: ..., "
+                f"expected a function to call repeatedly, such as lambda: ..., "
                 f"got {excerpt(repr(self.callback), _ARGUMENT_CHARS_MAX)}"
             )
         self._deadline = monotonic() + self.within_real_s
 
     def awaited(self, wait: Callable[..., T | NoAnswer], timeout: float) -> T:
         """Poll with `wait`, whose first arguments are those of `wait_for`, and return the accepted result."""
-        goal = (
-            "the predicate holds" if callable(self.expected) else excerpt(repr(self.expected), LINE_CHARS_MAX)
-        )
-        result = wait(f"wait_until {goal}", self._poll, self._is_expected, timeout, describe=self._describe)
+        if callable(self.expected):
+            goal = "the predicate of wait_until() to hold"
+        else:
+            goal = f"the function of wait_until() to return {excerpt(repr(self.expected), LINE_CHARS_MAX)}"
+        result = wait(goal, self._poll, self._is_expected, timeout, describe=self._describe)
         assert not isinstance(result, NoAnswer), "_is_expected rejects these"
         return result
 

@@ -89,3 +89,12 @@ def test_long_lists_keep_their_common_entries_if_nothing_else_tells_them_apart()
     for other in ({"users": users[::-1]}, {}):
         (line,) = differing_keys({"s1": {"users": users}, "s2": {"users": users}, "s3": other})
         assert line.count("user0") == 1
+
+
+def test_a_missing_entry_is_shown_without_its_details() -> None:
+    views = {
+        "s1": View(ready=True, data={"orders": []}, details={"orders": []}),
+        "s2": View(ready=True, data={"orders": ["web"]}, details={"orders": ["web", "web weight=2"]}),
+    }
+    (line,) = disagreements(views, {})
+    assert line.endswith("s2 has web")

@@ -40,7 +40,7 @@ enum handling {
 
     // The shim leaves these calls alone.
     CPU_TIME,    // computation does not get faster
-    TRUE_TIME,   // the time cannot be scaled; docs/guides/speed.md lists these limits
+    TRUE_TIME,   // the time cannot be scaled; docs/reference/limits.md lists these calls
     SETS_CLOCK,  // sets the clock of the whole machine, so no test may ever make this call
 };
 
