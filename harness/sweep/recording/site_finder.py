@@ -1,12 +1,51 @@
 """Decides which requests of a run share a call site, and which of those share a fault.
 
-The same line of a shared helper can be handled well by one endpoint and badly by another, so a site in a view
-belongs to its endpoint. To make up for that, SQL reads whose errors take the same path are one site.
-Outside of a view, a site belongs to the function that the test has called, and to the handlers on the way.
-Likewise, a line is one site when a test calls it, and another when a worker's loop does.
+A sweep tries faults at every call site, so requests should share a site only if a fault does the same to
+each. For example, a test posts three items to this view, whose database is in autocommit mode:
 
-One call in a protocol that cannot be read may be several round trips, or one thread may send for all callers.
-Each of its first few round trips is therefore a site of its own.
+    def place_order(request):  # POST /orders
+        customer = load_customer(request)  # SELECT customers
+        prices = load_prices()  # SELECT prices
+        for item in request.items:
+            add_line(customer, item, prices)
+
+    def add_line(customer, item, prices):
+        try:
+            insert_line(customer, item, prices[item])
+        except OperationalError:
+            log.warning("a line was lost")
+
+    def insert_line(*row):
+        cursor.execute("INSERT INTO lines VALUES (%s, %s, %s)", row)
+
+The web request is the *operation*, and `POST /orders` is its *endpoint*. The three INSERTs have the same
+stack and the same *label*, `INSERT lines`, so they share an *origin*, which consists of:
+
+- The *callers*, which are the project's frames: `insert_line`, `add_line` and `place_order`. The outermost
+  caller, `place_order`, is the *entry point*.
+- The *base site*, which is the label and the innermost two callers (four for HTTP). This origin is *deep*,
+  because the base site leaves a caller out. The *place* is the base site together with all callers.
+- The *guards*, which are the `try` and `with` blocks that an error would reach: the `try` in `add_line`.
+- The *handler callers*, which go on running after a guard has handled the error: `place_order`.
+- The *senders*, which are the library's functions that run inside `cursor.execute`.
+
+A request's *identity* combines parts of its origin with the operation's progress, and requests with the same
+identity share a site. The view's five requests have three sites:
+
+1. Both SELECTs. SQL reads with the same guards and the same number of earlier writes fail in the same way.
+2. The first INSERT, before which nothing has been written.
+3. The second and third INSERTs, which are *repeated*: their place has already sent a write.
+
+Another endpoint that calls `add_line` gets its own sites, because it may handle errors differently. Outside
+of a web request, the entry point and the guards tell deep origins apart instead. A line also has one site
+when a test calls it, and another site when a worker's loop does.
+
+If a test calls `add_line` directly from two of its lines, both INSERTs have one site, but they are two
+*visits* to that site. Each visit has its own *fault key*, so that a fault can select either call.
+
+In a protocol that cannot be read, such as TLS, one call may make several round trips, or one thread may send
+for all callers. Such a request is known only by its *look*: the base site, the senders and any readable
+arguments. Each round trip with the same look is a *turn*, and each of the first `TURNS_MAX` turns is a site.
 """
 
 from collections import Counter, defaultdict
@@ -46,11 +85,13 @@ class _Origin:
     """What is the same for all requests with one stack and one label.
 
     Attributes:
+        site: The base site.
         callers: Identifies all of the project's frames.
-        guards: Identifies the `try` and `with` blocks around them.
-        senders: Identifies the functions inside of the innermost one.
-        handler_callers: Identifies the frames that go on after the innermost handler, if there is one.
-        is_deep: Whether the project has more frames than identify the site.
+        guards: Identifies the `try` and `with` blocks around those frames.
+        entry_point: The file and the function of the outermost caller.
+        senders: Identifies the library functions between the innermost caller and the request.
+        handler_callers: Identifies the callers outside the innermost handler, or is None without a handler.
+        is_deep: Whether there are more callers than the base site includes.
 
     """
 
@@ -68,7 +109,7 @@ class _Origin:
 
 
 class _Identity(NamedTuple):
-    """What tells a site from others, with None for what does not. Stored keys depend on this order."""
+    """What distinguishes a site. Fields that do not apply are None. Stored keys depend on the field order."""
 
     kind: Literal["read"] | None = None
     endpoint: str | None = None
@@ -90,7 +131,7 @@ class _Identity(NamedTuple):
 
 
 class _Visit(NamedTuple):
-    """One way in which an operation reaches a site. A fault in one does not tell what it does in another."""
+    """One way in which an operation reaches a site. The same fault may have another outcome in each visit."""
 
     statement: tuple[Location, ...]
     call_number: int
@@ -99,7 +140,13 @@ class _Visit(NamedTuple):
 
 
 class _Progress:
-    """How far an operation has got. `writes` has the places that have sent one, each with its last caller."""
+    """What an operation has sent so far.
+
+    Attributes:
+        writes: For each place that has sent a write, the test's frames at its latest write.
+        turns: The number of round trips with each look.
+
+    """
 
     def __init__(self) -> None:
         self.writes: dict[str, tuple[Location, ...]] = {}
@@ -179,7 +226,7 @@ class SiteFinder:
 
 
 def _identity_of(request: SentRequest, origin: _Origin, progress: _Progress) -> _Identity | None:
-    """Return what identifies a request's site, or None if that is only the place of its call."""
+    """Return what identifies a request's site, or None if the base site is enough."""
     endpoint = None if request.is_in_middleware else request.operation.endpoint
     if request.record.protocol in OPAQUE_PROTOCOLS:
         look = _look_of(request, origin)
@@ -198,7 +245,7 @@ def _identity_of(request: SentRequest, origin: _Origin, progress: _Progress) -> 
 
 
 def _identity_by_place(request: SentRequest, origin: _Origin, progress: _Progress) -> _Identity | None:
-    """A fault at the first write of a loop leaves nothing behind, and one at the second does."""
+    """A fault at the first write of a loop leaves no data behind, but a fault at a later write can."""
     last_caller = progress.writes.get(origin.place) if progress.is_write(request) else None
     if request.is_in_background:
         return _Identity(place=origin.site.key, phase=Phase.BACKGROUND)
