@@ -22,6 +22,9 @@ TESTPATHS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest
 HEAVY_SERVERS = "-n 3 --dist loadscope --links embedded"
 """The tests of a class share a cluster, and few such clusters fit on a machine."""
 
+WAITING_DRILLS = "-n 4 --dist worksteal --links embedded"
+"""Each test has a small cluster of its own, and mostly waits, so the workers share the tests of one file."""
+
 START_AND_FAILOVER = r"as_soon_as_it_starts|in_a_failover_by_a_partition"
 DRILLS_OF_REDIS_AND_POSTGRES = r"::Test(Redis|Postgres)::\w+_in_a_drill"
 
@@ -56,6 +59,7 @@ SUITES = {
         pattern=f"{START_AND_FAILOVER}|{DRILLS_OF_REDIS_AND_POSTGRES}",
         options=HEAVY_SERVERS,
     ),
+    "queues": Suite(["tests/systems/test_worker_queues.py"], options=WAITING_DRILLS),
     "systems": Suite(["tests/systems"], mark="systems", options=HEAVY_SERVERS),
     "frameworks": Suite(
         ["tests/sweep/rules", "tests/sweep/in_process/test_sql_clients.py"], mark="frameworks"
