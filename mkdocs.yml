@@ -68,6 +68,7 @@ nav:
       - Overview: index.md
       - install.md
       - Test a cluster:
+          - first-test.md
           - guides/clusters.md
           - guides/programs.md
           - guides/reports.md
@@ -113,6 +114,9 @@ nav:
       - reference/cuts.md
       - reference/systems.md
       - reference/drills.md
+      - reference/sweep.md
+      - reference/link.md
+      - reference/targeting.md
       - reference/programs.md
       - reference/compose-keys.md
       - reference/checkers.md
@@ -127,6 +131,7 @@ nav:
       - Overview: nodecore/index.md
       - nodecore/testing.md
       - nodecore/suites.md
+      - nodecore/behaviors.md
       - nodecore/raft.md
       - nodecore/protocol.md
   - Evaluate:

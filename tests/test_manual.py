@@ -14,7 +14,8 @@ import cutheal
 from tests.pages import DOCS, PAGES, ROOT, examples, page, prose
 
 CODE_BLOCK = re.compile(
-    r"^(?:<!-- (?P<relation>excerpt|run by): (?P<source>\S+) -->\n)?```(?P<language>\w*)\n(?P<code>.*?)^```$",
+    r"^(?:<!-- (?P<relation>excerpt|run by): (?P<source>\S+) -->\n+)?"
+    r"```(?P<language>\w*)\n(?P<code>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
 PYTHON_STATEMENT = re.compile(r"^\s*((async )?(def|with) .*:|@pytest\..*|from \w+ import .*)$", re.MULTILINE)
@@ -107,3 +108,19 @@ def test_reproductions_of_bugs_import_names_that_exist(path: Path) -> None:
             names = {alias.name for alias in node.names}
             if node.module not in sys.stdlib_module_names:
                 assert names <= set(import_module(str(node.module)).__all__)
+
+
+def marked_requirements(file: str, test: str) -> set[str]:
+    module = import_module(file.removesuffix(".py").replace("/", "."))
+    of_module = getattr(module, "pytestmark", [])
+    marks = getattr(getattr(module, test), "pytestmark", [])
+    marks = [*marks, *(of_module if isinstance(of_module, list) else [of_module])]
+    return {name for mark in marks if mark.name == "requirement" for name in mark.args}
+
+
+def test_the_table_of_behaviors_names_a_marked_test_for_every_requirement() -> None:
+    rows = re.findall(r"\| (R\d[^|]*) \| \[`(\w+)`\]\(\.\./\.\./(\S+)\)", page("nodecore/behaviors.md"))
+    listed = [(name, file, test) for names, test, file in rows for name in names.split(", ")]
+    assert [(name, test) for name, file, test in listed if name not in marked_requirements(file, test)] == []
+    specified = re.findall(r"^\*\*(R\w+)\.", page("nodecore/protocol.md"), re.MULTILINE)
+    assert {name for name, _, _ in listed} == set(specified)

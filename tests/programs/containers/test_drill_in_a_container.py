@@ -57,7 +57,7 @@ def test_an_ordinary_user_gets_the_same_verdicts_from_the_wheel(engine, tmp_path
         ("careless", "switchover", "not recovered")
     ]
     assert "1 failed, 9 passed" in inside
-    (failure,) = examples(ROOT / "README.md", "text")
+    _partition_failure, failure = examples(ROOT / "README.md", "text")
     assert [
         line for line in without_numbers(failure).splitlines() if line not in without_numbers(outside)
     ] == []
