@@ -20,6 +20,7 @@ MANUAL = {"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SE
 FILES = MANUAL | {"pyproject.toml", "LICENSE", "tox.ini", "mkdocs.yml"}
 MYPY = "mypy --cache-dir=/dev/null" if "CI" in os.environ else "mypy"
 """CI discards its clone, and writing the cache takes a quarter of mypy's time."""
+MDFORMAT = f"mdformat --check {' '.join(sorted(MANUAL))} docs harness tests"
 BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 """The AST fields in which a statement contains other statements."""
 BANNED_WORDS = ("TO" + "DO", "FIX" + "ME", "XX" + "X", "NotImplemented" + "Error", "time." + "sleep(")
@@ -31,11 +32,12 @@ BANNED_WORDS = ("TO" + "DO", "FIX" + "ME", "XX" + "X", "NotImplemented" + "Error
         "ruff check .",
         "ruff format --check .",
         "lint-imports",
+        pytest.param(MDFORMAT, id="mdformat"),
         pytest.param(MYPY, id="mypy", marks=pytest.mark.takes_long),
     ],
 )
 def test_linter_passes(command: str) -> None:
-    """The rules and the reasons for their exceptions are in pyproject.toml."""
+    """The rules and the reasons for their exceptions are in pyproject.toml and .mdformat.toml."""
     name, *words = command.split()
     program = Path(sys.executable).with_name(name)
     result = subprocess.run([program, *words], cwd=ROOT, capture_output=True, text=True, check=False)

@@ -68,4 +68,4 @@ def test_namespace_mode_is_refused_without_an_option_and_the_advice_names_it(run
 
 
 def test_the_manual_names_the_same_options():
-    assert f"`{' '.join(map(as_in_prose, OPTIONS))}`" in page("install.md")
+    assert f"\n{' '.join(map(as_in_prose, OPTIONS))}\n" in page("install.md").replace("\\\n", "")
