@@ -408,7 +408,11 @@ class Deployment(Roster):
     def _root_pids(self) -> dict[str, list[int]]:
         """Return the root of the process tree of each live node and client."""
         alive = [endpoint for endpoint in self.nodes_and_clients if endpoint.process.is_alive]
-        return {endpoint.name: [endpoint.process.root_pid] for endpoint in alive}
+        roots = {endpoint.name: [endpoint.process.root_pid] for endpoint in alive}
+        for node in self._initial_nodes:
+            if process := node.lifecycle.before_process:
+                roots[node.name] = [process.root_pid]
+        return roots
 
     def _log(self, name: str) -> NodeLog:
         return NodeLog(self.directory / f"{name}.log", self.timeouts)

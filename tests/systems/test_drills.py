@@ -326,10 +326,21 @@ def test_a_node_that_resolves_the_name_only_once_does_not_recover(cluster_factor
     cluster.drill("kill", lambda: cluster["app"].api.post("/by-name"))
 
 
+def test_the_proxy_does_not_hold_back_the_connections_of_a_command_before_a_start(cluster_factory):
+    """Each connection of an unknown process waits for 2 s, so no number of attempts would help."""
+    write = "timeout 1.9 redis-cli -u {primary_url[db]} SET schema 1"
+    server = Command([sys.executable, "-m", "http.server", "{port}"])
+    app = ExternalProgram(server, before=["sh", "-c", " || ".join([write] * 5)], boot_real_s=60)
+    cluster = cluster_factory(nodes={"db": Redis(), "app": app})
+    assert cluster.leader().api.call("GET", "schema") == "1"
+
+
 def test_a_command_that_fails_before_a_start_is_shown_with_its_output(cluster_factory):
     server = Command([sys.executable, "-m", "http.server", "{port}"], env={"REASON": "no table for {name}"})
     with pytest.raises(ProgramError, match="no table for s1"):
-        cluster_factory(program=ExternalProgram(server, before=["sh", "-c", "echo $REASON; exit 3"]), nodes=1)
+        cluster_factory(
+            program=ExternalProgram(server, before=["sh", "-c", "echo $REASON; seq 99; exit 3"]), nodes=1
+        )
 
 
 TWO_DRILLS = """

@@ -29,6 +29,7 @@ from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.faults.active import record_instant_fault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.machine.launcher.launcher_client import Launcher
+from cutheal.harness.machine.logs.log_tail import last_lines
 from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.machine.processes import Exit, Launch, Process, ProcessDied
 from cutheal.harness.machine.processes.launch_spec import ContainerRef, NamespaceSpec
@@ -47,6 +48,9 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 BEFORE_WITHIN_REAL_S = 300.0
 """Migrations take far longer than a start."""
 
+BEFORE_LINES_MAX = 150
+"""A bundle has no log of a node that never started, so the error of `before=` shows a whole traceback."""
+
 
 class NodeLifecycle:
     """The life of one node's process. `observed` is what the node's program sees of it."""
@@ -55,6 +59,8 @@ class NodeLifecycle:
         self._node = node
         self.replaced_programs: list[Program] = []
         """The programs that the node ran before its upgrades, in order."""
+        self.before_process: Process | None = None
+        """The `before=` command while it runs. A proxy holds back the connections of an unknown process."""
         self._launcher = launcher
         self._observed = observed
         self._command: str | None = None
@@ -74,12 +80,16 @@ class NodeLifecycle:
         launch = structs.replace(
             self._describe_process(), argv=argv, entry=None, preload=(), is_service=False
         )
-        process = self._launcher.spawn(node.links.place(launch))
+        self.before_process = process = self._launcher.spawn(node.links.place(launch))
         try:
+            node.links.refresh_processes()
             end = process.wait(max(BEFORE_WITHIN_REAL_S, node.program.boot_real_s or 0))
         finally:
+            self.before_process = None
             process.kill()
         if end.status != 0:
+            output = last_lines(node.log.path, BEFORE_LINES_MAX)
+            end = structs.replace(end, name=f"the command for {node.name}", last_lines=output)
             raise ProgramError(f"before={list(command)!r} has failed: {ProcessDied(end)}")
         node.log_start = node.log.mark()
 

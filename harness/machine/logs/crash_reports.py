@@ -42,6 +42,10 @@ _RUNTIMES = (
         re.compile(r"(?:[A-Z]\w*)?(?:Error|Exception)(?: \[\w+\])?: "),
         re.compile(r"Node\.js v\d"),
     ),
+    _Runtime(  # Python ends with the message, but SQLAlchemy appends the statement and a link.
+        re.compile(r"sqlalchemy\.[\w.]+: "),
+        re.compile(r"\(Background on this error at: "),
+    ),
 )
 
 _PYTHON_FIRST_LINE = "Fatal Python error: "

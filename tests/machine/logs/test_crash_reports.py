@@ -60,9 +60,14 @@ goroutine 1 [running]:
 main.main()
 \t/srv/main.go:13 +0x25
 exit status 2"""
+SQLALCHEMY = """sqlalchemy.exc.OperationalError: bad config
+[SQL: SELECT 1]
+(Background on this error at: https://sqlalche.me/e/21/e3q8)"""
 
 
-@pytest.mark.parametrize("report", [JAVA, RUST, NODE_JS, GO], ids=["Java", "Rust", "Node.js", "go run"])
+@pytest.mark.parametrize(
+    "report", [JAVA, RUST, NODE_JS, GO, SQLALCHEMY], ids=["Java", "Rust", "Node.js", "go run", "SQLAlchemy"]
+)
 def test_a_crash_report_counts_only_if_it_ends_the_log(report):
     lines = ["starting", *report.splitlines()]
     crash = find_crash_report(lines)
