@@ -176,7 +176,7 @@ def _view_or_problem(node: Node) -> View | str:
     try:
         return node.view_or_reason()
     except Exception as error:  # noqa: BLE001 - it is shown instead of the view
-        return f"no view: {type(error).__name__}: {error}"
+        return f"cannot read its state: {type(error).__name__}: {error}"
 
 
 def _metrics(node: Node) -> str:

@@ -9,7 +9,7 @@ from cutheal.errors import CuthealError
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-_CLIENT = "node.api, the node's client"
+_CLIENT = "the node's client ({}), not with the node"
 
 ARGUMENTS = {
     "ready": _CLIENT,
@@ -18,11 +18,11 @@ ARGUMENTS = {
     "members": _CLIENT,
     "reset": _CLIENT,
     "leader": _CLIENT,
-    "connect": "the node's plan",
-    "probe": "a pair of a host and a port",
-    "form": "the cluster and a list of its nodes",
+    "connect": "the node's plan ({})",
+    "probe": "a pair of a host and a port ({})",
+    "form": "the cluster and a list of its nodes ({})",
 }
-"""What each function receives, by the keyword under which the user passes it."""
+"""What each function receives, by the keyword under which the user passes it. `{}` stands for the types."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Callback(SyncWrapper):
             raise
         except Exception as error:
             types = ", ".join(type(argument).__name__ for argument in arguments)
-            error.add_note(f"{self.keyword}= was called with {ARGUMENTS[self.keyword]} ({types})")
+            error.add_note(f"{self.keyword}= was called with {ARGUMENTS[self.keyword].format(types)}")
             raise
 
 

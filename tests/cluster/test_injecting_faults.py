@@ -123,4 +123,4 @@ def test_snapshot_includes_a_node_whose_view_raises(
         raise KeyError("leader")
 
     monkeypatch.setattr(cluster.nodes[0], "view_or_reason", view)
-    assert cluster.describe().nodes[0].view == ("no view: KeyError: 'leader'",)
+    assert cluster.describe().nodes[0].view[0].endswith(": KeyError: 'leader'")

@@ -83,7 +83,7 @@ class NodeFaults:
         if reason := why_unavailable():
             raise Unsupported(f"a silence cannot reach the test's own connections here: {reason}")
         forwarder.silence(node.name)
-        with caused_by("with its machine, in silence"):
+        with caused_by("with its machine, which no longer responds"):
             self.kill()
         self._drop_sockets()
 

@@ -81,7 +81,7 @@ def describe_calls(calls: Sequence[EndedCall], work: WorkLog, staged: Staged) ->
             line += ". done() returned its number earlier, but no longer does"
         yield f"{line}."
     if len(calls) > CALLS_SHOWN_MAX:
-        yield f"The drill's history has {pluralize(len(calls) - CALLS_SHOWN_MAX, 'more such call')}."
+        yield f"The same happened to {pluralize(len(calls) - CALLS_SHOWN_MAX, 'more call')}."
 
 
 def start_of(staged: Staged) -> str:

@@ -110,5 +110,6 @@ def _explain_account(transcript: Transcript, work: WorkLog, wrong: Account) -> I
     if lost and has_leader_died and (staged.hold is None or has_missed_write(final, staged)):
         yield evidence.MAY_BE_REPLICATION
     if wrong.duplicated:
+        yield "The usual cause is a retry or a redelivery of work whose confirmation was lost."
         yield 'If the work is safe to repeat, pass allow="duplicate".'
     yield evidence.SEE_QUEUES
