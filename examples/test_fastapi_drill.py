@@ -20,7 +20,8 @@ from cutheal.systems import Postgres
 def open_pool():
     """Without the first option, it stays on a standby. Without the others, it waits for a dead machine."""
     options = {"target_session_attrs": "read-write", "timeout": 5, "command_timeout": 5}
-    return asyncpg.create_pool(os.environ["DATABASE_URL"], min_size=1, **options)
+    options |= {"min_size": 0, "max_inactive_connection_lifetime": 3}
+    return asyncpg.create_pool(os.environ["DATABASE_URL"], **options)
 
 
 @asynccontextmanager
