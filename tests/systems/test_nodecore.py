@@ -4,9 +4,12 @@ import pytest
 
 from cutheal import BadSpec, ProgramError
 from cutheal.systems import Nodecore
-from tests.doubles.local_cp import BrokenNodecore
+from tests.doubles.local_cp import GIVEN_UP, BrokenNodecore
 from tests.systems import applications
 from tests.systems.contract import Contract, wait_for_writes
+
+REQUEST_TIMEOUT_S = 20
+"""How long Raft retries a write, at the default time scale."""
 
 
 class TestNodecore(Contract):
@@ -49,6 +52,9 @@ def test_the_default_workload_finds_a_write_that_was_acknowledged_too_early(clus
                     within_s=600, among=[node for node in cluster.nodes if node is not leader]
                 )
                 clients.stop()
+                # After an earlier heal, the node would pass its pending writes on to the new leader.
+                leader.log.wait_for(GIVEN_UP)
+                cluster.run_for(REQUEST_TIMEOUT_S)
             cluster.wait_until(lambda: leader.raft.state, "follower", within_s=600)
             cluster.wait_leader(within_s=600)
 
