@@ -73,6 +73,25 @@ def test_a_follower_must_pass_the_first_end_of_a_growing_log(applied: int, expec
     assert outcome(poll, leader, replace(DIVERGED, applied_index=applied)) == expected
 
 
+@pytest.mark.parametrize(
+    ("polls", "expected"),
+    [
+        pytest.param([(9, 8), (12, 11)], "notes at once", id="steady writes"),
+        pytest.param([(9, 4), (12, 4)], "fails", id="a follower lacks an earlier write"),
+        pytest.param([(9, 8), (9, 8)], "notes at the deadline", id="the writes have stopped"),
+        pytest.param([(9, 8), (9, 9), (12, 11)], "notes at the deadline", id="the writes have paused"),
+    ],
+)
+def test_only_steady_writes_end_the_wait_before_its_deadline(monkeypatch, polls, expected) -> None:
+    clock, poll = VirtualClock(monkeypatch, log_convergence), ConvergencePoll()
+    result = outcome(poll, LEADER, LAGGING)
+    for end, applied in polls:
+        clock.pause(2 * log_convergence.STEADY_WRITES_REAL_S)
+        leader = replace(LEADER, last_index=end, applied_index=end)
+        result = outcome(poll, leader, replace(DIVERGED, applied_index=applied))
+    assert result == expected
+
+
 def cut_between(source: str, target: str, cut: Cut = Cut.BLACKHOLE) -> ActiveCut:
     return ActiveCut(cut, [(source, target)], frozenset(), lambda _: None)
 

@@ -17,6 +17,11 @@ from cutheal.harness.programs.protocol import LogView
 RECOVERY_REAL_S = 1.0
 """How long a node may report a problem before it is left out. It takes a moment to notice a healed disk."""
 
+STEADY_WRITES_REAL_S = 2.0
+"""How long a wait looks for a pause in the writes. Nodes are read in turn, so they look equal only in one."""
+
+_WRITES_KEEP_ARRIVING = "writes kept arriving"
+
 _PASSABLE_KINDS = DEGRADING_KINDS | {CutKind.SLICE, CutKind.SLOW_CLOSE, CutKind.LOSS, CutKind.HALF_OPEN}
 
 
@@ -42,6 +47,7 @@ class LogComparison:
         self._first_end: int | None = None
         """The end of the leader's log when the wait first saw a leader."""
         self._last_end = 0
+        self._writing_since: float | None = None
 
     def compare(self, logs: Mapping[str, LogView], cuts: Collection[ActiveCut]) -> LogResult:
         """Compare the running nodes, given by name, under the active cuts."""
@@ -61,10 +67,23 @@ class LogComparison:
             return LogResult(left_out=dict.fromkeys(logs, reason) | left_out)
         if leader not in compared:
             leader = None
+        previous_end = self._last_end
         excuse = self._excuse(compared, leader, is_whole=voters == len(members))
+        differences = _differences(compared, leader)
+        if self._have_writes_lasted(excuse) and self._last_end > previous_end and differences:
+            # Every node has applied all that was written before the wait.
+            return LogResult(left_out=dict.fromkeys(logs, _WRITES_KEEP_ARRIVING) | left_out)
         if any(_is_between(cut, logs) for cut in cuts):
             excuse = "a cut is active"
-        return LogResult(_differences(compared, leader), excuse, left_out)
+        return LogResult(differences, excuse, left_out)
+
+    def _have_writes_lasted(self, excuse: str | None) -> bool:
+        if excuse != _WRITES_KEEP_ARRIVING:
+            self._writing_since = None
+            return False
+        if self._writing_since is None:
+            self._writing_since = monotonic()
+        return monotonic() - self._writing_since >= STEADY_WRITES_REAL_S
 
     def _lasting_problems(self, logs: Mapping[str, LogView]) -> dict[str, str]:
         now = monotonic()
@@ -87,7 +106,7 @@ class LogComparison:
         is_moving = end != self._last_end or applied != {end}
         self._last_end = end
         if is_moving and min(applied) > self._first_end:
-            return "writes kept arriving"
+            return _WRITES_KEEP_ARRIVING
         return None
 
 
