@@ -9,7 +9,7 @@ import errno
 import os
 import socket
 from collections.abc import Iterable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import linux
@@ -143,8 +143,23 @@ def _explain_unavailable(port: int, error: OSError) -> str:
 
 def _bind_ephemeral_port() -> tuple[str, socket.socket]:
     """Bind to a port that the kernel chooses. Python sockets are close-on-exec, so no node inherits it."""
-    holder = bind_reusable(socket.socket(), (HOST, 0))
-    return f"{HOST}:{holder.getsockname()[1]}", holder
+    with ExitStack() as rejected:  # These stay bound for now, so that the kernel chooses other ports.
+        while True:
+            holder = bind_reusable(socket.socket(), (HOST, 0))
+            port = holder.getsockname()[1]
+            if not _is_used_for_udp(port):
+                return f"{HOST}:{port}", holder
+            rejected.enter_context(holder)
+
+
+def _is_used_for_udp(port: int) -> bool:
+    """An advertised address serves TCP and UDP, whose ports the kernel assigns independently."""
+    try:
+        with socket.socket(type=socket.SOCK_DGRAM) as probe:
+            probe.bind((HOST, port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
 
 
 def bind_reusable(sock: socket.socket, address: tuple[str, int], backlog: int = 0) -> socket.socket:
