@@ -42,7 +42,8 @@ def with_progress(
         if is_ready(view):
             return True
         if monotonic() - start > next_report_real_s:
-            on_progress(excerpt(f"{name}, after {next_report_real_s:g} s: {describe(view)}", LINE_CHARS_MAX))
+            line = f"{name}, still waiting after {next_report_real_s:g} s: {describe(view)}"
+            on_progress(excerpt(line, LINE_CHARS_MAX))
             next_report_real_s *= 2
         return False
 

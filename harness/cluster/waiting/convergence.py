@@ -130,6 +130,7 @@ class DisagreementAges(Struct):
     """Tracks when each disagreement first appeared, so that a timeout can report how long it lasted."""
 
     first_seen: dict[str, float] = field(default_factory=dict)
+    is_time_scaled: bool = True
 
     def update(self, lines: list[str], now_s: float) -> list[str]:
         """Replace the tracked disagreements with the current ones, and return those."""
@@ -142,10 +143,8 @@ class DisagreementAges(Struct):
 
     def describe(self, now_s: float) -> str:
         """Return one line per disagreement with its age, the most relevant first."""
-        aged = (
-            f"{line} (for {now_s - self.first_seen[line]:.1f} scaled seconds)"
-            for line in self._by_relevance()
-        )
+        unit = "scaled seconds" if self.is_time_scaled else "s"
+        aged = (f"{line} (for {now_s - self.first_seen[line]:.1f} {unit})" for line in self._by_relevance())
         return "\n".join(f"  {line}" for line in excerpt_of_lines(aged))
 
     def _by_relevance(self) -> list[str]:

@@ -62,6 +62,12 @@ def test_the_age_of_a_disagreement_restarts_when_it_reappears() -> None:
     assert ages.describe(20.0) == ("  old (for 10.0 scaled seconds)\n  gone (for 5.0 scaled seconds)")
 
 
+def test_ages_are_in_plain_seconds_unless_time_is_scaled() -> None:
+    ages = DisagreementAges(is_time_scaled=False)
+    ages.update(["old"], 10.0)
+    assert ages.describe(20.0).endswith("10.0 s)")
+
+
 def test_a_difference_in_data_is_more_relevant_than_an_older_one_in_health() -> None:
     ages = DisagreementAges()
     ages.update(disagreements({"s1": view(ready=False), "s2": view()}, MEMBERS), 1.0)
