@@ -421,8 +421,7 @@ class Session:
                 addresses = (node.address, plan.address, plan.peer_address, *plan.ports.values())
                 self._closed_nodes.update(dict.fromkeys(addresses, node.name))
             for key, primary in deployment.primaries.items():
-                host, port = primary.for_test
-                self._closed_nodes[f"{host}:{port}"] = str(deployment.systems[key])
+                self._closed_nodes[str(primary.for_test)] = str(deployment.systems[key])
             try:
                 deployment.close()
             except KeyboardInterrupt:  # The session is about to close, and will finish the job.
