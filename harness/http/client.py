@@ -78,8 +78,10 @@ class Unreachable(CuthealError):
 class HttpClient:
     """A keep-alive HTTP client for one node. This is `node.api`, unless the program supplies its own client.
 
+    `get`, `put`, `post` and `delete` take a mapping as `headers=`, in addition to their other keywords.
+
     Example:
-        node.api.post("/messages", json={"text": "hello"})
+        node.api.post("/messages", json={"text": "hello"}, headers={"Authorization": "Token abc"})
         assert node.api.get("/messages", limit=1).json() == [{"text": "hello"}]
 
     Args:
@@ -224,14 +226,16 @@ class HttpClient:
         Raises:
             ApiError: the status is 400 or above.
             Unreachable: the node did not respond.
-            TypeError: a query parameter is a mapping, as in `get(path, headers={...})`.
+            TypeError: a query parameter is a mapping, as in `get(path, params={...})`.
         """
+        if isinstance(parameters.get("headers"), Mapping):  # A string of that name is a query parameter.
+            parameters = dict(parameters)
+            headers = {**(headers or {}), **parameters.pop("headers")}
         for name, value in parameters.items():
             if isinstance(value, Mapping):  # `requests` would silently send only its keys
                 raise TypeError(
                     f"{method} {path}: the query parameter {name} must be a string or a number, got "
-                    f"{value!r}; pass a body with json=, and headers with "
-                    f".call({method!r}, {path!r}, {{}}, headers=)"
+                    f"{value!r}; pass each query parameter as a keyword, and a body with json="
                 )
         from requests import RequestException  # noqa: PLC0415 - the import takes 0.1 s
 

@@ -192,12 +192,40 @@ def test_bodies_are_encoded_as_in_requests(body: dict[str, Any], kind: bytes, se
 
     with peer(note) as address, client(address) as node:
         node.post("/orders", **body, shop="1")
-        with pytest.raises(TypeError, match="headers"):
-            node.get("/orders", headers={"Accept": "text/csv"})
+        with pytest.raises(TypeError, match="params"):
+            node.get("/orders", params={"shop": "1"})
     (request,) = requests
     assert request.startswith(b"POST /orders?shop=1 ")
     assert kind in request
     assert request.endswith(b"\r\n\r\n" + sent)
+
+
+def request_sent_by(method, **keywords):
+    requests = []
+
+    def note(connection):
+        requests.append(read_request(connection))
+        connection.sendall(whole(b""))
+
+    with peer(note) as address, client(address) as node:
+        getattr(node, method)("/orders", **keywords)
+    (request,) = requests
+    return request.lower()
+
+
+@pytest.mark.parametrize("method", ["get", "put", "post", "delete"])
+def test_headers_are_sent_as_headers_unless_they_are_a_string(method):
+    request = request_sent_by(method, headers={"Authorization": "Token abc"}, shop="1")
+    assert b" /orders?shop=1 " in request
+    assert b"\r\nauthorization: token abc\r\n" in request
+    assert b" /orders?headers=all " in request_sent_by(method, headers="all")
+
+
+def test_a_json_body_keeps_its_content_type_unless_the_headers_name_another():
+    assert b"application/json" in request_sent_by("post", json={}, headers={"Authorization": "Token abc"})
+    request = request_sent_by("post", json={}, headers={"content-type": "application/ld+json"})
+    assert b"application/ld+json" in request
+    assert b"application/json" not in request
 
 
 @pytest.mark.parametrize(
