@@ -144,7 +144,8 @@ class OrderedStart:
             status = startup_status(blocker.state, view) + last_log_line(blocker.name, blocker.log)
             return f"{blocker.name}: {status}"
 
-        is_due = with_progress(lambda _: bool(due), str(steps[0]), progress, self._blocker.state.on_progress)
+        on_progress = self._blocker.state.on_progress
+        is_due = with_progress(lambda _: bool(due), f"nodes before {steps[0]}", progress, on_progress)
         goal = f"{', '.join(steps[0].needs_ready)} to be ready, before {steps[0]}"
         self._waits.wait(goal, observe, is_due, self._within_s, describe, BOOT_POLL_REAL_S)
         return due[0]

@@ -180,10 +180,10 @@ def test_a_slow_start_reports_its_progress(cluster_factory, monkeypatch):
     monkeypatch.setattr("cutheal.harness.cluster.nodes.startup.FIRST_PROGRESS_REAL_S", 0.1)
     monkeypatch.setattr(ClusterFactory, "_on_progress", lambda _, message: messages.append(message))
     command = Command(["sh", "-c", "echo no such user; exec sleep 100"])
-    slow = re.compile(r"s1, .*after [\d.]+ s: .* accept connections.*no such user")
+    slow = re.compile(r"s1, after [\d.]+ s: .* accept connections.*no such user")
     assert match_startup_timeout(
         cluster_factory,
-        lambda error: "boot_real_s=" in error and any(map(slow.match, messages)),
+        lambda error: "boot_real_s=" in error and any(map(slow.search, messages)),
         runs=command,
     )
 

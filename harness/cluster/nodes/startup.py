@@ -29,7 +29,7 @@ def boot_timeout_s(program: Program, time_scale: float) -> float:
 
 def with_progress(
     is_ready: Callable[[T], bool],
-    name: str,
+    goal: str,
     describe: Callable[[T], str],
     on_progress: Callable[[str], None],
 ) -> Callable[[T], bool]:
@@ -42,7 +42,7 @@ def with_progress(
         if is_ready(view):
             return True
         if monotonic() - start > next_report_real_s:
-            line = f"{name}, still waiting after {next_report_real_s:g} s: {describe(view)}"
+            line = f"still waiting for {goal}, after {next_report_real_s:g} s: {describe(view)}"
             on_progress(excerpt(line, LINE_CHARS_MAX))
             next_report_real_s *= 2
         return False
