@@ -29,24 +29,30 @@ def make_shop(node):
         return psycopg.connect(os.environ["DATABASE_URL"], autocommit=True, connect_timeout=2)
 
     with database() as connection:
-        connection.execute("CREATE TABLE IF NOT EXISTS orders (item text)")
+        connection.execute("CREATE TABLE IF NOT EXISTS orders (number bigint)")
 
     @app.post("/cart/<item>")
     def add_to_cart(item):
         return {"items": carts.rpush("cart", item)}
 
-    @app.post("/orders/<item>")
-    def place_order(item):
+    @app.post("/orders/<int:number>")
+    def place_order(number):
         with database() as connection:
-            connection.execute("INSERT INTO orders VALUES (%s)", [item])
-            return {"orders": connection.execute("SELECT count(*) FROM orders").fetchone()[0]}
+            connection.execute("INSERT INTO orders VALUES (%s)", [number])
+        return "ok"
+
+    @app.get("/orders")
+    def list_orders():
+        with database() as connection:
+            return flask.jsonify([number for (number,) in connection.execute("SELECT number FROM orders")])
 
     return app
 
 
 SETTINGS = {"DATABASE_URL": "{url[db]}", "SENTINELS": "{addresses[cache]}"}
 SHOP = ExternalProgram(Wsgi(make_shop, env=SETTINGS, netns=True), after=["shop"], boot_real_s=60)
-NODES = {"db": Patroni(), "cache": RedisSentinel(), "shop": SHOP, "naive": SHOP}
+DATABASE = Patroni(settings={"synchronous_mode": True})  # Otherwise a failover can lose the latest orders.
+NODES = {"db": DATABASE, "cache": RedisSentinel(), "shop": SHOP, "naive": SHOP}
 
 
 @pytest.fixture(scope="module")
@@ -56,11 +62,7 @@ def cluster(cluster_factory_module):
 
 def test_orders_survive_a_failover_of_the_database(cluster):
     shop = cluster["shop"].api
-    assert shop.post("/orders/tea").json() == {"orders": 1}
-    old = cluster["db"].leader()
-    cluster["db"].fail_over()
-    assert shop.post("/orders/milk").json() == {"orders": 2}
-    old.restart()
+    cluster["db"].drill("kill", lambda n: shop.post(f"/orders/{n}"), done=lambda: shop.get("/orders").json())
 
 
 def test_only_a_client_that_asks_the_sentinels_again_follows_a_failover(cluster):
