@@ -11,6 +11,15 @@ from tests.suites import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
 
+IDLE_CUTS = (
+    # The block of this cut is empty.
+    "test_of_13e696d_6.py::test_a_shop_recovers",
+    # These cuts last half a second, and Redis may send nothing to a new replica for a whole second.
+    "test_of_25037978_11.py::test_writes_continue_without_the_replica",
+    "test_of_2d074c59_7.py::test_writes_continue_without_the_replica",
+)
+"""Released examples that strict mode rightly refuses. The suite `released` runs them as they were meant."""
+
 
 @pytest.mark.parametrize("name", sorted(path.name for path in ROOT.glob("examples/test_*.py")))
 def test_an_example_passes_in_strict_mode(name):
@@ -23,8 +32,7 @@ def test_an_example_passes_in_strict_mode(name):
 
 def test_the_examples_of_current_and_released_pages_pass_in_strict_mode(inner, pytester):
     pytester.makepyfile(**{name: text for text, name in distinct_examples().items()})
-    # The block of this example's cut is empty, which strict mode rightly refuses.
-    done = inner("-q", "-rpE", "--cutheal-strict", "--deselect=test_of_13e696d_6.py::test_a_shop_recovers")
+    done = inner("-q", "-rpE", "--cutheal-strict", *(f"--deselect={test}" for test in IDLE_CUTS))
     outcomes = done.parseoutcomes()
     assert outcomes.pop("errors", 0) == len(MISSING.findall(done.stdout.str()))
     assert outcomes.keys() == {"passed", "deselected"}
