@@ -38,6 +38,7 @@ def open_celery(url, is_fixed):
     app = Celery(broker=url, set_as_current=False)
     if is_fixed:
         app.conf.task_acks_late = True
+        app.conf.task_publish_retry = False
         app.conf.broker_transport_options = {
             "socket_timeout": 2,
             "socket_connect_timeout": 2,
