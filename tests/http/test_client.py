@@ -173,31 +173,11 @@ def test_the_harness_and_agents_do_not_import_requests() -> None:
     assert {"requests", "urllib3", "toxiproxy"}.isdisjoint(result.stdout.split())
 
 
-@pytest.mark.parametrize(
-    ("body", "kind", "sent"),
-    [
-        ({"json": {"item": "tea"}}, b"application/json", b'{"item": "tea"}'),
-        ({"data": {"item": "tea"}}, b"application/x-www-form-urlencoded", b"item=tea"),
-        ({"data": "tea"}, b"", b"tea"),
-    ],
-    ids=["json", "a form", "a string"],
-)
-def test_bodies_are_encoded_as_in_requests(body: dict[str, Any], kind: bytes, sent: bytes) -> None:
-    """A mapping as a query parameter is rejected instead of being sent in part."""
-    requests: list[bytes] = []
-
-    def note(connection: socket.socket) -> None:
-        requests.append(read_request(connection))
-        connection.sendall(whole(b""))
-
-    with peer(note) as address, client(address) as node:
-        node.post("/orders", **body, shop="1")
-        with pytest.raises(TypeError, match="params"):
+def test_a_mapping_as_a_query_parameter_is_rejected_instead_of_being_sent_in_part():
+    with socket.socket() as closed:  # A request to this port would raise Unreachable.
+        closed.bind(("127.0.0.1", 0))
+        with client(f"127.0.0.1:{closed.getsockname()[1]}") as node, pytest.raises(TypeError, match="params"):
             node.get("/orders", params={"shop": "1"})
-    (request,) = requests
-    assert request.startswith(b"POST /orders?shop=1 ")
-    assert kind in request
-    assert request.endswith(b"\r\n\r\n" + sent)
 
 
 def request_sent_by(method, **keywords):
@@ -210,14 +190,30 @@ def request_sent_by(method, **keywords):
     with peer(note) as address, client(address) as node:
         getattr(node, method)("/orders", **keywords)
     (request,) = requests
-    return request.lower()
+    return request
+
+
+@pytest.mark.parametrize(
+    ("body", "kind", "sent"),
+    [
+        ({"json": {"item": "tea"}}, b"application/json", b'{"item": "tea"}'),
+        ({"data": {"item": "tea"}}, b"application/x-www-form-urlencoded", b"item=tea"),
+        ({"data": "tea"}, b"", b"tea"),
+    ],
+    ids=["json", "a form", "a string"],
+)
+def test_bodies_are_encoded_as_in_requests(body: dict[str, Any], kind: bytes, sent: bytes) -> None:
+    request = request_sent_by("post", **body, shop="1")
+    assert request.startswith(b"POST /orders?shop=1 ")
+    assert kind in request
+    assert request.endswith(b"\r\n\r\n" + sent)
 
 
 @pytest.mark.parametrize("method", ["get", "put", "post", "delete"])
 def test_headers_are_sent_as_headers_unless_they_are_a_string(method):
     request = request_sent_by(method, headers={"Authorization": "Token abc"}, shop="1")
     assert b" /orders?shop=1 " in request
-    assert b"\r\nauthorization: token abc\r\n" in request
+    assert b"\r\nAuthorization: Token abc\r\n" in request
     assert b" /orders?headers=all " in request_sent_by(method, headers="all")
 
 
