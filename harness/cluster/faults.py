@@ -5,7 +5,7 @@ Every cut and every heal is verified before the call returns.
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
-from typing import Protocol
+from typing import Protocol, cast
 
 from msgspec import structs
 
@@ -74,9 +74,26 @@ class ClusterFaults:
         name_of = self._deployment.name_of
         return self._inject_shape(CutOneWay(source=name_of(source), target=name_of(target)), cut, scope)
 
-    def grudge(self, grudge: Grudge, cut: Cut | str, description: str, scope: CutScope) -> ActiveCut:
+    def grudge(
+        self,
+        grudge: Grudge | Collection[tuple[Endpoint, Endpoint]],
+        cut: Cut | str,
+        description: str,
+        scope: CutScope,
+    ) -> ActiveCut:
         """Inject a partition of any shape. `description` names it in reports."""
-        return self._inject(grudge, cut, description, FaultFacts(FaultKind.GRUDGE), scope)
+        shape = cast("Grudge", grudge) if hasattr(grudge, "edges") else self._grudge_of_pairs(grudge)
+        return self._inject(shape, cut, description, FaultFacts(FaultKind.GRUDGE), scope)
+
+    def _grudge_of_pairs(self, given: object) -> Grudge:
+        pairs = list(given) if isinstance(given, Iterable) else []
+        if not pairs or not all(map(_is_pair, pairs)):
+            raise TypeError(
+                'grudge: expected (source, target) pairs such as [("s1", "s2")], or a shape such as '
+                f"bridge(cluster.nodes), got {given!r}"
+            )
+        name_of = self._deployment.name_of
+        return Grudge(tuple(sorted({(name_of(source), name_of(target)) for source, target in pairs})))
 
     def names_of_sides(self, sides: Iterable[Collection[Endpoint]]) -> tuple[tuple[str, ...], ...]:
         """Return the sides of a partition with the name of each endpoint."""
@@ -173,3 +190,11 @@ class ClusterFaults:
         """Return the active cuts that select single requests."""
         cuts = (fault for fault in self.injected if isinstance(fault, ActiveCut))
         return [cut for cut in cuts if cut.selector and cut.ended is None]
+
+
+def _is_pair(value: object) -> bool:
+    match value:
+        case (source, target):
+            return all(isinstance(end, str) or hasattr(end, "name") for end in (source, target))
+        case _:
+            return False

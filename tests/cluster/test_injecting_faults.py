@@ -124,3 +124,11 @@ def test_snapshot_includes_a_node_whose_view_raises(
 
     monkeypatch.setattr(cluster.nodes[0], "view_or_reason", view)
     assert cluster.describe().nodes[0].view[0].endswith(": KeyError: 'leader'")
+
+
+def test_a_grudge_may_be_a_list_of_pairs(cluster):
+    with cluster.grudge([("s2", "s3"), [cluster["s1"], "s2"]]) as fault:
+        assert list(fault.edges) == [("s1", "s2"), ("s2", "s3")]
+    for mistake in ([], ("s1", "s2"), {"s1": ["s2"]}, [["s1", "s2"], ["s3"]], None):
+        with pytest.raises(TypeError, match="pairs"):
+            cluster.grudge(mistake)
