@@ -307,7 +307,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
 
     def grudge(
         self,
-        grudge: Grudge,
+        grudge: Grudge | Collection[tuple[Endpoint, Endpoint]],
         cut: Cut | str = Cut.BLACKHOLE,
         description: str = "grudge",
         *,
@@ -318,6 +318,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         direction: Direction | None = None,
     ) -> ActiveCut:
         """Inject a partition of any shape. `description` names it in reports. See `partition` for the rest.
+
+        The shape is a `Grudge`, or a list of (source, target) pairs, each of which cuts one direction.
 
         Example:
             with cluster.grudge(majority_ring(cluster.nodes), description="ring"):
@@ -553,7 +555,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """
         self._waits.run_for(for_s)
 
-    def wait_converged(self, *, within_s: float) -> list[Node]:
+    def wait_converged(self, *, within_s: float, nodes: Collection[Node | str] | None = None) -> list[Node]:
         """Wait until the running nodes are ready, see each other, have nothing to send, and have equal data.
 
         With `cp=True`, that includes all data that Raft replicates. If a fault keeps Raft from replicating,
@@ -564,6 +566,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
 
         Args:
             within_s: The deadline, in scaled seconds.
+            nodes: The nodes that must agree, whatever their programs. By default, each node is compared with
+                those that have the same program, and the summary of the run names a node that has no peer.
 
         Returns:
             The nodes that were compared. Paused and dead nodes are left out.
@@ -572,7 +576,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             ConditionNotMet: The message lists each difference with its age, and the nodes that were left out.
             NodeDied: A node exited unexpectedly.
         """
-        return self._waits.wait_converged(within_s=within_s)
+        return self._waits.wait_converged(within_s=within_s, nodes=nodes)
 
     def wait_ready(self, *, within_s: float, converged: bool = True) -> dict[str, View]:
         """Wait until every node is ready and considers the others healthy, and then until all agree.

@@ -134,7 +134,7 @@ def describe_versions(versions: Mapping[str, tuple[str, ...]]) -> str:
     return "; ".join(f"{', then '.join(run)} ({', '.join(nodes)})" for run, nodes in names.items() if run)
 
 
-def take_snapshot(roster: Roster, *, in_full: bool = False) -> ClusterReport:
+def take_snapshot(roster: Roster, *, in_full: bool = False, lists_keys: bool = True) -> ClusterReport:
     """Take a snapshot, with metrics and messages if `in_full`. An unreachable node is not an error."""
     for node in roster.nodes if in_full else ():  # A server may have died while nothing waited for it.
         node.lifecycle.crashes.settle()
@@ -143,6 +143,9 @@ def take_snapshot(roster: Roster, *, in_full: bool = False) -> ClusterReport:
     converges = Capability.CONVERGENCE in roster.spec.program.capabilities
     differences = disagreements(views, {node.name: node.address for node in running}) if converges else []
     differences += log_differences(views)
+    for name, view in views.items():
+        if not lists_keys and isinstance(view, View):
+            views[name] = replace(view, lines=view.status_lines or view.lines)
     return ClusterReport(
         nodes=tuple(_node_report(node, views, roster, with_metrics=in_full) for node in roster.nodes),
         agents=tuple(_endpoint_report(client, client.instance, ()) for client in roster.clients),

@@ -113,6 +113,7 @@ class OrderedStart:
         """Perform all steps that wait for something. The other nodes must have been started."""
         pending = [step for step in self._plan if step.needs_ready]
         while pending:
+            self._mark_unformed(pending)
             unblocked = [step for step in pending if not set(self._plan[step]) & set(pending)]
             step = self._wait_for_any(unblocked)
             nodes = [self._nodes[name] for name in step.names]
@@ -124,6 +125,11 @@ class OrderedStart:
             else:
                 start(nodes[0])
             pending.remove(step)
+        self._mark_unformed(pending)
+
+    def _mark_unformed(self, pending: Sequence[Step]) -> None:
+        for name, node in self._nodes.items():
+            node.lifecycle.awaits_forming = any(step.is_forming and name in step.names for step in pending)
 
     def _wait_for_any(self, steps: Sequence[Step]) -> Step:
         """Return the first of these steps whose nodes are all ready."""
@@ -137,7 +143,8 @@ class OrderedStart:
         def describe(view: View | str) -> str:
             blocker = self._blocker
             status = f"{blocker.name}: {startup_status(blocker.state, view)}"
-            return f"{status}\n{log_tail(blocker.name, blocker.log)}{boot_timeout_hint(blocker.program)}"
+            hint = boot_timeout_hint(blocker.program, view)
+            return f"{status}\n{log_tail(blocker.name, blocker.log)}{hint}"
 
         def progress(view: View | str) -> str:
             blocker = self._blocker

@@ -75,6 +75,11 @@ class Unreachable(CuthealError):
         self.is_definite = is_definite
 
 
+def redirect_error(status: int, headers: Mapping[str, str], url: str) -> ApiError:
+    """Return the error for a redirect where a node's own state was expected."""
+    return ApiError(status, f"redirect to {headers.get('location', 'another page')}", url)
+
+
 class HttpClient:
     """A keep-alive HTTP client for one node. This is `node.api`, unless the program supplies its own client.
 
@@ -115,16 +120,18 @@ class HttpClient:
         """Return `get(path).json()`, with less overhead for waits that poll fifty times per second.
 
         Once a response has shown that the path needs no cookies, decompression or charset handling, later
-        calls bypass `requests`. This raises the same errors as `call`.
+        calls bypass `requests`. This raises the same errors as `call`, and `ApiError` for a redirect.
 
         Example:
             assert node.api.document("/status")["role"] == "leader"
         """
         if path in self._plain_paths:
             reply = self.ask("GET", path, {}, ACCEPT_ANY)
-            if _is_plain(reply.headers):
+            if reply.status < HTTPStatus.MULTIPLE_CHOICES and _is_plain(reply.headers):
                 return json.loads(reply.body)
         response = self.get(path)
+        if response.status_code >= HTTPStatus.MULTIPLE_CHOICES:
+            raise redirect_error(response.status_code, response.headers, f"GET {self.url}{path}")
         if not _is_plain(response.headers) or self.has_cookies:
             return response.json()
         if path.isascii() and not WHITESPACE_OR_CONTROL.search(path):

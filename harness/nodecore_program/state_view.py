@@ -37,7 +37,14 @@ def full_view(state: Json, *, runs_raft: bool) -> View:
     data = {key: list(map(_summary, instances)) for key, instances in state["services"].items()}
     persistent = {key: list(map(_summary, instances)) for key, instances in _persistent_lists(state).items()}
     lines = (f"{key}: {', '.join(entries) or '-'}" for key, entries in (data | persistent).items())
-    view = replace(outline, data=data, digest=state["digest"], lines=(*outline.lines, *lines))
+    view = replace(
+        outline,
+        data=data,
+        digest=state["digest"],
+        lines=(*outline.lines, *lines),
+        status_lines=outline.lines,
+        pending_for=state.get("pending_for"),
+    )
     if runs_raft and "raft" not in state:  # This is an earlier release, as in a rolling upgrade.
         return replace(view, log=LogView(is_reported=False))
     details = {key: list(_entries(instances)) for key, instances in state["services"].items()}

@@ -4,9 +4,10 @@ A program declares what it can do as a set of `Capability` values. cutheal never
 missing capability raises `Unsupported`.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from enum import StrEnum
+from functools import partial
 from typing import Any, Protocol, TypeGuard, TypeVar
 
 from cutheal._compat.own_host import declared_netns
@@ -216,6 +217,33 @@ class View:
     """`data` with every field of its entries, if `data` only summarizes them. Not meant for tests."""
     log: LogView | None = field(default=None, repr=False, compare=False)
     """What a consensus log replicates besides `data`. Not meant for tests."""
+    values: Mapping[Hashable, Hashable] | None = field(default=None, repr=False, compare=False)
+    """The comparable result of `data=`, of which `data` is only the text. Not meant for tests."""
+    own_digest: tuple[Hashable] | None = field(default=None, repr=False, compare=False)
+    """The comparable result of `digest=`, in a tuple because it may be None. Not meant for tests."""
+    pending_for: Mapping[str, int] | None = field(default=None, repr=False, compare=False)
+    """`pending` by the address of the recipient. Not meant for tests."""
+    status_lines: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
+    """`lines` without those that list its data. Not meant for tests."""
+
+
+def have_equal_data(first: View, second: View) -> bool:
+    """Return whether two views show the same data."""
+    if first.own_digest and second.own_digest:
+        return first.own_digest == second.own_digest
+    if first.values is not None and second.values is not None:
+        return first.values == second.values
+    return first.digest == second.digest
+
+
+class Rejection(str):
+    """The reason why a node has no view, if it is up but rejects the request for its state."""
+
+    __slots__ = ()
+
+
+NO_VIEW_REASON = "_cutheal_no_view_reason"
+"""The attribute with which a program marks an exception as a lack of response, and describes it."""
 
 
 class Observed(Protocol):
@@ -478,10 +506,21 @@ def outline_of(program: Program, node: Observed) -> View:
 def view_or_reason(program: Program, node: Observed, *, with_data: bool = True) -> View | str:
     """Return a node's view, or a one-line reason why the node did not provide it."""
     __tracebackhide__ = True
+    return read_or_reason(
+        program, partial(program.view, node) if with_data else partial(outline_of, program, node)
+    )
+
+
+def read_or_reason(program: Program, read: Callable[[], View]) -> View | str:
+    """Return the view that a function reads, or a one-line reason why the node did not provide it."""
+    __tracebackhide__ = True
     try:
-        return program.view(node) if with_data else outline_of(program, node)
-    except program.no_answer as error:
-        return str(error) or type(error).__name__
+        return read()
+    except Exception as error:
+        reason: str | None = vars(error).get(NO_VIEW_REASON)
+        if reason is None and not isinstance(error, program.no_answer):
+            raise
+        return reason or str(error) or type(error).__name__
 
 
 def close_api(api: Any) -> None:

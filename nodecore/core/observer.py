@@ -20,6 +20,7 @@ def state_of(parts: NodeParts, now: float, *, with_data: bool) -> answers.StateA
         members=parts.members.entries(),
         ring=parts.members.ring,
         pending=parts.sync.pending_count(),
+        pending_for=parts.sync.pending_by_member(),
         calls=parts.effects.data_calls_in_flight,
         merges_owed=tuple(parts.load.merges_owed),
         data=data,

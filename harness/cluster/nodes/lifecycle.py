@@ -9,6 +9,7 @@ import signal
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from msgspec import structs
@@ -38,6 +39,7 @@ from cutheal.harness.machine.processes.users import hand_over, login_variables
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs import placeholders, protocol
 from cutheal.harness.programs.container_status import ContainerReport
+from cutheal.harness.programs.external import ExternalProgram, readiness_of
 from cutheal.harness.programs.files import write_files
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Observed, Program, ProgramError, View, version_of
@@ -61,6 +63,8 @@ class NodeLifecycle:
         """The programs that the node ran before its upgrades, in order."""
         self.before_process: Process | None = None
         """The `before=` command while it runs. A proxy holds back the connections of an unknown process."""
+        self.awaits_forming = False
+        """Whether `form=` has yet to finish. What `data=` and `members=` read may not exist until then."""
         self._launcher = launcher
         self._observed = observed
         self._command: str | None = None
@@ -323,8 +327,11 @@ class NodeLifecycle:
         process = self._node.last_process
         if process and self.restarts.will_replace(process):  # Its log may still say that it is ready.
             return f"{process.exit}, and is about to be restarted"
+        program = self._node.program
         with outside_hosts():
-            return protocol.view_or_reason(self._node.program, self._observed, with_data=with_data)
+            if self.awaits_forming and not with_data and isinstance(program, ExternalProgram):
+                return protocol.read_or_reason(program, partial(readiness_of, program, self._observed))
+            return protocol.view_or_reason(program, self._observed, with_data=with_data)
 
     def _launch_plan(self) -> NodePlan:
         """Return the node's current configuration, with the addresses that its own process uses."""
@@ -374,7 +381,7 @@ class NodeLifecycle:
             self.outline_or_reason,
             with_progress(is_ready, node.name, describe, node.on_progress),
             timeouts.real_s(boot_timeout_s(node.program, timeouts.time_scale)),
-            describe=lambda view: describe(view) + boot_timeout_hint(program),
+            describe=lambda view: describe(view) + boot_timeout_hint(program, view),
             interrupt=raise_if_dead,
             stalled_s_since=timeouts.stalled_s_since,
         )

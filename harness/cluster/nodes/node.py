@@ -196,7 +196,7 @@ class Node(NodecoreNodeMembers, NodeAliases):
         """Query the node for its readiness, healthy members and data. The query bypasses all cuts.
 
         Example:
-            assert s1.view().data == s2.view().data
+            assert s1.view().digest == s2.view().digest
         """
         with outside_hosts():
             return self._in_group(self.state.program.view(self))

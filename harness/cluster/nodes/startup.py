@@ -9,7 +9,7 @@ from typing import TypeVar
 from cutheal.clock import monotonic
 from cutheal.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
 from cutheal.harness.machine.logs.node_log import NodeLog
-from cutheal.harness.programs.protocol import Program, View
+from cutheal.harness.programs.protocol import Program, Rejection, View
 
 T = TypeVar("T")
 
@@ -50,8 +50,10 @@ def with_progress(
     return check_and_report
 
 
-def boot_timeout_hint(program: Program) -> str:
-    """Return a line to append to a timeout's message, which says how to allow more time."""
+def boot_timeout_hint(program: Program, view: View | str) -> str:
+    """Return a line to append to a timeout's message, with the remedy that suits the node's last view."""
+    if isinstance(view, Rejection):
+        return "\nthe node is up, but rejects that request; correct the path, or the route that serves it"
     if not program.boot_real_s:
         return ""
     return f"\nit has {program.boot_real_s:g} s to start; set boot_real_s= on its program to allow more"

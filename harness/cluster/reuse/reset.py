@@ -11,7 +11,7 @@ from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, LinkServerRefused
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
-from cutheal.harness.programs.protocol import Capability, View, calls_all_it_sees
+from cutheal.harness.programs.protocol import Capability, View, calls_all_it_sees, have_equal_data
 from cutheal.harness.programs.system import program_of
 
 RESET_ERRORS = (
@@ -36,7 +36,7 @@ class ClusterReset:
         self._keys = keys
         self._program = deployment.spec.program
         self._errors: tuple[type[Exception], ...] = (*RESET_ERRORS, *self._program.no_answer)
-        self._digests = {name: view.digest for name, view in views.items()}
+        self._initial_views = views
         self._members = tuple(sorted(node.address for node in deployment.nodes))
         self._log_marks = {node.name: node.log.last_complete_line_offset() for node in deployment.nodes}
 
@@ -102,13 +102,13 @@ class ClusterReset:
         return "; ".join(f"{name}: {', '.join(found)}" for name, found in by_node.items() if found) or None
 
     def _differences_of(self, node: Node) -> list[str]:
-        view = node.view()
+        view, initial = node.view(), self._initial_views[node.name]
         checks = {
             "not ready": not view.ready,
             "does not see all nodes": view.sees not in (None, self._members),
             "has changes to send": view.pending > 0,
             "has requests in progress": view.at_work > 0,
-            "has other data than when it became ready": view.digest != self._digests[node.name],
+            "has other data than when it became ready": not have_equal_data(view, initial),
         }
         return [difference for difference, applies in checks.items() if applies]
 

@@ -1,14 +1,15 @@
 """Decides whether the nodes of a cluster have converged, and describes how they differ if they have not."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from functools import reduce
 from operator import and_
 
 from msgspec import Struct, field
 
 from cutheal.excerpt import excerpt_of_lines, excerpts_at_difference, pluralize
-from cutheal.harness.programs.protocol import LogView, View
+from cutheal.harness.programs.protocol import LogView, View, have_equal_data
+from cutheal.harness.programs.values import entries_of
 
 NodeViews = Mapping[str, View | str]
 """For each node's name, its view, or the reason why it has none. The node's `Program` defines the view."""
@@ -24,30 +25,42 @@ class _DataDifference(str):
     __slots__ = ()
 
 
-def disagreements(views: NodeViews, members: Mapping[str, str]) -> list[str]:
+def disagreements(views: NodeViews, members: Mapping[str, str], *, as_one_group: bool = False) -> list[str]:
     """Return one line for everything that keeps the nodes from having converged.
 
     The nodes have converged when each of them responds, is ready, considers all members healthy (if its view
-    says), and has no changes left to send, and when their data is equal. Consensus logs are left out.
+    says), and has no changes left to send to them, and when their data is equal. Consensus logs are left out.
 
     Args:
         views: The view of every node that should be running.
         members: The advertised address of each of those nodes, by name.
+        as_one_group: Whether the data of nodes with different programs is compared too.
     """
     lines = [f"{name}: {reason}" for name, reason in views.items() if isinstance(reason, str)]
     available = {name: view for name, view in views.items() if isinstance(view, View)}
-    lines += [f"{name}: not ready" for name, view in available.items() if not view.ready]
+    lines += [f"{name}: {_why_not_ready(view)}" for name, view in available.items() if not view.ready]
     lines += _unhealthy_members(available, members)
     lines += [
-        f"{name}: {pluralize(view.pending, 'change')} still to be sent"
+        f"{name}: {pluralize(pending, 'change')} still to be sent"
         for name, view in available.items()
-        if view.pending
+        if (pending := _pending_for(members, view))
     ]
     # The nodes may form several independent clusters, and only those of the same one must agree.
-    for cluster in dict.fromkeys(view.cluster for view in available.values()):
-        peers = {name: view for name, view in available.items() if view.cluster == cluster}
-        lines += _differing_views(peers)
-    return lines
+    groups: dict[str, dict[str, View]] = defaultdict(dict)
+    for name, view in available.items():
+        if view.ready or view.digest is not None:  # Otherwise its data has not been read.
+            groups["" if as_one_group else view.cluster][name] = view
+    return lines + [line for peers in groups.values() for line in _differing_views(peers)]
+
+
+def _why_not_ready(view: View) -> str:
+    return next((line for line in view.lines if line.startswith("not ready")), "not ready")
+
+
+def _pending_for(members: Mapping[str, str], view: View) -> int:
+    if view.pending_for is None:
+        return view.pending
+    return sum(view.pending_for.get(address, 0) for address in members.values())
 
 
 def log_differences(views: NodeViews) -> list[str]:
@@ -75,9 +88,36 @@ def _differing_views(views: Mapping[str, View]) -> list[str]:
         # If an entry is missing from a node, the details of that entry would only hide this.
         summarized = _differences_by_key(data)
         return [summarized.get(key, line) for key, line in detailed.items()]
-    if len({view.digest for view in views.values()}) == 1:
+    first, *others = views.values()
+    if all(have_equal_data(first, other) for other in others):
         return []
-    return differing_keys(data) or ["digests differ though all keys look the same"]
+    values = {name: view.values for name, view in views.items() if view.values is not None}
+    if len(values) < len(views) and all(view.own_digest for view in views.values()):
+        values = {name: {"digest=": view.own_digest[0]} for name, view in views.items() if view.own_digest}
+    lines = _differing_values(values) if len(values) == len(views) else differing_keys(data)
+    return lines or ["digests differ though all keys look the same"]
+
+
+def _differing_values(values_by_node: Mapping[str, Mapping[Hashable, Hashable]]) -> list[str]:
+    """Return one line for each key whose comparable values differ. Quotes appear where they matter."""
+    keys = {key for values in values_by_node.values() for key in values}
+    labels = Counter(map(str, keys))
+    lines: list[str] = []
+    for key in sorted(keys, key=str):
+        held = {name: values[key] for name, values in values_by_node.items() if key in values}
+        distinct = set(held.values())
+        if len(distinct) == 1 and len(held) == len(values_by_node):
+            continue
+        texts = {", ".join(entries_of(value)) for value in distinct}
+        is_ambiguous = len(texts) < len(distinct) or "" in distinct
+        shown = {name: (repr(value),) if is_ambiguous else entries_of(value) for name, value in held.items()}
+        holders: dict[tuple[str, ...] | None, list[str]] = defaultdict(list)
+        for name in values_by_node:
+            holders[shown.get(name)].append(name)
+        label = str(key) if labels[str(key)] == 1 else repr(key)
+        remark = ", which look the same but are not equal" if len(holders) == 1 else ""
+        lines.append(_DataDifference(f"{label}: {_describe_holders(holders)}{remark}"))
+    return lines
 
 
 def _unhealthy_members(views: Mapping[str, View], members: Mapping[str, str]) -> Iterator[str]:

@@ -12,7 +12,8 @@ from cutheal.harness.programs.protocol import View
 class ConvergencePoll:
     """Combines the comparison of the nodes' views with that of their consensus logs."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, as_one_group: bool = False) -> None:
+        self._as_one_group = as_one_group
         self._comparisons: dict[str, LogComparison] = defaultdict(LogComparison)
         self._have_views_agreed = False
         self._left_out: dict[str, str] = {}
@@ -20,10 +21,21 @@ class ConvergencePoll:
         """Whether a correct system could have all of the last poll's differences."""
 
     def differences(
-        self, views: NodeViews, members: Mapping[str, str], cuts: Collection[ActiveCut]
+        self,
+        views: NodeViews,
+        members: Mapping[str, str],
+        cuts: Collection[ActiveCut],
+        voters: NodeViews | None = None,
     ) -> list[str]:
-        """Return one line for everything that is still worth waiting for."""
-        lines = disagreements(views, members) if views else ["no node is running"]
+        """Return one line for everything that is still worth waiting for.
+
+        `voters` has the nodes that are not compared, but may lead the consensus group of those that are.
+        """
+        lines = (
+            disagreements(views, members, as_one_group=self._as_one_group)
+            if views
+            else ["no node is running"]
+        )
         self._have_views_agreed |= not lines
         do_all_respond = bool(views) and all(isinstance(view, View) for view in views.values())
         # While a log catches up across a cut, the nodes may notice that cut, and then never agree again.
@@ -31,7 +43,7 @@ class ConvergencePoll:
             lines = []
         self.is_excused = not lines
         self._left_out = {}
-        for group, logs in logs_by_group(views).items():
+        for group, logs in logs_by_group({**views, **(voters or {})}).items():
             if not all(log.is_reported for log in logs.values()):
                 self._left_out |= dict.fromkeys(logs, "a node's version is too old to report it")
                 continue
@@ -42,6 +54,7 @@ class ConvergencePoll:
             elif result.differences:
                 self.is_excused = False
             self._left_out |= result.left_out
+        self._left_out = {name: reason for name, reason in self._left_out.items() if name in views}
         return lines
 
     def unchecked(self) -> list[str]:

@@ -56,6 +56,10 @@ class SyncSender(Struct):
         """Return the number of unacknowledged changes, summed over all members."""
         return sum(len(outbox) for outbox in self._outboxes.values())
 
+    def pending_by_member(self) -> tuple[tuple[str, int], ...]:
+        """Return each member that has unacknowledged changes, with their number."""
+        return tuple((member, len(outbox)) for member, outbox in self._outboxes.items() if len(outbox))
+
     def on_member_up(self, member: str, now: float) -> None:
         """Send a member's queued changes immediately."""
         self._outboxes[member].expedite(now)

@@ -84,6 +84,8 @@ class StateAnswer(Struct, frozen=True, kw_only=True):
     ring: tuple[str, ...]
     pending: int
     """The number of changes that other members have not acknowledged yet (R11)."""
+    pending_for: tuple[tuple[str, int], ...] = ()
+    """That number for each member that has any."""
     calls: int
     """The number of peer calls in flight that carry data."""
     merges_owed: tuple[str, ...]

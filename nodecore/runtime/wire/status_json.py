@@ -60,7 +60,10 @@ def state_body(state: answers.StateAnswer) -> dict[str, object]:
         if isinstance(datum.value, Instances)
     }
     persistent = {_service_id(key): _instances_body(instances) for key, instances in state.persistent}
-    return state_summary_body(state) | {
+    backlog = {"pending_for": dict(state.pending_for)} if state.pending_for else {}
+    return {
+        **state_summary_body(state),
+        **backlog,
         "services": ephemeral,
         "persistent": persistent,
         "digest": _digest(zip(state.data, state.checksums, strict=True)),

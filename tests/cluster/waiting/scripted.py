@@ -67,7 +67,7 @@ class ScriptedRoster:
         self.speed, self.is_closed, self.elected_at_s = 1, False, 0.0
         self.require, self.with_systems_expanded = Mock(), list
         monkeypatch.setattr(waits, "LeaderFinder", lambda _: Mock(active_cuts=list, survey=self._survey))
-        monkeypatch.setattr(waits, "take_snapshot", lambda _: Mock(text=str))
+        monkeypatch.setattr(waits, "take_snapshot", lambda _, **__: Mock(text=str))
         monkeypatch.setattr(waits, "startup_status", lambda _, view: startup.summarize_view(view))
 
     @property

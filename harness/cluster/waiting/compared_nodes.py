@@ -1,0 +1,80 @@
+"""Decides which nodes one `wait_converged` compares with each other, and names those that it could not."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.protocol import Capability, Unsupported, require
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+_CALL = "wait_converged"
+
+
+class ComparedNodes:
+    """The nodes of the given names as one group, or with None all nodes, in a group for each program."""
+
+    def __init__(self, roster: Roster, names: Sequence[str] | None) -> None:
+        self._roster = roster
+        self._named = [roster.node(name) for name in dict.fromkeys(names or ())]
+        if names is not None and not names:
+            raise ValueError("nodes: expected the nodes to compare, got an empty list")
+        for node in self._named:
+            require(node.program, Capability.CONVERGENCE, f"{_CALL}, for {node.name}")
+        self._group = self._named or self._variants_of_one_program()
+        self.is_one_group = bool(self._group)
+        roster.require(_CALL, None if self.is_one_group else Capability.CONVERGENCE)
+        programs = [node.program for node in self._named if isinstance(node.program, ExternalProgram)]
+        if not all(program.data for program in programs) and not all(program.digest for program in programs):
+            raise Unsupported(
+                "data= cannot be compared with digest=; give all nodes the same one", call=_CALL
+            )
+
+    def running(self) -> list[Node]:
+        """Return those that can be compared now."""
+        return [node for node in self._group or self._roster.nodes if node.is_running]
+
+    def warnings(self, compared: Sequence[Node]) -> list[str]:
+        """Return a line for each node about which a successful wait has shown nothing."""
+        lines = [
+            f"{_CALL}() left out {node.name}, which is {node.condition}"
+            for node in self._named
+            if node not in compared
+        ]
+        reporting = list(filter(_reports_data, compared))
+        sizes = Counter(node.state.group for node in reporting)
+        for node in reporting:
+            if (len(compared) if self.is_one_group else sizes[node.state.group]) == 1:
+                remedy = f", because no running node has its program; {_remedy(reporting)}"
+                lines.append(
+                    f"{_CALL}() compared {node.name} with no other node{remedy if reporting[1:] else ''}"
+                )
+        return lines
+
+    def _variants_of_one_program(self) -> list[Node]:
+        """If no two nodes share a program, return those whose programs differ only in how they start."""
+        nodes = list(filter(_reports_data, self._roster.nodes))
+        if Capability.CONVERGENCE in self._roster.spec.program.capabilities or not nodes:
+            return []
+        if len(nodes) == 1:
+            raise Unsupported(
+                f"only {nodes[0].name} has data= or digest=, so there is nothing to compare it with",
+                Capability.CONVERGENCE,
+                call=_CALL,
+            )
+        kinds = [[getattr(node.program, field) for field in ("name", "data", "digest")] for node in nodes]
+        if kinds.count(kinds[0]) < len(kinds):
+            raise Unsupported(
+                f"no two nodes have the same program; {_remedy(nodes)}", Capability.CONVERGENCE, call=_CALL
+            )
+        return nodes
+
+
+def _reports_data(node: Node) -> bool:
+    return isinstance(node.program, ExternalProgram) and Capability.CONVERGENCE in node.program.capabilities
+
+
+def _remedy(nodes: Sequence[Node]) -> str:
+    return f"name the nodes that must agree, as in nodes={[node.name for node in nodes]}"

@@ -1,0 +1,167 @@
+"""What `wait_converged` reads from real nodes, which of them it compares, and what it reports."""
+
+import json
+from dataclasses import replace
+
+import pytest
+import requests
+
+from cutheal import ConditionNotMet, ExternalProgram, HttpOk, Instance, ProgramError, Unsupported, Wsgi
+from cutheal.harness.programs.external import http_client
+
+
+def make_app(_node):
+    """Respond to a GET with the status, the body and the location that were last PUT to its path."""
+    pages = {"/data": [200, "{}", ""], "/health": [200, "<html>ok</html>", ""]}
+
+    def app(environ, start_response):
+        path = environ["PATH_INFO"]
+        status, body, location = pages.get(path, [404, '{"detail": "unknown"}', ""])
+        if environ["REQUEST_METHOD"] == "PUT":
+            pages[path], status = json.load(environ["wsgi.input"]), 200
+        start_response(f"{status} Status", [("Location", location)])
+        return [body.encode()]
+
+    return app
+
+
+def serve(node, body, path="/data", status=200, location=""):
+    node.api.put(path, json=[status, json.dumps(body), location])
+
+
+class OwnClient(requests.Session):
+    def __init__(self, plan):
+        super().__init__()
+        self.root, self.trust_env = f"http://{plan.address}", False
+
+    def request(self, method, url, **keywords):
+        return super().request(method, self.root + url, **keywords)
+
+
+PAGES = ExternalProgram(Wsgi(make_app), data="/data", ready=HttpOk("/health"))
+PRIMARY = replace(PAGES, runs=Wsgi(make_app, env={"ROLE": "primary"}))
+READERS = {
+    "data-path": {"data": "/data"},
+    "data-function": {"data": lambda api: api.get("/data").json()},
+    "digest-path": {"digest": "/data"},
+    "digest-response": {"digest": lambda api: api.get("/data")},
+}
+
+
+def failure_of(cluster, **keywords):
+    with pytest.raises(ConditionNotMet) as failure:
+        cluster.wait_converged(within_s=0, **keywords)
+    return str(failure.value)
+
+
+@pytest.mark.parametrize("connect", [http_client, OwnClient])
+@pytest.mark.parametrize("reader", READERS)
+def test_equal_errors_and_redirects_are_not_data(cluster_factory, connect, reader):
+    program = ExternalProgram(Wsgi(make_app), connect=connect, no_answer=(OSError,), **READERS[reader])
+    cluster = cluster_factory(program=program, nodes=2)
+    s1 = cluster["s1"]
+    serve(s1, {"only": "here"})
+    assert "here" in failure_of(cluster)
+    serve(s1, {"of": "the leader"}, "/leader")
+    for status in (404, 503, 307):
+        for node in cluster.nodes:
+            serve(node, {"error": "sorry"}, status=status, location=f"http://{s1.plan.address}/leader")
+        assert f"failed: {status}" in failure_of(cluster)
+
+
+def test_an_own_client_may_add_a_slash_and_handle_a_404(cluster_factory):
+    def read(api):
+        return api.get("/data").json() | {"is_present": api.get("/absent").ok}
+
+    cluster = cluster_factory(program=replace(PAGES, connect=OwnClient, data=read, digest="/data"), nodes=2)
+    serve(cluster["s1"], {}, "/data/")
+    serve(cluster["s1"], None, status=301, location="/data/")
+    assert cluster.wait_converged(within_s=0) == cluster.nodes
+
+
+@pytest.mark.cluster(nodes={"s1": PRIMARY, "s2": PAGES, "s3": PAGES})
+def test_a_node_without_a_peer_gets_a_warning_unless_nodes_are_named(cluster):
+    s1, s2, s3 = cluster.nodes
+    take_warnings = cluster.parts.waits.take_unchecked
+    serve(s1, {"color": "red"})
+    assert cluster.wait_converged(within_s=0, nodes=[s2, "s3"]) == [s2, s3]
+    assert "s1 has red" in failure_of(cluster, nodes=cluster.nodes)
+    assert take_warnings() == []
+    cluster.wait_converged(within_s=0)
+    (warning,) = take_warnings()
+    assert "compared s1" in warning
+    s1.kill()
+    cluster.wait_converged(within_s=0, nodes=cluster.nodes)
+    (warning,) = take_warnings()
+    assert "s1" in warning
+    for nodes, error in [([], ValueError), ("s1", TypeError), (s1, TypeError), (["s9"], ValueError)]:
+        with pytest.raises(error):
+            cluster.wait_converged(within_s=0, nodes=nodes)
+
+
+@pytest.mark.cluster(nodes={"s1": PRIMARY, "s2": PAGES})
+def test_nodes_that_each_have_a_variant_of_one_program_are_compared(cluster):
+    assert cluster.wait_converged(within_s=0) == cluster.nodes
+    serve(cluster["s1"], {"color": "red"})
+    assert "s1 has red" in failure_of(cluster)
+
+
+@pytest.mark.cluster(
+    nodes={"s1": PAGES, "s2": replace(PAGES, data=None, digest="/data"), "s3": replace(PAGES, data=None)}
+)
+def test_nodes_that_cannot_be_compared_are_refused(cluster):
+    for nodes, named in [(None, "nodes="), (["s1", "s2"], "digest="), (["s1", "s3"], "s3")]:
+        with pytest.raises(Unsupported, match=named):
+            cluster.wait_converged(within_s=0, nodes=nodes)
+
+
+@pytest.mark.cluster(program=PAGES, nodes=2)
+def test_a_failure_names_only_keys_that_were_read_and_differ(cluster):
+    for node in cluster.nodes:
+        serve(node, {"agreed": 1, "disputed": node.name})
+    message = failure_of(cluster)
+    assert ("disputed" in message, "agreed" in message) == (True, False)
+    serve(cluster["s2"], "broken", "/health", status=500)
+    message = failure_of(cluster)
+    assert ("disputed" in message, "/health" in message) == (False, True)
+
+
+def test_data_is_read_only_after_form(cluster_factory):
+    def form(_cluster, nodes):
+        nodes[0].kill()
+        nodes[0].restart()
+        for node in nodes:
+            serve(node, {"rows": 0}, "/table")
+
+    cluster = cluster_factory(program=replace(PAGES, data="/table", form=form, after=["s1"]), nodes=2)
+    assert cluster["s2"].view().data == {"rows": ("0",)}
+
+
+@pytest.mark.cluster(program=PAGES, nodes=1)
+def test_a_missing_route_is_blamed_on_data(cluster):
+    serve(cluster["s1"], "unknown", status=404)
+    with pytest.raises(ConditionNotMet, match='data="/data"') as failure:
+        cluster.wait_ready(within_s=0)
+    assert "boot_real_s" not in str(failure.value)
+
+
+def test_a_route_that_returns_html_is_refused_in_one_line(cluster_factory):
+    with pytest.raises(ProgramError, match=r'^data="/health".*JSON.*<html>.*$'):
+        cluster_factory(program=replace(PAGES, data="/health"), nodes=1)
+
+
+def test_a_change_that_is_queued_for_a_dead_node_does_not_delay_the_others(cluster):
+    s1, s2, s3 = cluster.nodes
+    s3.kill()
+    instance = Instance("10.0.0.1", 80, unhealthy_after_s=3600, remove_after_s=3600)
+    s1.api.register(cluster.service_owned_by(s1), instance)
+    assert cluster.wait_converged(within_s=90) == [s1, s2]
+    assert s2.view().data
+
+
+@pytest.mark.cluster(cp=True)
+def test_named_followers_are_compared_up_to_the_log_of_their_leader(cluster):
+    leader = cluster.wait_leader(within_s=60)
+    followers = [node for node in cluster.nodes if node is not leader]
+    assert cluster.wait_converged(within_s=60, nodes=followers) == followers
+    assert cluster.parts.waits.take_unchecked() == []
