@@ -13,10 +13,14 @@ class AddressServer:
 
     port: int = 0
     is_broken: bool = False
+    failed_paths: list[str] = field(default_factory=list)
     files: dict[str, Path] = field(default_factory=dict)
 
     def respond(self, request: BaseHTTPRequestHandler) -> tuple[int, str]:
-        return (500, "") if self.is_broken else (200, self.files[request.path].read_text())
+        if self.is_broken:
+            self.failed_paths.append(request.path)
+            return 500, ""
+        return 200, self.files[request.path].read_text()
 
 
 @dataclass(frozen=True, kw_only=True)

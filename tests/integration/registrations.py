@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 
 from cutheal import Cluster, Instance, Node
 from cutheal.harness.nodecore_program.client import grouped_name
+from cutheal.harness.nodecore_program.ownership import owner_of
 from tests.integration.timing import EXPIRE_WITHIN_S, HEAL_WITHIN_S
 
 HOUR_MS = str(3600 * 1000)
@@ -69,6 +70,13 @@ def delete_on_owner(cluster: Cluster, service: str, among: Sequence[Node]) -> No
 def key(service: str) -> str:
     """Return the key under which a service appears in a node's state and log."""
     return f"public##{grouped_name(service)}"
+
+
+def owned_throughout(cluster: Cluster, owner: Node, side: Sequence[Node], prefix: str) -> str:
+    """Return a service that has the same owner in the whole cluster and on one side of a partition."""
+    names = (cluster.service_owned_by(owner, side, prefix=f"{prefix}{number}-") for number in range(1000))
+    ring = [node.address for node in cluster.nodes]
+    return next(name for name in names if owner_of(name, ring) == owner.address)
 
 
 def knowing(nodes: Sequence[Node], service: str) -> list[str]:

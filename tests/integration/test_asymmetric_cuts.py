@@ -1,15 +1,13 @@
 """Convergence after a non-transitive partition, and after partitions of every kind of cut."""
 
-import time
-
 import pytest
 
 from cutheal import Agent, Cluster, Cut
 from cutheal.harness.cli.commands.demo_scenario import AGENTS, SERVICES
-from tests.integration.profiles import CORRECTED, both_profiles
+from tests.integration.profiles import CORRECTED
 from tests.integration.registrations import key
 
-WATCH_S = 60.0
+WATCH_S = 50
 """In scaled seconds. It exceeds a heartbeat timeout, a removal and a new registration together."""
 
 
@@ -24,32 +22,24 @@ def missing(cluster: Cluster, agents: list[Agent]) -> list[str]:
     ]
 
 
-@both_profiles
+@pytest.mark.cluster(profile=CORRECTED)
 @pytest.mark.requirement("R23b")
-def test_bridged_partition_heals_and_loses_no_client_under_corrected(cluster: Cluster, profile: str) -> None:
+def test_bridged_partition_heals_and_loses_no_client_under_corrected(cluster: Cluster) -> None:
     """Only S2 and S3 are disconnected. S1 reaches both, and the clients reach all nodes.
 
-    The heartbeats are spread over several owners. Under `documented`, lists may flap, and the test prints
-    which instances were missing and for how long.
+    The heartbeats are spread over several owners. `test_document.py` has the same cut under `documented`.
     """
-    _, s2, s3 = cluster.nodes
+    s1, s2, s3 = cluster.nodes
     agents = [cluster.agent(name, SERVICES) for name in AGENTS]
     cluster.wait_until(lambda: missing(cluster, agents), [], within_s=20)
-    missing_s: dict[str, float] = {}
-    poll_times = [time.monotonic()]
-
-    def watched_s() -> float:
-        poll_times.append(time.monotonic())
-        for entry in missing(cluster, agents):
-            missing_s[entry] = (
-                missing_s.get(entry, 0.0) + (poll_times[-1] - poll_times[-2]) / cluster.time_scale
-            )
-        return (poll_times[-1] - poll_times[0]) / cluster.time_scale
-
+    marks = {node: node.log.mark() for node in cluster.nodes}
     with cluster.partition([s2], [s3]):
-        cluster.wait_until(watched_s, lambda seconds: seconds >= WATCH_S, within_s=2 * WATCH_S)
-    print(f"missing while cut, in scaled seconds, under {profile}: {missing_s}")
-    assert not (profile == CORRECTED and missing_s)
+        cluster.wait_members({s1: [s1, s2, s3], s2: [s1, s2], s3: [s1, s3]}, within_s=60)
+        for _ in range(WATCH_S):
+            assert missing(cluster, agents) == []
+            cluster.run_for(1)
+    for node in cluster.nodes:
+        assert "event=instance_removed" not in node.log.since(marks[node])
     cluster.wait_until(lambda: missing(cluster, agents), [], within_s=60)
     cluster.wait_converged(within_s=40)
 

@@ -6,9 +6,10 @@ from dataclasses import replace
 import pytest
 
 from cutheal import Cluster, Instance, Node
+from tests.inconclusive import require_situation
 from tests.integration.model.operations import BEAT_ACCEPTED
 from tests.integration.profiles import CORRECTED, in_both_profiles
-from tests.integration.registrations import register, wait_expired, wait_listed, wait_split
+from tests.integration.registrations import owned_throughout, register, wait_expired, wait_listed, wait_split
 from tests.integration.timing import (
     NEVER_S,
     NO_REPORTS,
@@ -104,12 +105,14 @@ def test_a_node_that_has_missed_an_expiry_drops_the_client_too(cluster: Cluster)
 
 @pytest.mark.requirement("R23", "R24")
 @pytest.mark.cluster(
-    profile=CORRECTED, time_scale=0.1, config=STEADY_RING | {"timings.unhealthy_after_s": 29}
+    profile=CORRECTED,
+    time_scale=0.1,
+    config={"timings.report_timeout_s": 40, "timings.unhealthy_after_s": 29},
 )
 def test_a_heal_drops_no_client_that_the_other_side_has_expired(cluster: Cluster) -> None:
     """The heal comes in steps, so that s3 already regards s1 as the owner when it learns of the expiry."""
     s1, s2, s3 = cluster.nodes
-    unchanged, updated = (cluster.service_owned_by(s1, prefix=name) for name in ("unchanged", "updated"))
+    unchanged, updated = (owned_throughout(cluster, s1, [s1, s2], name) for name in ("unchanged", "updated"))
     client = cluster.agent("C1", [unchanged, updated])
     for service in (unchanged, updated):
         wait_listed(cluster, service, [client.instance])
@@ -121,7 +124,13 @@ def test_a_heal_drops_no_client_that_the_other_side_has_expired(cluster: Cluster
                 wait_expired(cluster, service, [s1, s2])
             client.kill()  # No heartbeat may repair what the heal breaks.
         cluster.wait_members({s3: cluster.nodes}, within_s=60)
-        owners_cut.heal()
+        with cluster.cut(s3, s1, cut="lose_requests"):  # Otherwise s1 may first learn of the client.
+            require_situation(s1.view().pending, "s1 has yet to send the expiry")
+            owners_cut.heal()
+            cluster.wait_until(lambda: s1.view().pending, 0, within_s=60)
+            require_situation(not s1.api.instances(unchanged), "s1 sends the client as expired")
+            require_situation(s3.api.responsible(unchanged) == s1.address, "s3 regards s1 as the owner")
+            assert s3.api.instances(unchanged) == [client.instance.exactly()]
         wait_listed(cluster, unchanged, [client.instance], [s1, s3])
     wait_listed(cluster, unchanged, [client.instance])
     wait_listed(cluster, updated, [replace(client.instance, weight=2.0)])

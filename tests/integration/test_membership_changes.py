@@ -173,7 +173,8 @@ def test_nodes_follow_an_address_server_and_outlast_its_failure(address_server, 
     members = {s2.address: "UP", s3.address: "UP"}
     cluster.wait_until(lambda: [s2.api.members(), s3.api.members()], [members] * 2, within_s=60)
     address_server.is_broken = True
-    cluster.run_for(15)  # Three requests to the address server fail.
+    failures_of = address_server.failed_paths.count
+    cluster.wait_until(lambda: min(failures_of("/s2"), failures_of("/s3")) >= 3, True, within_s=60)
     deregister(cluster, s3, "orders", removed)
     wait_listed(cluster, "orders", [kept])
     assert s2.api.members().keys() == s3.api.members().keys() == members.keys()

@@ -55,6 +55,7 @@ def test_a_node_that_has_restarted_empty_erases_nothing(cluster: Cluster, model:
     with cluster.isolate(s3, cut="refuse"):
         s3.restart()
         wait_split(cluster, [s1, s2], [s3])
+        assert s3.api.state()["services"] == {}
         model.play(cases)
     model.check()
 
@@ -89,6 +90,7 @@ def test_paused_node_leaves_the_ring_and_expires_nothing_when_it_resumes(cluster
     s3.pause()
     cluster.wait_members({s1: [s1, s2], s2: [s1, s2]}, within_s=60)
     wait_listed(cluster, service, instances, [s1, s2])
+    cluster.run_for(30)  # The last heartbeats that s3 has seen are now old enough for a removal.
     s3.resume()
     s3.log.wait_for("event=stall", mark)
     cluster.wait_converged(within_s=60)

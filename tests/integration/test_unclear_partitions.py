@@ -22,6 +22,7 @@ def test_writes_before_the_nodes_notice_a_partition(cluster: Cluster, model: Reg
     with cluster.isolate(s3):
         model.play(at_the_owner)
         model.attempt(forwarded)
+        assert [len(node.view().sees) for node in cluster.nodes] == [3, 3, 3]
     model.check()
 
 
@@ -32,6 +33,7 @@ def test_forwarded_writes_whose_responses_are_lost(cluster: Cluster, model: Regi
     forwarded = model.prepare(through=s1, elsewhere=s2, owner=s3)
     with cluster.cut(s1, s3, cut="lose_replies"):
         model.attempt(forwarded)
+        model.wait_executed(forwarded, s3)
     model.check()
 
 

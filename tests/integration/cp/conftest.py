@@ -62,8 +62,3 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
         terminalreporter.write_sep("-", "CP scenarios")
     for test, line in runs:
         terminalreporter.write_line(f"{test}: {line}")
-    inconclusive = sum(line.startswith("INCONCLUSIVE") for _, line in runs)
-    if runs:
-        terminalreporter.write_line(
-            f"{len(runs)} runs passed, {inconclusive} inconclusive ({inconclusive / len(runs):.1%})"
-        )

@@ -1,7 +1,7 @@
 """A scenario: clients run a workload while a test injects faults, and checkers then verify the history.
 
-A violation fails the test however loaded the machine was. A run that proves too little, because of too few
-writes, too few operations in flight or a stalled machine, is reported as inconclusive and does not fail.
+A violation, or a step that gets stuck, fails the test however loaded the machine was. A run that proves too
+little, because of too few writes or too few operations in flight, raises `Inconclusive`.
 """
 
 import time
@@ -13,12 +13,11 @@ from pathlib import Path
 from cutheal import (
     MODELS,
     Cluster,
-    ConditionNotMet,
     History,
+    Inconclusive,
     Node,
     Outcome,
     Verdict,
-    WaitTimeout,
     Workload,
     WorkloadPlan,
     check_acknowledged,
@@ -27,12 +26,8 @@ from cutheal import (
 from cutheal.harness.checkers.acknowledged import explain_lost_write
 from cutheal.harness.checkers.linearizable import explain_counterexample
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.machine.cpus.stall_canary import Canary
 from cutheal.harness.workload.workload import read_each
 from tests.integration.cp.registers import Registers, keys, prepare
-
-STALL_MAX_REAL_S = 0.3
-"""A process that stalls for longer can lose elections that it would otherwise win."""
 
 STATES_MAX = 200_000
 STEP_TIMEOUT_S = 600.0
@@ -40,7 +35,6 @@ STEP_TIMEOUT_S = 600.0
 
 WRITES = ("write", "delete")
 
-STUCK = "stuck"
 
 KEYS_MAX = 100
 """The keys per scenario. Scenarios that share a cluster use different keys, because each starts empty."""
@@ -101,8 +95,6 @@ class Scenario:
     spare_key: str
     leaders: list[str] = field(default_factory=list)
     in_flight: list[int] = field(default_factory=list)
-    inconclusive_reasons: list[str] = field(default_factory=list)
-    stall_real_s: float = 0.0
     _fault_times_ns: list[int] = field(default_factory=list)
 
     def wait_for_writes(self) -> None:
@@ -132,6 +124,7 @@ class Scenario:
 
         Raises:
             HistoryViolation: The history is not linearizable, or an acknowledged write was lost.
+            Inconclusive: The history proves too little.
         """
         history = self.recording.history()
         self.in_flight = [history.in_flight(time_ns) for time_ns in self._fault_times_ns]
@@ -142,43 +135,27 @@ class Scenario:
         if lost_writes or counterexamples:
             raise HistoryViolation(self.recording.path, lost_writes, counterexamples)
         if Verdict.UNKNOWN in (durability.verdict, linearizability.verdict):
-            self.inconclusive_reasons.append("the checkers reached no verdict")
-        self._note_weak_evidence(history)
+            raise Inconclusive(f"the checkers reached no verdict on {self.recording.path}")
+        if (writes := _acknowledged_writes(history)) < self.size.writes:
+            raise Inconclusive(f"only {writes} writes were acknowledged")
+        if any(count < self.size.in_flight for count in self.in_flight):
+            raise Inconclusive(f"only {min(self.in_flight)} operations were in flight at a fault")
         return history
 
     def summary(self, history: History) -> str:
         changes = sum(before != after for before, after in zip(self.leaders, self.leaders[1:], strict=False))
-        stall_ms = self.stall_real_s * 1000
-        verdict = (
-            f"INCONCLUSIVE ({'; '.join(self.inconclusive_reasons)})"
-            if self.inconclusive_reasons
-            else "no violation"
-        )
         return (
-            f"{verdict}: {_acknowledged_writes(history)} writes acknowledged, {changes} leader change"
+            f"no violation: {_acknowledged_writes(history)} writes acknowledged, {changes} leader change"
             f"{'' if changes == 1 else 's'} ({' -> '.join(self.leaders) or 'leader not recorded'}), "
             f"{' and '.join(map(str, self.in_flight)) or 'none'} operations in flight at the fault, "
             f"{len(history.operations)} operations in all, {history.count(Outcome.FAIL)} definitely failed, "
-            f"{history.count(Outcome.INFO)} indeterminate, longest stall {stall_ms:.0f} ms"
+            f"{history.count(Outcome.INFO)} indeterminate"
         )
-
-    def _note_weak_evidence(self, history: History) -> None:
-        writes = _acknowledged_writes(history)
-        if writes < self.size.writes:
-            self.inconclusive_reasons.append(f"only {writes} writes acknowledged")
-        if min(self.in_flight, default=self.size.in_flight) < self.size.in_flight:
-            self.inconclusive_reasons.append(f"only {min(self.in_flight)} operations in flight")
-        if self.stall_real_s > STALL_MAX_REAL_S:
-            self.inconclusive_reasons.append(f"a stall of {self.stall_real_s * 1000:.0f} ms")
 
 
 @contextmanager
 def run_workload(cluster: Cluster, size: WorkloadSize) -> Iterator[Scenario]:
-    """Run clients that read, write and delete during the block, and then read every key once more.
-
-    If a step gets stuck on a machine that has stalled, the block ends early and the run is inconclusive. Code
-    after the block must therefore not assume that the block ran to its end.
-    """
+    """Run clients that read, write and delete during the block, and then read every key once more."""
     prepare(cluster)
     first = KEYS_MAX * len(cluster.histories) + 1
     plan = WorkloadPlan(
@@ -188,20 +165,13 @@ def run_workload(cluster: Cluster, size: WorkloadSize) -> Iterator[Scenario]:
         think_real_s=size.think_real_s,
     )
     nodes = cluster.nodes
-    with Canary() as canary, cluster.record() as recording:
-        started_at = time.monotonic()
+    with cluster.record() as recording:
         workload = Workload(plan, recording.writer, lambda number: Registers(nodes, number))
         scenario = Scenario(cluster, size, workload, recording, keys(KEYS_MAX, first)[-1])
-        try:
-            with workload:
-                scenario.wait_for_writes()
-                yield scenario
-            _read_all_keys(cluster, scenario, plan)
-        except (ConditionNotMet, WaitTimeout) as stuck:
-            if canary.worst_since(started_at) <= STALL_MAX_REAL_S:
-                raise
-            scenario.inconclusive_reasons.append(f"{STUCK}: {str(stuck).splitlines()[0]}")
-        scenario.stall_real_s = canary.worst_since(started_at)
+        with workload:
+            scenario.wait_for_writes()
+            yield scenario
+        _read_all_keys(cluster, scenario, plan)
 
 
 def _read_all_keys(cluster: Cluster, scenario: Scenario, plan: WorkloadPlan) -> None:

@@ -16,7 +16,6 @@ from tests.integration.cp.conftest import SUMMARY_PROPERTY
 from tests.integration.cp.registers import Registers
 from tests.integration.cp.scenario import (
     STEP_TIMEOUT_S,
-    STUCK,
     HistoryViolation,
     Scenario,
     WorkloadSize,
@@ -87,10 +86,7 @@ def send_recorded(scenario: Scenario, node: Node, call: Call) -> Kind:
 
 
 def assert_caught(scenario: Scenario, record_property: Property, *, loses_write: bool) -> None:
-    """Assert that the checkers find the expected kind of violation, unless the run got stuck."""
-    if any(reason.startswith(STUCK) for reason in scenario.inconclusive_reasons):
-        record_property(SUMMARY_PROPERTY, f"INCONCLUSIVE ({'; '.join(scenario.inconclusive_reasons)})")
-        return
+    """Assert that the checkers find the expected kind of violation."""
     with pytest.raises(HistoryViolation) as violation:
         scenario.check()
     assert violation.value.counterexamples

@@ -122,6 +122,8 @@ def test_history_stays_linearizable_when_the_leader_is_impaired(
                     for _ in range(FLAPS):
                         with shared_cluster.partition([leader], others[:1]):
                             scenario.wait_for_writes()
+            if impairment != "flapping":
+                shared_cluster.wait_leader(among=others, within_s=STEP_TIMEOUT_S)
             scenario.wait_for_writes()
         scenario.wait_for_writes()
     check_scenario(scenario)

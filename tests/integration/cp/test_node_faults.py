@@ -5,8 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cutheal import Cluster
+from tests.inconclusive import require_situation
 from tests.integration.cp.roles import by_role
 from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.model.stories import SINGLE_WRITES
 from tests.integration.timing import FREQUENT_SNAPSHOTS, NEVER_S, STEADY_LEADER
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R3")]
@@ -23,20 +25,28 @@ def test_writes_while_the_leader_is_killed(cluster: Cluster, model: RegistryMode
     with ThreadPoolExecutor() as background, cluster.isolate(leader, cut="slow(20)"):
         playing = background.submit(model.play, cases)
         cluster.wait_until(lambda: leader.raft.commit_index > committed, True, within_s=60)
+        was_leading = leader.raft.state == "leader"
         leader.kill()
+        was_playing = not playing.done()
     playing.result()
     leader.restart()
     model.read(cases, leader)
     model.check()
+    require_situation(was_leading and was_playing, "the leader dies in the middle of the writes")
 
 
 @model_cluster(STEADY_LEADER, cp=True)
 def test_a_leader_serves_no_stale_read_after_a_pause(cluster: Cluster, model: RegistryModel) -> None:
+    """The cut keeps the news of its successor from arriving before the reads."""
     leader, first, second = by_role(cluster)
-    cases = model.prepare(through=first, elsewhere=second)
+    cases = model.prepare(through=first, elsewhere=second, stories=SINGLE_WRITES)
+    model.read(cases, leader)
+    require_situation(leader.raft.state == "leader", "the node that pauses is the leader")
     leader.pause()
     model.play(cases)
-    leader.resume()
+    with cluster.isolate(leader, cut="refuse"):
+        leader.resume()
+        model.assert_unreadable(cases, leader)
     model.read(cases, leader)
     model.check()
 
@@ -48,10 +58,12 @@ def test_writes_through_a_follower_after_its_restart(cluster: Cluster, model: Re
     Without a timeout, quick retries cannot hide a request that was dropped.
     """
     leader, follower, _ = by_role(cluster)
+    term = leader.raft.term
     cases = model.prepare(through=follower, elsewhere=leader)
     follower.restart()
     model.play(cases)
     model.check()
+    require_situation(leader.raft.term == term, "the term stays the same")
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,15 @@
 """Every kind of write to persistent data needs a majority, and reaches every node after the heal (R3)."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from cutheal import Cluster
-from tests.integration.cp.roles import by_role
+from tests.inconclusive import require_situation
+from tests.integration.cp.roles import by_role, require_stale_leader
 from tests.integration.model import RegistryModel, model_cluster
 from tests.integration.model.operations import Deregister
-from tests.integration.model.stories import Story
+from tests.integration.model.stories import SINGLE_WRITES, Story
 from tests.integration.profiles import CORRECTED
 from tests.integration.timing import FAULTS_GO_UNNOTICED, FREQUENT_SNAPSHOTS, STEADY_LEADER
 
@@ -21,6 +24,23 @@ def test_a_slow_follower_serves_no_stale_read(cluster: Cluster, model: RegistryM
     cases = model.prepare(through=leader, elsewhere=slow) + model.prepare(through=fast, elsewhere=slow)
     with cluster.isolate(slow, cut="slow(40)"):
         model.play(cases)
+    model.check()
+
+
+@model_cluster(STEADY_LEADER | {"timings.raft_request_timeout_s": 40}, cp=True)
+def test_a_follower_that_is_catching_up_serves_no_stale_read(cluster: Cluster, model: RegistryModel) -> None:
+    """The reads are waiting at the heal. They get their index in one round trip, and the log takes two."""
+    leader, _, behind = by_role(cluster)
+    cases = model.prepare(through=leader, elsewhere=leader, stories=SINGLE_WRITES)
+    with ThreadPoolExecutor() as background, cluster.cut(leader, behind, cut="slow(100)"):
+        with cluster.isolate(behind, cut="refuse"):
+            require_situation(leader.raft.state == "leader", "the leader stays in place")
+            model.play(cases)
+            reading = background.submit(model.read, cases, behind)
+            cluster.wait_until(lambda: behind.raft.leader, None, within_s=60)
+            assert behind.raft.applied_index < leader.raft.commit_index
+            assert not reading.done(), reading.result()
+        reading.result()
     model.check()
 
 
@@ -46,6 +66,7 @@ def test_a_leader_in_the_minority_serves_nothing_and_its_log_is_replaced(
     with cluster.partition(minority, majority):
         model.assert_unreadable(in_the_majority, old)
         model.assert_unavailable(in_the_minority)
+        require_stale_leader(old)
         model.play(in_the_majority)
         model.wait_held(in_the_majority, by=majority)
     model.read(in_the_majority, old)
@@ -58,9 +79,11 @@ def test_a_follower_that_hears_no_result_does_not_call_a_write_failed(
 ) -> None:
     """Its writes reach the leader and are committed. By their timeout, it no longer knows of a leader."""
     leader, deaf, _ = by_role(cluster)
-    cases = model.prepare(through=deaf, elsewhere=deaf)
+    cases = model.prepare(through=deaf, elsewhere=deaf, stories=SINGLE_WRITES)
     with cluster.cut(leader, deaf):
         model.attempt(cases)
+        model.wait_executed(cases, leader)
+        require_situation(deaf.raft.leader is None, "the follower has lost its leader")
     model.check()
 
 
@@ -72,6 +95,7 @@ def test_two_nodes_of_four_are_no_majority(cluster: Cluster, model: RegistryMode
     with cluster.partition([leader, near], far):
         model.assert_unreadable(with_the_leader, leader)
         model.assert_unavailable(with_the_leader + without_it)
+        require_stale_leader(leader)
         assert "leader" not in [node.raft.state for node in far]
     model.play(without_it)
     model.check()
@@ -85,6 +109,8 @@ def test_a_follower_learns_of_deletes_from_a_snapshot(cluster: Cluster, model: R
     with cluster.isolate(isolated):
         model.play(cases)
         model.play(later)  # These writes push all the first ones out of the log.
+        missed = leader.raft.commit_index - isolated.api.raft()["last_index"]
+        assert missed > 2 * FREQUENT_SNAPSHOTS["limits.raft_compact_entries"]
     model.read(cases, isolated)
     model.check()
 
@@ -97,8 +123,10 @@ def test_a_longer_log_of_an_older_term_wins_no_election(cluster: Cluster, model:
     committed = model.prepare(others[0], others[1], stories=[Story([Deregister("a")])])
     with cluster.isolate(first):
         model.assert_unavailable(uncommitted)
+        require_stale_leader(first)
         model.play(committed)
         second = cluster.wait_leader(among=others, within_s=60)
+        assert first.api.raft()["last_index"] > second.api.raft()["last_index"]
         second.kill()
     model.read(committed, first)
     second.restart()

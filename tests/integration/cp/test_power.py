@@ -7,8 +7,7 @@ from tests.integration.cp.conftest import CheckScenario
 from tests.integration.cp.scenario import STEP_TIMEOUT_S, WorkloadSize, run_workload
 from tests.integration.timing import FREQUENT_SNAPSHOTS
 
-"""With frequent snapshots, a restart has to combine a snapshot and a journal."""
-
+# With frequent snapshots, a restart has to combine a snapshot and a journal.
 pytestmark = [
     pytest.mark.cluster(nodes=3, cp=True, disk=True, config=FREQUENT_SNAPSHOTS),
     pytest.mark.requirement("R3"),

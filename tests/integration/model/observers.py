@@ -3,16 +3,20 @@
 import gzip
 import json
 import socket
-from collections import defaultdict
+from collections import Counter, defaultdict
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from itertools import groupby
-from threading import Event
+from threading import Event, Lock
 
-from cutheal import Cluster, Node, NodeApi, Unreachable
+from cutheal import Cluster, Inconclusive, Node, NodeApi, Unreachable
 from tests.integration.model.contents import Contents, parse_contents
 from tests.integration.model.operations import service_query
 
 SAMPLE_EVERY_REAL_S = 0.25
+MISSES_MAX = 2
+"""A running node may miss so many samples. A kill or a pause can overtake one."""
+
 PUSH_CLIENT = {"User-Agent": "Nacos-Java-Client:v1.4.2"}
 GZIP_MAGIC = b"\x1f\x8b"
 
@@ -25,12 +29,15 @@ class Watcher:
         self._section = section
         self._samples: dict[tuple[str, int], list[dict]] = defaultdict(list)
         """For each process of a node, its data after each change. A restarted node begins anew."""
+        self._misses: Counter[tuple[str, int]] = Counter()
+        self._locks: dict[str, Lock] = {}
+        """Only one thread reads a node at a time, so that its samples stay in order."""
 
     def run(self, stop: Event) -> None:
         while not stop.wait(SAMPLE_EVERY_REAL_S):
             for node in self._cluster.nodes:
                 if node.is_running:
-                    self._sample(node)
+                    self.sample(node)
 
     def changes_of(self, service: str) -> list[tuple[str, list[Contents]]]:
         """Return the name of each process, with the contents that it has shown one after another."""
@@ -40,13 +47,34 @@ class Watcher:
             changes.append((name, [parse_contents(hosts) for hosts, _repeats in distinct]))
         return changes
 
-    def _sample(self, node: Node) -> None:
-        pid = node.pid
-        # A separate client keeps these requests out of the report, and gives up soon on a paused node.
-        with suppress(Unreachable), closing(NodeApi(f"http://{node.address}", timeout_real_s=1)) as api:
-            state = api.state()
+    def require_evidence(self) -> None:
+        """Raise Inconclusive if a node could have gone back unseen."""
+        for node in self._cluster.nodes:
+            if len(self._samples[node.name, node.pid]) < 2:
+                raise Inconclusive(f"the watcher has no two samples of {node.name} to compare")
+        for (name, _pid), misses in self._misses.copy().items():
+            if misses > MISSES_MAX:
+                raise Inconclusive(f"{name} was running, but did not respond to the watcher {misses} times")
+
+    def read(self, node: Node, api: NodeApi | None = None) -> dict[str, list[dict]]:
+        """Return a node's data, and keep it as a sample."""
+        with self._locks.setdefault(node.name, Lock()):
+            pid = node.pid
+            state = (api or node.api).state()
             if state["loaded"] and node.is_running and node.pid == pid:
                 self._samples[node.name, pid].append(state[self._section])
+        return state[self._section]
+
+    def sample(self, node: Node) -> None:
+        """Read a node that may not respond."""
+        process = node.name, node.pid
+        # A separate client keeps these requests out of the report, and gives up soon on a paused node.
+        with closing(NodeApi(f"http://{node.address}", timeout_real_s=1)) as api:
+            try:
+                self.read(node, api)
+            except Unreachable:
+                if node.is_running and self._samples[process]:  # Without any sample, it is still starting.
+                    self._misses[process] += 1
 
 
 class Subscriber:
@@ -66,10 +94,10 @@ class Subscriber:
         self._lists.setdefault(listed["name"], parse_contents(listed["hosts"]))
         self._sources[service] = node, node.pid
 
-    def last_push(self, service: str) -> dict[str, Contents]:
-        """Return the latest list under a label, or nothing if the subscription has died with its node."""
+    def last_push(self, service: str, nodes: Sequence[Node]) -> dict[str, Contents]:
+        """Return the latest list under a label, if one of these nodes still has the subscription."""
         node, pid = self._sources[service]
-        if not node.is_running or node.pid != pid:
+        if node not in nodes or not node.is_running or node.pid != pid:
             return {}
         return {f"last push of {node.name}": self._lists[service_query(service)["serviceName"]]}
 

@@ -2,13 +2,14 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import cycle
 from threading import Event
 
 import pytest
 
 from cutheal import Cluster, ConditionNotMet, Node
+from tests.inconclusive import require_situation
 from tests.integration.model.case import Case, DocumentedCase
 from tests.integration.model.contents import Contents, parse_contents
 from tests.integration.model.observers import Subscriber, Watcher
@@ -50,10 +51,9 @@ class RegistryModel:
         self._is_ephemeral = not options["cp"]
         self._case_type = DocumentedCase if self._is_ephemeral and options["profile"] == DOCUMENTED else Case
         self._stories = EPHEMERAL_STORIES if self._is_ephemeral else PERSISTENT_STORIES
-        self._section = "services" if self._is_ephemeral else "persistent"
         self._scopes = cycle([("public", "DEFAULT_GROUP"), ("dev", "DEFAULT_GROUP"), ("public", "shop")])
         self._cases: list[Case] = []
-        self._watcher = Watcher(cluster, self._section)
+        self._watcher = Watcher(cluster, "services" if self._is_ephemeral else "persistent")
         self._subscriber = Subscriber()
 
     @contextmanager
@@ -134,8 +134,15 @@ class RegistryModel:
         _for_each(cases, play_one)
 
     def attempt(self, cases: Sequence[Case]) -> None:
-        """Play each story up to its first operation that the node cannot serve."""
-        _for_each(cases, lambda case: all(case.send(node, operation) for node, operation in case.steps))
+        """Play each story up to its first operation that the node cannot serve. There has to be one."""
+        interrupted = []
+
+        def attempt_one(case: Case) -> None:
+            if not all(case.send(node, operation) for node, operation in case.steps):
+                interrupted.append(case)
+
+        _for_each(cases, attempt_one)
+        require_situation(interrupted, "a node cannot serve a request")
 
     def assert_unavailable(self, cases: Sequence[Case]) -> None:
         """Send the first write of each story at once, and require that none of them is acknowledged."""
@@ -162,9 +169,24 @@ class RegistryModel:
         _for_each(cases, lambda case: self._send_until_served(case, node, Read("a")))
 
     def wait_held(self, cases: Sequence[Case], by: Sequence[Node]) -> None:
-        """Wait until some nodes agree on the outcome of the stories that were sent only to them."""
+        """Wait until some nodes hold, list and push the outcome of the stories sent only to them."""
         theirs = [case for case in cases if all(node in by for node, _ in case.steps)]
-        self._wait_until_no(lambda: self._differences(theirs, by))
+        assert theirs, "no story was sent only to these nodes"
+        self._wait_until_no(lambda: self._differences(theirs, by) or self._wrong_pushes(theirs, by))
+        self._wait_until_no(lambda: _wrong_lists(theirs, by))
+
+    def wait_executed(self, cases: Sequence[Case], node: Node) -> None:
+        """Require that a node executes some of the writes whose clients got no result."""
+
+        def has_changed() -> bool:
+            services = self._watcher.read(node)
+            return any(
+                parse_contents(services.get(case.service)) not in (None, case.story.initial) for case in cases
+            )
+
+        with suppress(ConditionNotMet):
+            self._cluster.wait_until(has_changed, True, within_s=SETTLE_S)
+        require_situation(has_changed(), f"{node.name} executes a write without its client's knowledge")
 
     def assert_held(self, by: Sequence[Node]) -> None:
         """Require that some nodes hold the outcome of all stories at this very moment."""
@@ -182,10 +204,11 @@ class RegistryModel:
         self._wait_for_agreement(self._cases)
         if self._is_ephemeral:
             self._cluster.run_for(SETTLE_S)  # The deletes have to outlast their tombstones.
-        self._wait_until_no(self._wrong_pushes)
+        self._wait_until_no(lambda: self._wrong_pushes(self._cases, nodes))
         self.assert_held(by=nodes)
-        _fail_on(self._wrong_lists())
+        _fail_on(_wrong_lists(self._cases, nodes))
         _fail_on(self._steps_back())
+        self._watcher.require_evidence()
 
     def _send_until_served(self, case: Case, node: Node, operation: Operation) -> None:
         def unavailability() -> list[str]:
@@ -196,7 +219,7 @@ class RegistryModel:
 
     def _wait_for_agreement(self, cases: Sequence[Case]) -> None:
         self._wait_until_no(lambda: self._differences(cases, self._cluster.nodes))
-        services = self._services_of(self._cluster.nodes[0])
+        services = self._watcher.read(self._cluster.nodes[0])
         for case in cases:
             contents = parse_contents(services.get(case.service))
             if contents in case.expectation.possible:
@@ -214,11 +237,8 @@ class RegistryModel:
         except ConditionNotMet:
             _fail_on(find_problems())  # The wait's own message would list every service of every node.
 
-    def _services_of(self, node: Node) -> dict[str, list[dict]]:
-        return node.api.state()[self._section]
-
     def _differences(self, cases: Sequence[Case], nodes: Sequence[Node]) -> list[str]:
-        services = {node.name: self._services_of(node) for node in nodes}
+        services = {node.name: self._watcher.read(node) for node in nodes}
         unknown = set().union(*services.values()) - {case.service for case in self._cases}
         problems = [f"{service}: no client has written this service" for service in sorted(unknown)]
         for case in cases:
@@ -230,16 +250,8 @@ class RegistryModel:
                 problems.append(case.explain("the nodes agree on the wrong instances", held))
         return problems
 
-    def _wrong_pushes(self) -> list[str]:
-        pushes = {case: self._subscriber.last_push(case.service) for case in self._cases}
-        return _wrong_for_clients(pushes)
-
-    def _wrong_lists(self) -> list[str]:
-        lists = {}
-        for case, node in zip(self._cases, cycle(self._cluster.nodes)):
-            hosts = node.api.read("/nacos/v1/ns/instance/list", service_query(case.service))["hosts"]
-            lists[case] = {f"{node.name} lists": parse_contents(hosts)}
-        return _wrong_for_clients(lists)
+    def _wrong_pushes(self, cases: Sequence[Case], nodes: Sequence[Node]) -> list[str]:
+        return _wrong_for_clients({case: self._subscriber.last_push(case.service, nodes) for case in cases})
 
     def _steps_back(self) -> list[str]:
         problems = []
@@ -249,6 +261,14 @@ class RegistryModel:
                     held = {f"{name}, change {number}": contents for number, contents in enumerate(seen, 1)}
                     problems.append(case.explain(f"{name} showed a wrong or outdated {instances[0]}", held))
         return problems
+
+
+def _wrong_lists(cases: Sequence[Case], nodes: Sequence[Node]) -> list[str]:
+    lists = {}
+    for case, node in zip(cases, cycle(nodes)):
+        hosts = node.api.read("/nacos/v1/ns/instance/list", service_query(case.service))["hosts"]
+        lists[case] = {f"{node.name} lists": parse_contents(hosts)}
+    return _wrong_for_clients(lists)
 
 
 def _wrong_for_clients(shown: Mapping[Case, Mapping[str, Contents]]) -> list[str]:

@@ -73,3 +73,11 @@ EPHEMERAL_STORIES = [
 
 PERSISTENT_STORIES = [replace(story, elsewhere=story.elsewhere or Read("a")) for story in COMMON_STORIES]
 """A read through another node must see the write that was just acknowledged."""
+
+SINGLE_WRITES = [
+    Story([Deregister("a")]),
+    Story([Register(SECOND_A)]),
+    Story([Update("a", "weight", 0.0)]),
+    Story([DeleteService()]),
+]
+"""Each changes what a read of `a` returns. They are so few that all of them can be in flight at once."""
