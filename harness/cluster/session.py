@@ -88,6 +88,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
         node_log_level: The log level of every node.
         keep: Whether to keep the directories.
         strict: Whether a cut that affected no traffic, or a service that failed at start, is an error.
+        counts_traffic: Whether to find out if each cut in proxy mode meets traffic, even without `strict`.
     """
 
     directory: Path
@@ -101,6 +102,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
     node_log_level: str = "info"
     keep: bool = False
     strict: bool = False
+    counts_traffic: bool = False
 
 
 class Session:
@@ -405,8 +407,11 @@ class Session:
             directory=directory,
             channels={channel: probe(secret) for channel, probe in spec.variant.channels.items()},
             records_messages=self.options.node_log_level == "debug",
+            nodes_max=spec.nodes_max,
         )
-        network.watches_traffic = self.options.strict
+        network.watches_traffic = self.options.strict or self.options.counts_traffic
+        if not self.options.strict:  # A mere warning must not prolong a cut by seconds of scaled time.
+            network.traffic_delay_real_s *= min(1.0, self._requested_time_scale(spec))
         return network
 
     def _close_clusters(self) -> None:

@@ -36,13 +36,15 @@ class CutTraffic:
             upstreams = {_port(link.upstream) for link in self._links.values()}
             self._watch = ConnectionWatch(self._links.keys() | upstreams)
 
-    def record(self, dropped_datagrams: int, dead: Collection[str], *, has_pushes: bool) -> None:
+    def record(
+        self, dropped_datagrams: int, dead: Collection[str], delay_real_s: float, *, has_pushes: bool
+    ) -> None:
         """Set the fault's `had_no_effect`, or else its `why_not_counted`, by the traffic so far."""
         fault = self._fault
         fault.had_no_effect, fault.why_not_counted, fault.impact = False, None, ""
         if dropped_datagrams > self._dropped_before:
             return
-        delay_real_s = 0.0 if fault.is_scheduled else REPORT_DELAY_REAL_S  # A nemesis has to be on time.
+        delay_real_s = 0.0 if fault.is_scheduled else delay_real_s  # A nemesis has to be on time.
         try:
             wait_for("traffic", self._has_met_traffic, bool, delay_real_s, _POLL_REAL_S)
         except OSError:

@@ -53,6 +53,7 @@ class LinkNetwork(Links):
         directory: Path,
         channels: Mapping[Channel, ProbeProtocol],
         records_messages: bool,
+        nodes_max: int,
     ) -> None:
         targets = Targets(
             lambda name: protocol.probing_of(program_of(program, name)), channels, program.boot_real_s or 0.0
@@ -71,9 +72,11 @@ class LinkNetwork(Links):
         """Every client reaches these through an address proxy, and each other node through its own."""
         self._forwarder: SystemForwarder | None = None
         self._records_messages = self._monitors_bypasses and records_messages
+        self._may_borrow_links = self._monitors_bypasses and nodes_max > 2
+        """Whether a node could reach another one through the link of a third."""
         self._ports: dict[str, Ports] = {}
         self._pair_addresses: dict[Edge, str] = {}
-        """The address proxy in front of each peer link that leads to a system, or that is recorded."""
+        """The address proxy in front of each peer link that leads to a system, is recorded or is watched."""
         self._clients: dict[str, list[str]] = {}
         """The listen addresses of each client's links."""
         self._checked: dict[str, str] = {}
@@ -119,10 +122,13 @@ class LinkNetwork(Links):
             if target in self._system_nodes:  # A system's nodes have the same port by whichever route.
                 port = protocol.ports_of(program_of(self._program, target)).get("", 0)
                 self._pair_addresses[source, target] = self._reserve_one(port)
-            elif self._records_messages:
+            elif self._records_messages or self._may_borrow_links:
                 self._pair_addresses[source, target] = self._reserve_one()
         self._link_instances(names, self._checked)
         if self.bypass_monitor:
+            self.bypass_monitor.open(
+                self._pair_address(*pair) for pair in pairs if pair in self._pair_addresses
+            )
             self.bypass_monitor.open(
                 address for name in names for address in self._advertised_addresses(name)
             )
@@ -262,16 +268,21 @@ class LinkNetwork(Links):
         """Return the address to which the source of a link connects."""
         return self._proxies.links[f"{channel}-{source}-{target}"].listen
 
+    def _pair_address(self, source: str, target: str) -> AdvertisedAddress:
+        """Describe the address proxy in front of a peer link."""
+        return AdvertisedAddress(
+            node=target,
+            port="",
+            listen=self._pair_addresses[source, target],
+            upstream=self._link_address(Channel.PEER, source, target),
+            only_client=source,
+            server=self._ports[target].peer if target in self._system_nodes else None,
+            is_recorded=self._records_messages,
+        )
+
     def _advertised_addresses(self, node: str) -> Iterator[AdvertisedAddress]:
-        """Yield a node's advertised addresses, and those in front of its peer links."""
+        """Yield a node's advertised addresses."""
         ports, is_of_system = self._ports[node], node in self._system_nodes
-        for (source, target), listen in self._pair_addresses.items():
-            if target == node:
-                link = self._link_address(Channel.PEER, source, node)
-                server = ports.peer if is_of_system else None
-                yield AdvertisedAddress(
-                    node=node, port="", listen=listen, upstream=link, only_client=source, server=server
-                )
         for port, listen in ports.doors.items():
             table = f"{Channel.PORT}-{port}" if port else Channel.PEER
             inbound = [link for link in self.links if link.target == node and link.table == table]

@@ -38,6 +38,7 @@ class AdvertisedAddress(Struct, frozen=True, kw_only=True):
         only_client: set for an address that only one endpoint uses. No lookup is needed then,
             and `upstream` is that endpoint's link.
         server: for the node of a whole system, the address on which it really listens.
+        is_recorded: whether the messages of `only_client` are kept for reports.
     """
 
     node: str = field(name="party")
@@ -47,6 +48,7 @@ class AdvertisedAddress(Struct, frozen=True, kw_only=True):
     via: Mapping[str, str] = field(default_factory=dict)
     only_client: str = field(default="", name="caller")
     server: str | None = None
+    is_recorded: bool = True
 
 
 class TcpAddressProxy:
@@ -130,11 +132,15 @@ class TcpAddressProxy:
 
         look_up()
 
-    def _forward(self, client: socket.socket, name: str, on_data: OnData) -> None:
-        connection = TcpForwarder(
+    def _register(self, client: socket.socket, name: str, on_data: OnData) -> TcpForwarder:
+        connection: TcpForwarder = TcpForwarder(
             self._loop, client, on_data=on_data, on_closed=lambda: self._forget(connection)
         )
         self._connections[connection] = name
+        return connection
+
+    def _forward(self, client: socket.socket, name: str, on_data: OnData) -> None:
+        connection = self._register(client, name, on_data)
         if name in UNIDENTIFIED:
             self._unidentified[connection] = name
             if self._rejects_unidentified:

@@ -7,8 +7,10 @@ Run it as `main(["127.0.0.1:CONTROL_PORT"])`. No input on any of its ports ends 
 - `set_cuts`: as `set_processes`, and set the active cuts. `refusing` lists the proxies that refuse
   connections, as "s2" for all of a node's or "s1 -> s2" for that of one client. `reject_unidentified` lists
   nodes, `lost` the edges that drop datagrams, and `cut_pairs` the pairs that must not be connected.
+  `effects` has the effects of each cut link between nodes, by its target and then by its source.
 - `status`: report the connections that went around a cut (`bypasses`), and count by node those that were
-  `rejected`, or whose process was `uninspectable`. `set_cuts` responds with this too.
+  `rejected`, or whose process was `uninspectable`. `set_cuts` responds with this too. `borrowed` has
+  the client, source and target of each link through which another node went around a cut.
 - `messages`: return the recorded messages after `since_ns`.
 - `scan`, `set_silent`, `move_primary` and `callers`: call the methods of `SystemProxies`.
 """
@@ -24,6 +26,7 @@ from msgspec import convert
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.control_channel import CommandServer
 from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.forwarding.message_log import MessageLog
 from cutheal.harness.network.proxies.advertised.address_proxies import (
@@ -34,6 +37,7 @@ from cutheal.harness.network.proxies.advertised.address_proxies import (
 )
 from cutheal.harness.network.proxies.advertised.bypass_detector import BypassDetector
 from cutheal.harness.network.proxies.advertised.client_lookup import ClientLookup
+from cutheal.harness.network.proxies.advertised.link_entrance import LinkEntrance
 from cutheal.harness.network.proxies.advertised.system_proxies import SystemProxies, SystemProxy
 
 POLL_INTERVAL_MIN_S = 0.005
@@ -41,6 +45,7 @@ POLL_INTERVAL_MIN_S = 0.005
 
 def main(argv: Sequence[str]) -> int:
     """Serve until the process is killed."""
+    raise_open_file_limit()
     loop = EventLoop()
     CommandServer(loop, socket_address(argv[0]), AddressProxyServer(loop).handle_command)
     loop.run()
@@ -56,6 +61,7 @@ class AddressProxyServer:
         self._lookup = ClientLookup(table)
         self._log = MessageLog()
         self._tcp_proxies: list[TcpAddressProxy] = []
+        self._entrances: list[LinkEntrance] = []
         self._udp_proxies = UdpAddressProxies(loop, self._lookup)
         self._detector = BypassDetector(table)
         self._systems = SystemProxies(loop, table)
@@ -109,6 +115,10 @@ class AddressProxyServer:
         if address.server:
             proxy = SystemProxy(self._loop, self._lookup, self._log, address, address.server)
             self._systems.add(proxy)
+        elif address.only_client:
+            proxy = LinkEntrance(self._loop, self._lookup, self._log, address)
+            proxy.open()
+            self._entrances.append(proxy)
         else:
             proxy = TcpAddressProxy(self._loop, self._lookup, self._log, address)
             proxy.open()
@@ -124,6 +134,9 @@ class AddressProxyServer:
             proxy.set_refusing(
                 is_refusing=proxy.node in refusing or f"{proxy.only_client} -> {proxy.node}" in refusing
             )
+        for entrance in self._entrances:
+            inbound = command.get("effects", {}).get(entrance.node, {})
+            entrance.set_cuts({source: set(effects) for source, effects in inbound.items()})
         lost_edges = {(source, target) for source, target in command["lost"]}
         self._udp_proxies.lost_edges = lost_edges
         self._log.lost_edges = lost_edges
@@ -136,7 +149,17 @@ class AddressProxyServer:
                 hidden[proxy.node] += proxy.hidden_count
                 proxy.hidden_count = 0
         rejected = {proxy.node: proxy.rejected_count for proxy in self._tcp_proxies if proxy.rejected_count}
-        return {"bypasses": self._detector.take_bypasses(), "rejected": rejected, "uninspectable": hidden}
+        borrowed = [
+            (client, entrance.only_client, entrance.node)
+            for entrance in self._entrances
+            for client in entrance.take_intruders()
+        ]
+        return {
+            "bypasses": self._detector.take_bypasses(),
+            "borrowed": borrowed,
+            "rejected": rejected,
+            "uninspectable": hidden,
+        }
 
     def _poll_while_cut(self) -> None:
         self._is_polling = bool(self._detector.cut_pairs)

@@ -11,7 +11,7 @@ from msgspec import to_builtins
 
 from cutheal.harness.faults.effects import Effect
 from cutheal.harness.faults.ledger import Wanted
-from cutheal.harness.faults.node_links import Link
+from cutheal.harness.faults.node_links import Channel, Link
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.control_channel import CommandClient
 from cutheal.harness.machine.launcher.launcher_client import Launcher
@@ -26,6 +26,11 @@ ENTRY = "cutheal.harness.network.proxies.advertised.address_proxy_main:main"
 
 RESPONSE_TIMEOUT_S = 30.0
 """A crash is noticed at once. A process that is alive is this slow only on an overloaded machine."""
+
+_GOSSIP_REMEDY = (
+    "a node that tells others about addresses has to pass on advertised ones (node.client_address with Wsgi, "
+    "{advertise} with Command), or run with netns=True"
+)
 
 RootPids = Callable[[], Mapping[str, list[int]]]
 """A function that returns the current root pids of each endpoint."""
@@ -79,6 +84,10 @@ class AddressProxyProcess:
         reachable_nodes = {link.target for link in links if link not in refused}
         refusing = sorted({link.target for link in refused} - reachable_nodes)
         refusing += [f"{link.source} -> {link.target}" for link in cut_links.values() if link in refused]
+        effects: dict[str, dict[str, list[str]]] = {}
+        for link in links:
+            if link.channel is Channel.PEER and wanted[link.name]:
+                effects.setdefault(link.target, {})[link.source] = list(map(repr, wanted[link.name]))
         report = self.send(
             do="set_cuts",
             roots=self._root_pids(),
@@ -87,8 +96,15 @@ class AddressProxyProcess:
             reject_unidentified=sorted({target for _, target in cut_links}),
             lost=sorted(self._lost_edges),
             cut_pairs=sorted(cut_links),
+            effects=effects,
         )
         bypasses = [self._describe(Bypass(*fields), cut_links) for fields in report["bypasses"]]
+        bypasses += [
+            f"{client} is connected to {target} through the link of {source}, bypassing the cut"
+            for client, source, target in report["borrowed"]
+        ]
+        if bypasses:
+            bypasses.append(_GOSSIP_REMEDY)
         rejections = [
             f"{count} connections to {node} were rejected, because cutheal may not inspect the processes "
             "that opened them: run pytest as their user, or with the capability SYS_PTRACE"
@@ -115,7 +131,7 @@ class AddressProxyProcess:
     def _describe(self, bypass: Bypass, cut_links: Mapping[Edge, Link]) -> str:
         source, target, address = bypass
         link = cut_links.get((source, target)) or cut_links.get((target, source))
-        link_address = link.listen if link else "its link"
+        link_address = self._advertised_by_upstream.get(link.listen, link.listen) if link else "its link"
         correct_address = self._advertised_by_upstream.get(address, link_address)
         return (
             f"{source} is connected to {target} at {address}, bypassing the proxy: "

@@ -92,6 +92,14 @@ class ClientLookup:
                 return OtherClient.GONE
         return OtherClient.HIDDEN
 
+    def find_among(self, names: Sequence[str], client: SocketAddress, server: SocketAddress) -> str | None:
+        """Return which of these endpoints holds a TCP client's socket. No other process is searched."""
+        inode = self._table.inode(client, server)
+        for name in names if inode else ():
+            if linux.socket_owner(inode, linux.with_descendants(self._root_pids.get(name, ()))):
+                return name
+        return None
+
     def _search_recent_clients(self, inode: int) -> str | None:
         socket_name = linux.socket_name(inode)
         # A new socket gets the lowest free descriptor, which is usually the last one used or the next.

@@ -1,0 +1,60 @@
+"""A node that uses the link of another node bypasses a cut, however short its connection is."""
+
+from http.client import HTTPConnection
+
+import pytest
+
+from cutheal import ExternalProgram, FaultNotApplied, Wsgi
+
+
+def make_app(_node):
+    """`/call/ADDRESS` sends one request there, and `/keep/ADDRESS` leaves its connection open."""
+    kept = []
+
+    def app(environ, start_response):
+        action, _, address = environ["PATH_INFO"][1:].partition("/")
+        if address:
+            kept.append(HTTPConnection(address, timeout=5))
+            kept[-1].request("GET", "/")
+            kept[-1].getresponse().read()
+            if action == "call":
+                kept.pop().close()
+        start_response("200 OK", [("Content-Length", "0")])
+        return []
+
+    return app
+
+
+CALLER = ExternalProgram(Wsgi(make_app))
+pytestmark = pytest.mark.cluster(program=CALLER, nodes=3)
+
+
+def test_one_short_request_through_a_borrowed_link_fails_the_heal(cluster):
+    s1, s2, s3 = cluster.nodes
+    with pytest.raises(FaultNotApplied, match=r"(?s)s3 .* s2 .* s1.*client_address"), cluster.isolate(s3):
+        s3.api.get(f"/call/{s1.plan.links[s2.name]}")
+
+
+def test_a_connection_that_is_already_open_fails_the_cut(cluster):
+    cluster["s3"].api.get(f"/keep/{cluster['s1'].plan.links['s2']}")
+    with pytest.raises(FaultNotApplied):
+        cluster.isolate("s3")
+
+
+def test_a_borrowed_link_that_escapes_no_cut_is_no_bypass(cluster):
+    s1, s2, s3 = cluster.nodes
+    call = f"/call/{s1.plan.links['s2']}"
+    assert s3.api.get(call).ok
+    with cluster.isolate(s2, "slow(1)"):
+        assert s3.api.get(call).ok
+    with cluster.isolate(s3, "refuse"):
+        assert s1.api.get(call).ok
+    with cluster.partition([s1], [s3], cut="refuse"):
+        assert s3.api.get(call).ok
+
+
+@pytest.mark.cluster(program=CALLER, nodes=2, grow_to=3)
+def test_the_links_of_an_added_node_are_watched_too(cluster):
+    s3 = cluster.add_node()
+    with pytest.raises(FaultNotApplied), cluster.isolate("s1"):
+        cluster["s1"].api.get(f"/call/{s3.plan.links['s2']}")
