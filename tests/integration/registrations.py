@@ -1,6 +1,7 @@
 """Helpers for tests of deletes (R25-R28), whose instances neither expire nor return with a heartbeat."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 
 from cutheal import Cluster, Instance, Node
 from cutheal.harness.nodecore_program.client import grouped_name
@@ -87,6 +88,19 @@ def knowing(nodes: Sequence[Node], service: str) -> list[str]:
 def wait_split(cluster: Cluster, *sides: Sequence[Node]) -> None:
     """Wait until each node considers exactly the nodes of its own side healthy."""
     cluster.wait_members({node: side for side in sides for node in side}, within_s=60)
+
+
+@contextmanager
+def staying_apart(cluster: Cluster, rings: Mapping[Node, Sequence[Node]]) -> Iterator[None]:
+    """Wait until the nodes have these rings, and require that no other member enters one during the block."""
+    cluster.wait_members(rings, within_s=60)
+    marks = {node: node.log.mark() for node in rings}
+    yield
+    for node, ring in rings.items():
+        log = node.log.since(marks[node])
+        unreachable = [other for other in cluster.nodes if other not in ring]
+        returned = [other.name for other in unreachable if f"member={other.address} state=UP" in log]
+        assert not returned, f"{node.name} has marked {returned} as UP during the cut"
 
 
 def wait_listed(

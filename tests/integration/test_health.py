@@ -8,6 +8,7 @@ import pytest
 from cutheal import Cluster, Instance, Node
 from tests.inconclusive import require_situation
 from tests.integration.model.operations import BEAT_ACCEPTED
+from tests.integration.peer_calls import wait_calls
 from tests.integration.profiles import CORRECTED, in_both_profiles
 from tests.integration.registrations import owned_throughout, register, wait_expired, wait_listed, wait_split
 from tests.integration.timing import (
@@ -152,14 +153,21 @@ def test_forwarded_heartbeats_keep_a_client_on_all_nodes(cluster: Cluster) -> No
 @pytest.mark.requirement("R17")
 @pytest.mark.cluster(nodes=2, config={})
 def test_a_member_is_suspicious_after_one_failed_report_and_down_after_four(cluster: Cluster) -> None:
-    """The count begins anew when the member has answered in between."""
+    """Neither the reports of s2, which keep arriving, nor a response after its timeout brings s2 back.
+
+    The count begins anew when the member has answered in between.
+    """
     s1, s2 = cluster.nodes
-    for cut in ("reset", "blackhole"):
+    for cut in ("reset", "slow(400)"):
         mark = s1.log.mark()
-        with cluster.isolate(s2, cut=cut):
+        with cluster.cut(s1, s2, cut=cut):
             s1.log.wait_for("state=SUSPICIOUS reports_failed=1 ", mark, within_s=60)
             assert s1.api.state()["ring"] == [s1.address]
+            mark_in_cut = s1.log.mark()
             s1.log.wait_for("state=DOWN reports_failed=4 ", mark, within_s=120)
+            wait_calls(cluster, [s2], 1, kind="Report")
+            assert "state=UP" not in s1.log.since(mark_in_cut)
+            assert s1.api.state()["ring"] == [s1.address]
         wait_split(cluster, [s1, s2])
 
 

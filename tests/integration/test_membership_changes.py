@@ -1,13 +1,15 @@
 """Adding nodes to a running cluster, and removing them (R16)."""
 
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
 import pytest
 
-from cutheal import Cluster
+from cutheal import Cluster, Node, WaitTimeout
 from cutheal.harness.machine.processes.process import ProcessState
+from tests.inconclusive import require_situation
 from tests.integration.address_server import AddressServer, NodecoreWithAddressServer
 from tests.integration.local_server import serving
 from tests.integration.model import RegistryModel, model_cluster
@@ -23,7 +25,7 @@ from tests.integration.registrations import (
     wait_listed,
     wait_split,
 )
-from tests.integration.timing import HEAL_WITHIN_S, SETTLE_S
+from tests.integration.timing import HEAL_WITHIN_S, SETTLE_S, STEADY_RING
 
 pytestmark = pytest.mark.takes_long
 
@@ -136,23 +138,65 @@ def test_every_write_survives_a_join_and_its_owners_departure(cluster: Cluster, 
     model.check()
 
 
+@contextmanager
+def off_the_list(cluster: Cluster, absent: Node) -> Iterator[None]:
+    """Let the others discard the tombstones of a block without a node. Then wait until it has rejoined."""
+    others = [node for node in cluster.nodes if node is not absent]
+    addresses = tuple(node.address for node in others)
+    for node in others:
+        replace(node.plan, members=addresses).write_members_file()
+    cluster.wait_until(lambda: {tuple(node.api.members()) for node in others}, {addresses}, within_s=60)
+    yield
+    cluster.run_for(SETTLE_S)
+    mark = absent.log.mark()
+    # A second snapshot, from another peer, would repair what the first merge has got wrong.
+    with cluster.partition([absent], others[1:], cut="refuse"):
+        for node in others:
+            node.plan.write_members_file()
+        with suppress(WaitTimeout):
+            absent.log.wait_for("event=merged", mark, within_s=HEAL_WITHIN_S)
+    cluster.wait_converged(within_s=HEAL_WITHIN_S)
+    require_situation("event=fell_behind" in absent.log.since(mark), "the others settle without the node")
+
+
 @pytest.mark.requirement("R16", "R28")
 @model_cluster()
 def test_a_node_that_was_off_the_list_brings_no_deleted_data_back(
     cluster: Cluster, model: RegistryModel
 ) -> None:
-    """The others have discarded their tombstones without waiting for it."""
+    """The others have discarded their tombstones without it. Once it has rejoined, s2 loads from it."""
     s1, s2, s3 = cluster.nodes
     cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
-    for node in (s1, s2):
-        replace(node.plan, members=(s1.address, s2.address)).write_members_file()
-    wait_split(cluster, [s1, s2])
-    model.play(cases)
-    model.wait_held(cases, by=[s1, s2])
-    cluster.run_for(SETTLE_S)
-    for node in (s1, s2):
-        node.plan.write_members_file()
+    with off_the_list(cluster, s3):
+        model.play(cases)
+        model.wait_held(cases, by=[s1, s2])
+    for node in (s2, s3):
+        node.restart()
+        model.assert_held(by=[node])
     model.check()
+
+
+@pytest.mark.requirement("R16", "R28")
+@pytest.mark.cluster(config=STEADY_RING)
+def test_a_node_that_rejoins_drops_deleted_data_that_it_had_not_settled(cluster: Cluster) -> None:
+    """Nothing settles while s2 is cut off, so to s3 these instances are recent writes."""
+    s1, s2, s3 = cluster.nodes
+    removed, kept = lasting(1), lasting(2)
+    with cluster.isolate(s2, cut="refuse") as partition:
+        wait_split(cluster, [s1, s3], [s2])
+        for service in ("Doomed", "Shortened"):
+            register(cluster, s3, service, removed)
+            register(cluster, s3, service, kept)
+            wait_listed(cluster, service, [removed, kept], [s1, s3])
+        with off_the_list(cluster, s3):
+            partition.heal()
+            for service in ("Doomed", "Shortened"):
+                wait_listed(cluster, service, [removed, kept])
+            delete_on_owner(cluster, "Doomed", [s1, s2])
+            deregister(cluster, s1, "Shortened", removed)
+    s2.restart()
+    assert knowing(cluster.nodes, "Doomed") == []
+    assert [node.api.instances("Shortened") for node in cluster.nodes] == [[kept]] * 3
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 from cutheal import Cluster
 from tests.integration.model import RegistryModel, model_cluster
 from tests.integration.profiles import CORRECTED, DOCUMENTED
-from tests.integration.registrations import wait_split
+from tests.integration.registrations import staying_apart
 from tests.integration.timing import SETTLE_S
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R10", "R20", "R24", "R28")]
@@ -22,9 +22,8 @@ def split(nodes: int, cut: str, profile: str):
     [
         split(3, "blackhole", DOCUMENTED),
         split(3, "reset", CORRECTED),
-        split(4, "refuse", DOCUMENTED),
         split(4, "hold", CORRECTED),
-        split(5, "hold", DOCUMENTED),
+        split(5, "refuse", DOCUMENTED),
         split(5, "blackhole", CORRECTED),
     ],
 )
@@ -33,10 +32,10 @@ def test_writes_on_both_sides_survive_the_heal(cluster: Cluster, model: Registry
     left, right = cluster.nodes[:half], cluster.nodes[half:]
     on_the_left = model.prepare_side(left, elsewhere=right[-1])
     on_the_right = model.prepare_side(right, elsewhere=left[-1])
-    with cluster.partition(left, right, cut=cut):
-        wait_split(cluster, left, right)
+    rings = {node: side for side in (left, right) for node in side}
+    with cluster.partition(left, right, cut=cut), staying_apart(cluster, rings):
         model.play(on_the_left + on_the_right)
+        cluster.run_for(SETTLE_S)  # Neither side may discard its tombstones without the other.
         model.wait_held(on_the_left, by=left)
         model.wait_held(on_the_right, by=right)
-        cluster.run_for(SETTLE_S)  # Neither side may discard its tombstones without the other.
     model.check()

@@ -1,12 +1,17 @@
 """Every kind of write converges after a partition that the nodes have not noticed, or disagree about."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from cutheal import Cluster
+from tests.inconclusive import require_situation
 from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.model.stories import SINGLE_WRITES
+from tests.integration.peer_calls import wait_calls
 from tests.integration.profiles import CORRECTED, in_both_profiles
+from tests.integration.registrations import staying_apart
 from tests.integration.timing import FAULTS_GO_UNNOTICED
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R10", "R20", "R24", "R28")]
@@ -37,6 +42,25 @@ def test_forwarded_writes_whose_responses_are_lost(cluster: Cluster, model: Regi
     model.check()
 
 
+@model_cluster(FAULTS_GO_UNNOTICED, profile=CORRECTED)
+def test_a_response_after_its_timeout_answers_no_later_call(cluster: Cluster, model: RegistryModel) -> None:
+    """Calls time out after 0.3 s, so each response of s3 arrives while s1 waits for the next one."""
+    s1, _, s3 = cluster.nodes
+    sent = model.prepare(through=s1, elsewhere=s1)
+    forwarded = model.prepare(through=s1, elsewhere=s1, owner=s3, stories=SINGLE_WRITES[:3])
+    with cluster.cut(s3, s1, cut="slow(450)"):
+        model.play(sent)
+        for case in forwarded:
+            sent_at = time.monotonic()
+            is_served = case.send(*case.steps[0])
+            is_early = time.monotonic() - sent_at < 0.45
+            assert not (is_served and is_early), case.explain("s1 has relayed the response to another call")
+            # A node that the machine has delayed finds the right response before it notices the timeout.
+            require_situation(not is_served, "a forwarded write times out")
+        model.wait_executed(forwarded, s3)
+    model.check()
+
+
 @model_cluster(profile=CORRECTED)
 def test_writes_while_the_owners_change(cluster: Cluster, model: RegistryModel) -> None:
     """Clients retry from the start of the partition, and others write at the moment of the heal."""
@@ -54,9 +78,11 @@ def test_writes_while_the_owners_change(cluster: Cluster, model: RegistryModel) 
 def test_writes_while_one_node_can_call_but_not_be_called(cluster: Cluster, model: RegistryModel) -> None:
     s1, s2, s3 = cluster.nodes
     cases = model.prepare(through=s3, elsewhere=s1) + model.prepare(through=s1, elsewhere=s3, owner=s3)
-    with cluster.cut(s1, s3, cut="refuse"), cluster.cut(s2, s3, cut="refuse"):
-        cluster.wait_members({s1: [s1, s2], s2: [s1, s2], s3: [s1, s2, s3]}, within_s=60)
+    rings = {s1: [s1, s2], s2: [s1, s2], s3: [s1, s2, s3]}
+    with cluster.cut(s1, s3, cut="refuse"), cluster.cut(s2, s3, cut="reset"), staying_apart(cluster, rings):
         model.play(cases)
+        wait_calls(cluster, [s3], 3, kind="Report", outcome="ReportAnswer")
+        model.wait_held(cases, by=[s1, s2])
     model.check()
 
 
@@ -66,8 +92,7 @@ def test_writes_cross_a_bridge_without_a_heal(cluster: Cluster, model: RegistryM
     """s2 and s3 cannot reach each other, so their writes travel through the verifications of s1."""
     s1, s2, s3 = cluster.nodes
     cases = model.prepare(through=s2, elsewhere=s3, ring=[s1, s2])
-    with cluster.partition([s2], [s3], cut="refuse"):
-        cluster.wait_members({s2: [s1, s2], s3: [s1, s3]}, within_s=60)
+    with cluster.partition([s2], [s3], cut="refuse"), staying_apart(cluster, {s2: [s1, s2], s3: [s1, s3]}):
         model.play(cases)
         model.wait_held(cases, by=cluster.nodes)
     model.check()

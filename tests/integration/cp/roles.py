@@ -1,13 +1,31 @@
-"""Finds the Raft leader and its followers."""
+"""Finds the Raft leader and its followers, and checks the state of one member."""
 
 from cutheal import Cluster, Node
 from tests.inconclusive import require_situation
+from tests.integration.model import RegistryModel
+from tests.integration.timing import HEAL_WITHIN_S
 
 
 def by_role(cluster: Cluster) -> list[Node]:
     """Wait for a leader, and return all nodes with the leader first."""
     leader = cluster.wait_leader(within_s=120)
     return [leader, *(node for node in cluster.nodes if node is not leader)]
+
+
+def restart_alone(cluster: Cluster, model: RegistryModel, node: Node) -> None:
+    """Restart a node as soon as it has caught up, and require that its own files restore all the data."""
+    cluster.wait_converged(within_s=HEAL_WITHIN_S)
+    with cluster.isolate(node, cut="refuse"):  # The leader would make up for what the files lack.
+        before = node.api.raft()
+        node.restart()
+
+        def recovered() -> tuple[str, int, list[str]]:
+            status = node.api.raft()
+            return status["problem"], status["last_index"], status["members"]
+
+        cluster.wait_until(recovered, ("", before["last_index"], before["members"]), within_s=60)
+        assert node.raft.term >= before["term"]
+        model.wait_all_held(by=[node])
 
 
 def require_stale_leader(node: Node) -> int:

@@ -6,7 +6,7 @@ import pytest
 
 from cutheal import Cluster
 from tests.inconclusive import require_situation
-from tests.integration.cp.roles import by_role
+from tests.integration.cp.roles import by_role, restart_alone
 from tests.integration.model import RegistryModel, model_cluster
 from tests.integration.model.stories import SINGLE_WRITES
 from tests.integration.timing import FREQUENT_SNAPSHOTS, NEVER_S, STEADY_LEADER
@@ -100,6 +100,7 @@ def test_a_node_that_replaces_the_leader_counts_for_the_majority(
     cluster.remove_node(leader)
     members = {first.name, second.name, added.name}
     cluster.wait_until(lambda: [set(node.raft.members) for node in cluster.nodes], [members] * 3, within_s=60)
+    restart_alone(cluster, model, added)
     cases = model.prepare(through=added, elsewhere=first)
     second.kill()
     model.play(cases)

@@ -6,7 +6,7 @@ import pytest
 
 from cutheal import Cluster
 from tests.inconclusive import require_situation
-from tests.integration.cp.roles import by_role, require_stale_leader
+from tests.integration.cp.roles import by_role, require_stale_leader, restart_alone
 from tests.integration.model import RegistryModel, model_cluster
 from tests.integration.model.operations import Deregister
 from tests.integration.model.stories import SINGLE_WRITES, Story
@@ -71,6 +71,24 @@ def test_a_leader_in_the_minority_serves_nothing_and_its_log_is_replaced(
         model.wait_held(in_the_majority, by=majority)
     model.read(in_the_majority, old)
     model.check()
+    restart_alone(cluster, model, minority[-1])
+
+
+@pytest.mark.parametrize("conflicts", [1, 2])
+@model_cluster(STALE_LEADER, cp=True)
+def test_the_last_entries_of_a_log_stay_replaced_after_a_restart(
+    cluster: Cluster, model: RegistryModel, conflicts: int
+) -> None:
+    """The old leader's log is shorter than that of its successor, or just as long."""
+    old, first, second = by_role(cluster)
+    uncommitted = model.prepare(through=old, elsewhere=old, stories=SINGLE_WRITES[:conflicts])
+    committed = model.prepare(through=first, elsewhere=second, stories=SINGLE_WRITES[:1])
+    with cluster.isolate(old, cut="refuse"):
+        model.assert_unavailable(uncommitted)
+        assert require_stale_leader(old) == conflicts
+        model.play(committed)
+    restart_alone(cluster, model, old)
+    model.check()
 
 
 @model_cluster(STEADY_LEADER | {"timings.raft_request_timeout_s": 15}, cp=True)
@@ -80,10 +98,12 @@ def test_a_follower_that_hears_no_result_does_not_call_a_write_failed(
     """Its writes reach the leader and are committed. By their timeout, it no longer knows of a leader."""
     leader, deaf, _ = by_role(cluster)
     cases = model.prepare(through=deaf, elsewhere=deaf, stories=SINGLE_WRITES)
-    with cluster.cut(leader, deaf):
+    later = model.prepare(through=deaf, elsewhere=deaf)
+    with cluster.cut(leader, deaf, cut="hold"):
         model.attempt(cases)
         model.wait_executed(cases, leader)
         require_situation(deaf.raft.leader is None, "the follower has lost its leader")
+    model.play(later)  # The results of the first writes arrive now, and belong to none of these.
     model.check()
 
 
@@ -113,6 +133,7 @@ def test_a_follower_learns_of_deletes_from_a_snapshot(cluster: Cluster, model: R
         assert missed > 2 * FREQUENT_SNAPSHOTS["limits.raft_compact_entries"]
     model.read(cases, isolated)
     model.check()
+    restart_alone(cluster, model, isolated)
 
 
 @model_cluster(STALE_LEADER, cp=True)

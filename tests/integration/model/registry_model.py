@@ -188,6 +188,10 @@ class RegistryModel:
             self._cluster.wait_until(has_changed, True, within_s=SETTLE_S)
         require_situation(has_changed(), f"{node.name} executes a write without its client's knowledge")
 
+    def wait_all_held(self, by: Sequence[Node]) -> None:
+        """Wait until some nodes hold the outcome of all stories."""
+        self._wait_until_no(lambda: self._differences(self._cases, by))
+
     def assert_held(self, by: Sequence[Node]) -> None:
         """Require that some nodes hold the outcome of all stories at this very moment."""
         _fail_on(self._differences(self._cases, by))
@@ -198,7 +202,7 @@ class RegistryModel:
         With `drained=False`, the nodes may still have changes that they have not sent.
         """
         nodes = self._cluster.nodes
-        self._wait_until_no(lambda: self._differences(self._cases, nodes))
+        self.wait_all_held(by=nodes)
         if drained:
             self._cluster.wait_converged(within_s=HEAL_WITHIN_S)
         self._wait_for_agreement(self._cases)
