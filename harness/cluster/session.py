@@ -45,6 +45,7 @@ from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_proble
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.cpus.slots import ExtraSlots, Slots, capacity_for
 from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.machine.cpus.starvation import StarvationMonitor
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import LauncherDied, LaunchRefused, RunDirectory, run_directories
@@ -131,6 +132,7 @@ class Session:
         """How many clusters like the last one that was started have slots at once, or 0 before the first."""
         self.reuse = ClusterPool(self._slots, AcceleratedStarts(options.run_directory / ACCELERATED_STARTS))
         self._canary = Canary()
+        self.starvation = StarvationMonitor(self._names_by_pid)
         self._canary_lock = Lock()
         self._launcher, self._proxy_backend = self._start_helpers()
         run_directories.remove_stale(options.run_directory.parent)
@@ -271,6 +273,7 @@ class Session:
         """
         self._close_clusters()
         self._canary.stop()
+        self.starvation.stop()
         self._proxy_backend.api.close()
         if self.options.keep:
             run_directories.keep(self.options.run_directory)
@@ -439,8 +442,15 @@ class Session:
         with self._canary_lock:  # One thread may close the last cluster while another opens the next.
             if self._deployments:
                 self._canary.start()
+                self.starvation.start()
             else:
                 self._canary.stop()
+                self.starvation.stop()
+
+    def _names_by_pid(self) -> dict[int, str]:
+        nodes = [node for deployment in list(self._deployments.values()) for node in deployment.nodes]
+        started = [node for node in nodes if node.state.last_process is not None]
+        return {node.process.root_pid: node.name for node in started if node.process.exit is None}
 
     def _run_mode(self, deployment: Deployment, speed_reason: str) -> RunMode:
         # The speedup is only what a search adds. If the user asked for a speed, that is the normal speed.

@@ -13,6 +13,9 @@ from typing import NamedTuple, Self
 
 from cutheal.clock import is_virtual, monotonic
 
+THREAD_NAME = "cutheal-stall-canary"
+"""The name of the threads that watch the machine for as long as any cluster is open."""
+
 PERIOD_REAL_S = 0.020
 """A wake-up costs about 0.1 ms, or 0.5% of a core. A stall is underestimated by at most one period."""
 
@@ -71,7 +74,7 @@ class Canary:
             self._due_at = monotonic() + PERIOD_REAL_S
             self._cpu_s = time.process_time()
             self._stopping.clear()
-            self._thread = threading.Thread(target=self._run, name="cutheal-stall-canary", daemon=True)
+            self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
             self._thread.start()
 
     def stop(self) -> None:
