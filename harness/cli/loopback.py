@@ -23,5 +23,8 @@ def exempt_loopback_from_proxy(environment: MutableMapping[str, str] = os.enviro
     fallback = environment.get("no_proxy") or environment.get("NO_PROXY") or ""
     for name in NO_PROXY_VARIABLES:
         listed = (environment.get(name) or fallback).split(",")
+        if listed == ["*"]:  # It exempts every host, but only as the whole value.
+            environment[name] = "*"
+            continue
         hosts = [host for host in (*listed, *LOOPBACK_HOSTS) if host]
         environment[name] = ",".join(dict.fromkeys(hosts))

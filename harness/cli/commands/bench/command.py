@@ -113,7 +113,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
 def _run(arguments: argparse.Namespace) -> int:
     """Measure and report. A comparison or chart that would fail afterwards is refused before measuring."""
     if arguments.name is None:
-        _list()
+        _list(as_json=arguments.json)
         return ExitCode.OK
     names = sorted(BENCHES) if arguments.name == ALL else [arguments.name]
     earlier = read_earlier(arguments.compare, names) if arguments.compare else None
@@ -168,7 +168,10 @@ def _cases(
     return measured, failures
 
 
-def _list() -> None:
+def _list(*, as_json: bool) -> None:
+    if as_json:
+        print(json.dumps({"benchmarks": {name: what for name, (what, _, _) in sorted(BENCHES.items())}}))
+        return
     for name, (what, _, _) in sorted(BENCHES.items()):
         print(f"{name:12} {what}")
     print(f"{ALL:12} all of them, one after another")
