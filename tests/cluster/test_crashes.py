@@ -1,7 +1,8 @@
 """An unexpected exit is reported exactly once, whatever happens to the node afterwards."""
 
+import os
 import signal
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 
@@ -140,3 +141,15 @@ def test_a_kill_that_the_test_has_begun_itself_is_no_crash(cluster, is_noticed):
     s1.kill()
     cluster.check_alive_now()
     assert s1.condition == "killed"
+
+
+@pytest.mark.parametrize("is_expected", [True, False])
+def test_a_wait_for_one_crash_does_not_swallow_another(cluster, is_expected):
+    s1, s2, _ = cluster.nodes
+    with cluster.expect_crash(s2) if is_expected else nullcontext():
+        for node in (s1, s2):
+            os.kill(node.pid, signal.SIGKILL)
+            node.process.wait(10)
+        with pytest.raises(NodeDied, match="s1"):
+            cluster.wait_until(lambda: s2.condition, "crashed", within_s=60)
+        assert cluster.wait_until(lambda: s2.condition, "crashed", within_s=60) == "crashed"

@@ -1,5 +1,6 @@
 """`Node`: one member of a running cluster, as a test sees it."""
 
+from contextvars import ContextVar
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -26,6 +27,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+CONDITIONS_READ: ContextVar[set[str]] = ContextVar("conditions_read")
+"""While it is set, it collects the names of the nodes whose `condition` is read."""
+
+_FIRST_GUESSES = {
+    "start": "restart(), which also starts a node that is down",
+    "stop": "terminate() or kill()",
+}
 
 
 class Node(NodecoreNodeMembers, NodeAliases):
@@ -54,6 +63,13 @@ class Node(NodecoreNodeMembers, NodeAliases):
         self.watchers: list[Callable[[Node], None]] = []
         """Callbacks that are called after each change of state."""
         state.on_change = self._notify_watchers
+
+    if not TYPE_CHECKING:  # Type checkers would accept every name.
+
+        def __getattr__(self, name: str) -> object:
+            if name in _FIRST_GUESSES:
+                raise AttributeError(f"a node has no {name}(); use {_FIRST_GUESSES[name]}")
+            return object.__getattribute__(self, name)
 
     def __repr__(self) -> str:
         return f"<{self.name} {self.address} {self.condition}>"
@@ -101,6 +117,7 @@ class Node(NodecoreNodeMembers, NodeAliases):
             s1.kill()
             assert s1.condition == "killed"
         """
+        CONDITIONS_READ.get(set()).add(self.name)
         self.lifecycle.crashes.notice()
         return self.state.condition
 
