@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 from cutheal.clock import monotonic_ns
 from cutheal.errors import CuthealError
 from cutheal.harness.http.own_requests import OwnRequests
-from cutheal.harness.http.pool import ConnectionPool, HttpReply, NotConnected
+from cutheal.harness.http.pool import ConnectionPool, HttpReply, InvalidRequest, NotConnected
 from cutheal.harness.http.request_count import note_request
 
 if TYPE_CHECKING:
@@ -39,6 +39,12 @@ OUTCOME_HEADER = "X-Outcome"
 TIMEOUT_HINTS: deque[str] = deque(maxlen=1)
 """Describes the latest call with a `timeout=` keyword, until the pytest plugin takes it for its summary."""
 
+_FOREIGN_ROUTE = re.compile(r"no such api:\w+:/(?!nacos|cutheal)")
+"""Matches nodecore's response to a path that is nothing like one of its own."""
+_MISSING_MARK = (
+    "this node runs the built-in nodecore, so for your own program add @pytest.mark.cluster(program=...)"
+)
+
 
 class ApiError(CuthealError):
     """The node responded with an error status.
@@ -54,6 +60,8 @@ class ApiError(CuthealError):
 
     def __init__(self, status: int, message: str, url: str, outcome: str = "") -> None:
         super().__init__(f"{status} {message} ({url})")
+        if status == HTTPStatus.NOT_FOUND and _FOREIGN_ROUTE.match(message):
+            self.args = (f"{self}; {_MISSING_MARK}",)
         self.status = status
         self.message = message
         self.is_definite = outcome == "definite" or (not outcome and status < 500)
@@ -168,6 +176,8 @@ class HttpClient:
         since_ns = monotonic_ns()
         try:
             response = self._pool.send(method, target, headers, body)
+        except InvalidRequest as error:
+            raise ValueError(f"{method} {path} was not sent: {error}") from None
         except (OSError, HTTPException) as error:
             self._record(since_ns, method, target, None)
             message = f"{method} {self.url}{target}: no answer: {str(error) or type(error).__name__}"
@@ -234,6 +244,7 @@ class HttpClient:
             ApiError: the status is 400 or above.
             Unreachable: the node did not respond.
             TypeError: a query parameter is a mapping, as in `get(path, params={...})`.
+            ValueError: a header or the path is invalid.
         """
         if isinstance(parameters.get("headers"), Mapping):  # A string of that name is a query parameter.
             parameters = dict(parameters)
@@ -254,12 +265,15 @@ class HttpClient:
                 method,
                 self.url + path,
                 params=parameters,
-                data=body,
+                data=body.encode() if isinstance(body, str) else body,  # Old releases count characters.
                 headers=headers,
                 timeout=self._timeout_real_s if timeout_real_s is None else timeout_real_s,
                 allow_redirects=False,
             )
         except RequestException as error:
+            # An invalid header of the response has the same type, but comes with its request.
+            if isinstance(error, ValueError) and error.request is None:
+                raise ValueError(f"{method} {path} was not sent: {error}") from None
             self._record(since_ns, method, target, None)
             message = f"{method} {self.url}{path}: no answer: {error}"
             raise Unreachable(message, is_definite=_failed_to_connect(error)) from None

@@ -16,6 +16,10 @@ from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.http.wire import is_idle
 
 
+class InvalidRequest(HTTPException):
+    """The method or a header is invalid, so the request was not sent."""
+
+
 class NotConnected(CuthealError, OSError):
     """The connection could not be opened, so the request was certainly not sent."""
 
@@ -89,7 +93,7 @@ class ConnectionPool:
                 reply = HttpReply(response.status, response_headers, response.read())
         except ValueError as error:  # `http.client` rejects invalid methods and headers in this way
             connection.close()
-            raise HTTPException(str(error)) from error
+            raise InvalidRequest(str(error)) from error
         except BaseException:
             connection.close()
             raise
