@@ -10,8 +10,10 @@ from functools import partial
 from pathlib import Path
 
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
+from cutheal.harness.cluster.node_warnings import NodeWarnings
 from cutheal.harness.cluster.nodes.addresses import check_cut
 from cutheal.harness.cluster.nodes.disk import NodeDisk
+from cutheal.harness.cluster.nodes.environment import is_same_environment
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP, NodeState
@@ -70,6 +72,7 @@ class Deployment(Roster):
         ports: Reservations,
         slots: ExtraSlots,
         on_progress: Callable[[str], None],
+        environment: Mapping[str, str],
     ) -> None:
         super().__init__(spec, timeouts, links)
         self.seed = seed
@@ -79,6 +82,8 @@ class Deployment(Roster):
         """Records a clock or disk fault. The current `Cluster` sets it."""
         self.leaders = LeaderFinder(self)
         """Finds the nodes for the primary addresses. The current `Cluster` sets its own."""
+        self.node_warnings = NodeWarnings(directory)
+        self._environment = environment
         self._log_level = log_level
         self._launcher = launcher
         self._ports = ports
@@ -144,6 +149,7 @@ class Deployment(Roster):
             ):
                 node.lifecycle.run_before(node.program.before)
                 prepared.append(node.program)
+        self.node_warnings.on_start()
         processes = self._launcher.spawn_all([node.lifecycle.launch() for node in nodes])
         for node, process in zip(nodes, processes, strict=True):
             node.lifecycle.adopt_process(process)
@@ -237,12 +243,18 @@ class Deployment(Roster):
         """Record something that a reset cannot undo, so that no other test gets this cluster."""
         self._unreusable_because = reason
 
+    def suits(self, environment: Mapping[str, str]) -> bool:
+        """Return whether its nodes would be the same if a test with these variables had started them."""
+        has_inherited = any(node.lifecycle.has_inherited for node in self.nodes)
+        return not has_inherited or is_same_environment(self._environment, environment)
+
     def reuse_obstacles(self) -> list[str]:
         """Return the reasons why no other test may get this cluster, however it is reset."""
         obstacles = {
             "it is closed": self.is_closed,
             "nodes were added or removed": self._nodes_created != self.spec.nodes or bool(self.removed),
             "a node was upgraded": any(map(self._is_upgraded, self.nodes)),
+            "a thread of a node has died": self.node_warnings.has_lost_thread,
             "a link is still cut": bool(self.links.describe_cut_links()),
         }
         if self._unreusable_because is not None:
@@ -278,6 +290,7 @@ class Deployment(Roster):
             for primary in self.primaries.values():
                 steps.callback(primary.close)
             steps.callback(self._kill_processes)
+            self.node_warnings.look()
             for node in self.nodes:
                 node.lifecycle.crashes.settle(includes_start=False)
 
@@ -340,6 +353,8 @@ class Deployment(Roster):
         log = self._log(name)
         state = NodeState(plan, self.spec.program, self.links, log, self._record_fault, self._on_progress)
         node = Node(state, self._launcher)
+        node.lifecycle.environment = self._environment
+        self.node_warnings.watch(node)
         node.data_dir.mkdir(parents=True)
         if state.part:
             node.injector.membership = SystemMembership(self, state.part, node)

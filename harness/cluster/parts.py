@@ -39,6 +39,7 @@ class ClusterParts:
         self.keys = keys
         self.perform = perform
         self.faults = ClusterFaults(deployment, is_strict=mode.strict)
+        self.node_warnings = deployment.node_warnings
         self.waits = Waits(deployment)
         self.leaders = deployment.leaders = self.waits.leaders
         self.leaders.faults = self.faults.injected

@@ -90,6 +90,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
         keep: Whether to keep the directories.
         strict: Whether a cut that affected no traffic, or a service that failed at start, is an error.
         counts_traffic: Whether to find out if each cut in proxy mode meets traffic, even without `strict`.
+        environment: Returns the variables for the user's programs in a cluster that starts now.
     """
 
     directory: Path
@@ -104,6 +105,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
     keep: bool = False
     strict: bool = False
     counts_traffic: bool = False
+    environment: Callable[[], dict[str, str]] = os.environ.copy
 
 
 class Session:
@@ -187,7 +189,7 @@ class Session:
         start = monotonic()
         choice = self._speed(spec)
         speed = choice.speed or 1.0
-        if pooled := self.reuse.take(spec, speed):
+        if pooled := self.reuse.take(spec, speed, self.options.environment()):
             pooled.deployment.seed = self._next_seed(owner)
             mode = replace(pooled.mode, speed_reason=choice.reason)
             cluster = Cluster(pooled.deployment, pooled.release.close, mode, pooled.keys)
@@ -303,6 +305,7 @@ class Session:
         if self.options.strict:
             raise_if_services_failed(deployment.nodes)
         cluster.links.verify(answered=self_verified_links(deployment))
+        deployment.node_warnings.on_ready()
         cluster.ready_since = monotonic()
         return views
 
@@ -384,6 +387,7 @@ class Session:
             launcher=self._launcher,
             ports=self._ports,
             slots=slots,
+            environment=self.options.environment(),
             on_progress=on_progress,
         )
         self._deployments[name] = deployment

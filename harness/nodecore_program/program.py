@@ -22,6 +22,7 @@ from cutheal.harness.programs.protocol import (
     View,
 )
 from cutheal.harness.programs.variant import Variant
+from cutheal.harness.programs.waitress_members import require_waitress_members
 
 CALLS_PER_PAIR_S = 2 / 5
 """A node sends each other node a member report and a checksum verification every 5 scaled seconds."""
@@ -98,6 +99,7 @@ class Nodecore:
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
         require("waitress", "prometheus-client", *(["cryptography"] if runs_raft(plan) else []))
+        require_waitress_members()
         client_address = Address(plan.client_address)
         options = {
             "--name": plan.name,

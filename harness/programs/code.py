@@ -5,6 +5,7 @@ finds test modules, which pytest imports under names of its own.
 """
 
 import importlib.util
+import inspect
 import json
 import sys
 from collections.abc import Callable
@@ -19,6 +20,11 @@ from cutheal.errors import CuthealError
 from cutheal.harness.programs.protocol import ProgramError
 
 _EXPECTED = 'expected a module-level name, such as "package.module:name" or "path/to/file.py:name"'
+
+EXPECTED_FACTORY = (
+    "Wsgi: expected a factory, got the application itself; write `def make_app(node): return app` at the top "
+    "level of a module, and pass Wsgi(make_app)"
+)
 
 
 class CodeNotFound(CuthealError):
@@ -57,6 +63,19 @@ def code_of(target: Callable[..., Any] | str) -> Code:
         raise ProgramError(f"{_EXPECTED}, got {target!r}, which a node's process cannot import")
     file = getattr(sys.modules[module], "__file__", None)
     return Code(module, name, str(Path(file).resolve()) if file else None)
+
+
+def is_application(target: Any) -> bool:
+    """Return whether something needs the two arguments of a WSGI application, or the three of an ASGI one."""
+    try:
+        parameters = inspect.signature(target, follow_wrapped=False).parameters.values()
+    except (TypeError, ValueError):
+        return False
+    required = [p.name for p in parameters if p.default is p.empty and p.kind <= p.POSITIONAL_OR_KEYWORD]
+    # A function with other names for them is more likely a factory with too many parameters.
+    return len(required) > 1 and (
+        not inspect.isfunction(target) or "env" in required[0] or "scope" in required
+    )
 
 
 def load(code: Code) -> Any:

@@ -19,10 +19,11 @@ from cutheal._compat.own_host import OwnHostAlias, accepts_own_host
 from cutheal.dependencies import require
 from cutheal.harness.machine.processes.users import closed_parent
 from cutheal.harness.programs import placeholders
-from cutheal.harness.programs.code import Code, code_of
+from cutheal.harness.programs.code import EXPECTED_FACTORY, Code, code_of, is_application
 from cutheal.harness.programs.files import as_file
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import PROBE_PATH, File, ProgramError, Start
+from cutheal.harness.programs.waitress_members import require_waitress_members
 
 UNBUFFERED_PYTHON = ("PYTHONUNBUFFERED", "1")
 """A node's log is read while it runs and after it was killed, so output must not wait in a buffer."""
@@ -50,6 +51,8 @@ class _PythonCode:
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
         require(*self.runner_packages)
+        if "waitress" in self.runner_packages:
+            require_waitress_members()
         return Start(
             entry=f"{RUNNER_MODULE}:{self.runner}",
             argv=(self.code.to_json(), plan.to_json()),
@@ -63,7 +66,9 @@ class Wsgi(_PythonCode, OwnHostAlias):
     """Runs each node as a WSGI application, which waitress serves on one port for both clients and peers.
 
     The server has 8 threads and accepts up to 1,000 connections. After SIGTERM, it finishes the requests
-    that it has received.
+    that it has received. It passes `X-Forwarded-*` headers on, and accepts bodies below 1 GiB.
+
+    All nodes run in pytest's working directory, so keep their files in `node.data_dir`.
 
     Example:
         def make_app(node):
@@ -100,6 +105,8 @@ class Wsgi(_PythonCode, OwnHostAlias):
     """The server responds to probes itself, so the application never sees them."""
 
     def __post_init__(self) -> None:
+        if is_application(self.factory):
+            raise ProgramError(EXPECTED_FACTORY)
         object.__setattr__(self, "code", code_of(self.factory))
         check_env(self.env)
 
@@ -184,6 +191,8 @@ class Command(OwnHostAlias):
         user: The user to run as when pytest runs as root, for programs that refuse root, such as PostgreSQL.
             That user then owns the node's `data_dir`. Under any other user, this has no effect.
         inherit_env: Pass False to give it none of pytest's variables, not even PATH, but only those in `env`.
+        env_of: Variables that some nodes get in addition to `env`, or in their place, by node name.
+        files_of: Likewise for `files`, as in `{"s1": {"server.conf": PRIMARY}}`.
 
     Raises:
         ProgramError: A placeholder is unknown, or the command is empty or a single string.
@@ -201,6 +210,8 @@ class Command(OwnHostAlias):
     cwd: str | Path = ""
     user: str | None = None
     inherit_env: bool = True
+    env_of: Mapping[str, Mapping[str, str]] = field(default_factory=dict, kw_only=True)
+    files_of: Mapping[str, Mapping[str, str | File]] = field(default_factory=dict, kw_only=True)
 
     probe_path: ClassVar[None] = None
 
@@ -211,13 +222,22 @@ class Command(OwnHostAlias):
             raise ProgramError(f"cwd: {Path(self.cwd).absolute()} is not a directory")
         if type(self.user) not in (str, NoneType) or self.user == "":
             raise ProgramError(f'user: expected the name of a user, such as "nobody", got {self.user!r}')
-        for name in self.files:
-            if Path(name).is_absolute() or ".." in Path(name).parts:
-                raise ProgramError(f"files: expected a path inside the node's data_dir, got {name!r}")
-        object.__setattr__(self, "files", self._files_with(placeholders.escape_literal_braces))
+        for keyword in ("env_of", "files_of"):
+            by_node = getattr(self, keyword)
+            if not isinstance(by_node, Mapping) or not all(
+                isinstance(own, Mapping) for own in by_node.values()
+            ):
+                raise ProgramError(
+                    f'{keyword}: expected a mapping such as {{"s1": {{...}}}}, got {by_node!r}'
+                )
+        object.__setattr__(self, "files", _checked_files(self.files))
+        object.__setattr__(
+            self, "files_of", {name: _checked_files(own) for name, own in self.files_of.items()}
+        )
         for argv in (self.argv, *self.argv_of.values()):
             check_argv(argv)
-        check_env(self.env)
+        for env in (self.env, *self.env_of.values()):
+            check_env(env)
         for template in self._templates:
             placeholders.check(template)
         port_names = [name for name in self.ports if name]
@@ -265,40 +285,36 @@ class Command(OwnHostAlias):
         self._check_config_is_used(plan)
         templates = self.argv_of.get(plan.name, self.argv)
         executable, *arguments = (placeholders.fill(template, plan) for template in templates)
+        env = {**self.env, **self.env_of.get(plan.name, {})}
+        files = {**self.files, **self.files_of.get(plan.name, {})}
         return Start(
-            argv=(self._locate(executable, plan), *arguments),
-            env=(UNBUFFERED_PYTHON, *placeholders.fill_env(self.env, plan)),
+            argv=(self._locate(executable, plan, files), *arguments),
+            env=(UNBUFFERED_PYTHON, *placeholders.fill_env(env, plan)),
             inherit_env=self.inherit_env,
             cwd=str(Path(self.cwd).absolute()) if self.cwd else plan.data_dir,
             user=_user_to_become(self.user, plan),
-            files=tuple(self._files_with(partial(placeholders.fill, plan=plan)).items()),
+            files=tuple(_with_texts(files, partial(placeholders.fill, plan=plan)).items()),
         )
 
-    def _locate(self, executable: str, plan: NodePlan) -> str:
+    def _locate(self, executable: str, plan: NodePlan, files: Mapping[str, str | File]) -> str:
         """Return the path of the executable, which may be one of the files that do not exist yet."""
         path = Path(plan.data_dir, executable)
-        name = next((name for name in self.files if Path(plan.data_dir, name) == path), None)
+        name = next((name for name in files if Path(plan.data_dir, name) == path), None)
         if name is None or shutil.which(executable):
             return _find_executable(executable)
-        file = as_file(self.files[name])
+        file = as_file(files[name])
         if not file.text.startswith("#!"):
             raise ProgramError(f"files: {name} is the command, so it has to begin with a line like #!/bin/sh")
         if file.mode is not None and not file.mode & stat.S_IXUSR:
             raise ProgramError(f"files: {name} is the command, but its mode {file.mode:#o} is not executable")
         return str(path)
 
-    def _files_with(self, change: Callable[[str], str]) -> dict[str, str | File]:
-        """Return the files with changed texts."""
-        files: dict[str, str | File] = {}
-        for name, contents in self.files.items():
-            text = change(as_file(contents).text)
-            files[name] = replace(contents, text=text) if isinstance(contents, File) else text
-        return files
-
     @property
     def _templates(self) -> list[str]:
         arguments = [argument for argv in (self.argv, *self.argv_of.values()) for argument in argv]
-        return [*arguments, *self.env.values(), *(as_file(file).text for file in self.files.values())]
+        values = [value for env in (self.env, *self.env_of.values()) for value in env.values()]
+        files = [file for files in (self.files, *self.files_of.values()) for file in files.values()]
+        return [*arguments, *values, *(as_file(file).text for file in files)]
 
     @property
     def _placeholders(self) -> set[str]:
@@ -314,6 +330,22 @@ class Command(OwnHostAlias):
                     f"config {key!r} would have no effect: add {{config[{key}]}} to the arguments, "
                     f"environment or files of {self.name}"
                 )
+
+
+def _checked_files(files: Mapping[str, str | File]) -> dict[str, str | File]:
+    """Return the files with their literal braces escaped. Raises ProgramError for a bad name."""
+    for name in files:
+        if Path(name).is_absolute() or ".." in Path(name).parts:
+            raise ProgramError(f"files: expected a path inside the node's data_dir, got {name!r}")
+    return _with_texts(files, placeholders.escape_literal_braces)
+
+
+def _with_texts(files: Mapping[str, str | File], change: Callable[[str], str]) -> dict[str, str | File]:
+    changed: dict[str, str | File] = {}
+    for name, contents in files.items():
+        text = change(as_file(contents).text)
+        changed[name] = replace(contents, text=text) if isinstance(contents, File) else text
+    return changed
 
 
 def check_argv(argv: Sequence[object]) -> None:

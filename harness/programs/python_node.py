@@ -5,13 +5,16 @@ Both take a `Code` and a `NodePlan` as JSON. Exceptions are printed without cuth
 
 import inspect
 import sys
+import tempfile
+import time
 import traceback
 from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any
 
 from cutheal.coroutines import resolve_awaitable
-from cutheal.harness.programs.code import Code, CodeNotFound, load_function
+from cutheal.harness.programs.code import EXPECTED_FACTORY, Code, CodeNotFound, is_application, load_function
+from cutheal.harness.programs.node_hooks._cutheal_journal import install as install_hooks
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.wsgi_server import serve
 
@@ -38,6 +41,8 @@ def run_wsgi(argv: Sequence[str]) -> object:
     code, plan = Code.from_json(argv[0]), NodePlan.from_json(argv[1])
 
     def create_and_serve(factory: Callable[..., Any]) -> int:
+        if is_application(factory):  # It was given by its name, so the test's process has not seen it.
+            raise CodeNotFound(EXPECTED_FACTORY)
         application = resolve_awaitable(factory(plan))
         expected = f"{code.function}: expected it to return a WSGI application"
         if not callable(application):
@@ -52,6 +57,9 @@ def run_wsgi(argv: Sequence[str]) -> object:
 
 
 def _run_user_code(code: Code, run: Callable[[Callable[..., Any]], object]) -> object:
+    time.tzset()  # The launcher has read these settings from an earlier environment.
+    tempfile.tempdir = None
+    install_hooks()
     try:
         return run(load_function(code))
     except CodeNotFound as error:

@@ -5,6 +5,7 @@ server finishes every request that it has received completely.
 """
 
 import json
+import logging
 import os
 import signal
 import threading
@@ -17,6 +18,7 @@ from urllib.parse import parse_qs
 from waitress import wasyncore
 from waitress.channel import HTTPChannel
 from waitress.server import create_server
+from waitress.task import ThreadedTaskDispatcher
 
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 from cutheal.harness.programs.protocol import PROBE_PATH
@@ -27,7 +29,6 @@ THREADS = 8
 """The number of requests that are handled concurrently. Further ones are queued."""
 CONNECTIONS_MAX = 1000
 """The number of open connections. Further ones wait to be accepted. waitress's default allows only 98."""
-BODY_MAX_BYTES = 64 * 1024 * 1024
 PROBES_REMEMBERED = 1024
 
 DRAIN_REAL_S = 5.0
@@ -51,10 +52,11 @@ def serve(application: WsgiApplication, host: str, port: int) -> int:
         port=port,
         threads=THREADS,
         connection_limit=CONNECTIONS_MAX + 2,  # waitress counts its listener and its wake-up pipe too
-        max_request_body_size=BODY_MAX_BYTES,
+        clear_untrusted_proxy_headers=False,
         ident="cutheal",
     )
     server.channel_class = _ClosableChannel
+    _serve_probes_apart(server)
     terminating = threading.Event()
     signal.signal(signal.SIGTERM, lambda _signal, _frame: terminating.set())
     # Signals write to the wake-up pipe, so one that arrives just before the loop blocks is not missed.
@@ -64,6 +66,22 @@ def serve(application: WsgiApplication, host: str, port: int) -> int:
         _poll(socket_map, _POLL_REAL_S)
     _drain(server, socket_map)
     return 0
+
+
+def _serve_probes_apart(server: Any) -> None:
+    """Give probes their own thread, because all of the application's may be waiting behind a partition."""
+    probes = ThreadedTaskDispatcher()
+    probes.queue_logger = logging.Logger("probes", logging.ERROR)
+    probes.set_thread_count(1)
+    queue_for_application = server.add_task
+
+    def add_task(channel: Any) -> None:
+        if getattr(channel.requests[0], "path", None) == PROBE_PATH:  # A malformed request has no path.
+            probes.add_task(channel)
+        else:
+            queue_for_application(channel)
+
+    server.add_task = add_task
 
 
 def _drain(server: Any, socket_map: dict[int, Any]) -> None:

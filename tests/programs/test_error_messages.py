@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cutheal import ApiError
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.machine.waits.waiting import WaitTimeout
@@ -82,7 +83,7 @@ def test_an_unsupported_call_leaves_the_cluster_intact(mute):
         (Function(wrong.fails_at_once), ["opening the shop of s", ", in fails_at_once", "no configuration"]),
         (Wsgi(wrong.makes_nothing), ["makes_nothing", "None"]),
         (Wsgi(wrong.makes_an_asynchronous_shop), ["makes_an_asynchronous_shop", "WSGI"]),
-        (Wsgi(wrong.wants_two), ["wants_two", "one argument"]),
+        (Function(wrong.wants_two), ["wants_two", "one argument"]),
         (Wsgi(wrong.gives_up), ["exited with status 1", "please set SHOP_DB"]),
         (Function(wrong.is_done), ["exited with status 0", "done already"]),
         (Wsgi("tests.programs.wrong:shop"), ["tests.programs.wrong", "fails_at"]),
@@ -241,3 +242,11 @@ def test_a_command_starts_in_its_data_directory(cluster_factory):
     )
     (node,) = cluster.nodes
     assert (node.data_dir / "note").read_text() == "hello\n"
+
+
+@pytest.mark.cluster(nodes=1)
+def test_first_guesses_on_the_default_cluster_get_their_remedy(cluster):
+    with pytest.raises(AttributeError, match="restart"):
+        cluster["s1"].start()
+    with pytest.raises(ApiError, match=r"mark\.cluster"):
+        cluster["s1"].api.put("/keys/color", "red")

@@ -8,8 +8,10 @@ from contextlib import ExitStack
 import psutil
 import pytest
 
-from cutheal import ExternalProgram, Nodecore, Wsgi
+from cutheal import ExternalProgram, Nodecore, NodeDied, ProgramError, Wsgi
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.programs.waitress_members import require_waitress_members
+from cutheal.harness.programs.wsgi_server import THREADS, ProbeMiddleware
 
 CONNECTIONS = 990
 """This leaves room for cutheal's own connections."""
@@ -94,3 +96,67 @@ def test_a_connection_that_was_reset_before_it_was_accepted_is_closed(cluster_fa
         assert connection.recv(4) == b"HTTP"
     open_max = open_before + RESET_CONNECTIONS // 2  # cutheal's own connections come and go
     wait_for("the reset connections to be closed", process.num_fds, lambda count: count <= open_max, REAL_S)
+
+
+def make_inspector(_node):
+    """Report a request's headers and size. `/stuck` never returns."""
+
+    def app(environ, start_response):
+        if environ["PATH_INFO"] == "/stuck":
+            print("stuck")
+            PAUSE.wait()
+        start_response("200 OK", [])
+        return [f"{environ.get('HTTP_X_FORWARDED_FOR')} {len(environ['wsgi.input'].read())}".encode()]
+
+    return app
+
+
+INSPECTOR = ExternalProgram(Wsgi(make_inspector))
+
+
+@pytest.mark.cluster(program=INSPECTOR, nodes=1)
+def test_forwarded_headers_and_whole_bodies_reach_the_application(cluster):
+    api = cluster["s1"].api
+    response = api.put("/", "é€", headers={"X-Forwarded-For": "127.0.0.9"})
+    assert (response.text, response.request.body) == ("127.0.0.9 5", "é€".encode())
+    assert api.call("PUT", "/", {}, bytes(65 << 20), timeout_real_s=60).text == f"None {65 << 20}"
+
+
+@pytest.mark.cluster(program=INSPECTOR, nodes=1)
+def test_a_bad_header_is_a_mistake_of_the_test(cluster):
+    for value in (5, "a\nb"):
+        with pytest.raises(ValueError, match="sent"):
+            cluster["s1"].api.get("/", headers={"X-Term": value})
+    with pytest.raises(ValueError, match="sent"):
+        cluster["s1"].api.ask("GET", "/", {}, {"X-Term": "a\nb"})
+
+
+@pytest.mark.cluster(program=INSPECTOR, nodes=2)
+def test_faults_are_verified_while_every_thread_is_stuck(cluster):
+    s1 = cluster["s1"]
+    with ExitStack() as stack:
+        for _ in range(THREADS + 1):
+            send_request(stack.enter_context(connect(s1.plan)), "/stuck")
+        cluster.wait_until(lambda: "".join(s1.log.lines()).count("stuck"), THREADS, within_s=REAL_S)
+        with cluster.isolate(s1, "refuse") as fault:
+            pass
+    assert fault.ended
+
+
+def test_a_release_of_waitress_that_lacks_a_member_is_refused(cluster_factory, monkeypatch):
+    monkeypatch.delattr("waitress.server.BaseWSGIServer.add_task")
+    require_waitress_members.cache_clear()
+    for program in (APP, Nodecore()):
+        with pytest.raises(ProgramError, match=r"add_task.*waitress=="):
+            cluster_factory(program=program, nodes=1)
+
+
+APPLICATION = make_app(None)
+
+
+def test_an_application_in_place_of_its_factory_is_refused(cluster_factory):
+    for application in (APPLICATION, ProbeMiddleware(APPLICATION)):
+        with pytest.raises(ProgramError, match="make_app"):
+            Wsgi(application)
+    with pytest.raises(NodeDied, match="make_app"):
+        cluster_factory(program=ExternalProgram(Wsgi(f"{__file__}:APPLICATION")), nodes=1)

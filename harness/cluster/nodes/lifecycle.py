@@ -6,7 +6,7 @@ an open port, because its proxy would still accept connections.
 
 import shutil
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -18,7 +18,9 @@ from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import startup_status
 from cutheal.harness.cluster.nodes.crashes import NodeCrashes
 from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
+from cutheal.harness.cluster.nodes.environment import is_ready_made, with_environment
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
+from cutheal.harness.cluster.nodes.journal import NodeJournal
 from cutheal.harness.cluster.nodes.restarts import NodeRestarts
 from cutheal.harness.cluster.nodes.startup import (
     boot_timeout_hint,
@@ -41,6 +43,7 @@ from cutheal.harness.programs import placeholders, protocol
 from cutheal.harness.programs.container_status import ContainerReport
 from cutheal.harness.programs.external import ExternalProgram, readiness_of
 from cutheal.harness.programs.files import write_files
+from cutheal.harness.programs.node_hooks._cutheal_journal import JOURNAL_VARIABLE
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Observed, Program, ProgramError, View, version_of
 from cutheal.harness.programs.upgrade import prepare_upgrade
@@ -63,6 +66,13 @@ class NodeLifecycle:
         """The programs that the node ran before its upgrades, in order."""
         self.before_process: Process | None = None
         """The `before=` command while it runs. A proxy holds back the connections of an unknown process."""
+        self.is_users = not is_ready_made(node.part.system if node.part else node.program)
+        """Whether the node runs a program of the user's own."""
+        self.journal = NodeJournal(node.log.path)
+        self.environment: Mapping[str, str] = {}
+        """The variables that the test had when the cluster started."""
+        self.has_inherited = False
+        """Whether a process of the node has got the test's environment."""
         self.awaits_forming = False
         """Whether `form=` has yet to finish. What `data=` and `members=` read may not exist until then."""
         self._launcher = launcher
@@ -84,6 +94,10 @@ class NodeLifecycle:
         launch = structs.replace(
             self._describe_process(), argv=argv, entry=None, preload=(), is_service=False
         )
+        # What a migration writes does not count as the node's own use of a file.
+        launch = structs.replace(
+            launch, env=tuple(pair for pair in launch.env if pair[0] != JOURNAL_VARIABLE)
+        )
         self.before_process = process = self._launcher.spawn(node.links.place(launch))
         try:
             node.links.refresh_processes()
@@ -102,9 +116,16 @@ class NodeLifecycle:
         start = node.program.start(self._launch_plan())
         write_files(node.data_dir, start.files)
         if start.user:
+            start = replace(start, env=(*login_variables(start.user), *start.env))
+        if self.is_users and start.inherit_env and not start.engine:
+            self.journal.path.touch()
+            self.has_inherited = True
+            start = with_environment(start, self.environment, self.journal.path)
+        if start.user:
             node.log.path.touch()  # A server may open it again, as /dev/stdout.
             names = [Path(name) for name, _ in start.files]
             created = [node.data_dir / path for name in names for path in (name, *name.parents)]
+            created += [self.journal.path] if self.has_inherited else []
             hand_over([node.data_dir, node.log.path, *created], start.user)
         node.is_command = start.entry is None or bool(start.engine)
         node.working_directory = start.cwd
@@ -114,7 +135,7 @@ class NodeLifecycle:
             log_path=node.log.path,
             argv=start.argv,
             entry=start.entry,
-            env=(*login_variables(start.user), *start.env) if start.user else start.env,
+            env=start.env,
             inherit_env=start.inherit_env,
             user=start.user,
             cwd=start.cwd,
@@ -219,6 +240,7 @@ class NodeLifecycle:
         """Truncate the log to the mark and clear the node's history, so that the next test finds it new."""
         node = self._node
         node.log.cut_back(mark)
+        self.journal.on_log_truncated(mark)
         node.log_searches.clear()
         node.clear_history()
 

@@ -112,12 +112,13 @@ class ClusterPool:
             self._idle = replace(pooled, mode=mode, release=pooled.release.pop_all())
             return None
 
-    def take(self, spec: ClusterSpec, speed: float) -> PooledCluster | None:
+    def take(self, spec: ClusterSpec, speed: float, environment: Mapping[str, str]) -> PooledCluster | None:
         """Return the idle cluster if it matches and is still intact. Otherwise close it and return None."""
         pooled = self._idle
         if pooled is None:
             return None
         matches = pooled.deployment.spec == spec and pooled.deployment.speed == speed
+        matches = matches and pooled.deployment.suits(environment)
         is_acceptable = self._accepts_unreset_cluster or not isinstance(pooled.reset, SearchReuse)
         if not matches or not is_acceptable or pooled.reset.health_problem():
             self.end()

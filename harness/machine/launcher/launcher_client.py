@@ -125,7 +125,8 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         """
         if threading.current_thread() is not threading.main_thread():
             raise RuntimeError(
-                "start the launcher from the main thread: it dies with the thread that starts it"
+                "start the launcher from the main thread: it dies with the thread that starts it. "
+                "If this is a worker of pytest-xdist, run `pip install 'pytest-xdist>=3.6'`"
             )
         portable = portable or not linux.LINUX
         ours, theirs = socket.socketpair()

@@ -105,15 +105,16 @@ class LogFollower:
 
     def read(self) -> list[str]:
         """Return the complete lines that were added since the last call."""
-        return [line for block in self._blocks() for line in block]
+        return [line for block in self.blocks() for line in block]
 
     def find(self, pattern: str | re.Pattern[str]) -> str | None:
         """Return the first new line that matches, or None. It reads in blocks, so memory use is bounded."""
         expression = re.compile(pattern)
-        lines = (line for block in self._blocks() for line in block)
+        lines = (line for block in self.blocks() for line in block)
         return next((line for line in lines if expression.search(line)), None)
 
-    def _blocks(self) -> Iterator[list[str]]:
+    def blocks(self) -> Iterator[list[str]]:
+        """Like `read`, but yield the lines in blocks of a bounded size."""
         with suppress(FileNotFoundError), self._path.open("rb") as file:
             file.seek(self.offset_bytes)
             ends_with_newline = True

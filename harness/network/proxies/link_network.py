@@ -167,8 +167,8 @@ class LinkNetwork(Links):
         return replace(plan, listen_address=named.pop(""), ports=named)
 
     def place(self, launch: Launch) -> Launch:
-        """Return the launch unchanged, because nodes have no namespace to enter."""
-        return launch
+        """Return the launch with the addresses that the node must not use during a cut."""
+        return self.bypass_monitor.journals.watch(launch, self.links) if self.bypass_monitor else launch
 
     def listening(self, _name: str) -> None:
         """Return None, because without a namespace only its processes show where a node listens."""

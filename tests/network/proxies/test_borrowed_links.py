@@ -58,3 +58,13 @@ def test_the_links_of_an_added_node_are_watched_too(cluster):
     s3 = cluster.add_node()
     with pytest.raises(FaultNotApplied), cluster.isolate("s1"):
         cluster["s1"].api.get(f"/call/{s3.plan.links['s2']}")
+
+
+def test_one_short_request_to_a_real_address_is_a_bypass_only_across_a_cut(cluster):
+    s1, s2, s3 = cluster.nodes
+    call = f"/call/{s2.plan.address}"
+    s3.api.get(call)
+    with cluster.isolate(s3):
+        s1.api.get(call)
+    with pytest.raises(FaultNotApplied, match=s2.plan.address), cluster.isolate(s3):
+        s3.api.get(call)

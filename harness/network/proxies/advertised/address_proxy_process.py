@@ -20,6 +20,7 @@ from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.proxies.advertised.address_proxies import AdvertisedAddress
 from cutheal.harness.network.proxies.advertised.bypass_detector import Bypass
+from cutheal.harness.network.proxies.advertised.journaled_bypasses import JournaledBypasses
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 
 ENTRY = "cutheal.harness.network.proxies.advertised.address_proxy_main:main"
@@ -56,6 +57,7 @@ class AddressProxyProcess:
         self._root_pids = root_pids
         self._advertised_by_upstream: dict[str, str] = {}
         self._lost_edges: frozenset[Edge] = frozenset()
+        self.journals = JournaledBypasses()
         directory.mkdir(parents=True, exist_ok=True)
         self.process = launcher.fork("guard", directory, ENTRY, control_address)
         self._control = wait_until_reachable(
@@ -77,7 +79,9 @@ class AddressProxyProcess:
         """Drop datagrams on these edges, from the next `sync_cuts` on."""
         self._lost_edges = edges_lost
 
-    def sync_cuts(self, links: Collection[Link], wanted: Wanted) -> tuple[str, ...]:
+    def sync_cuts(
+        self, links: Collection[Link], wanted: Wanted, dead: Collection[str] = ()
+    ) -> tuple[str, ...]:
         """Send the active cuts. Return a message for each bypass, and for clients that had to be rejected."""
         cut_links = {(link.source, link.target): link for link in links if wanted[link.name]}
         refused = {link for link in links if Effect.REFUSED in wanted[link.name]}
@@ -98,7 +102,9 @@ class AddressProxyProcess:
             cut_pairs=sorted(cut_links),
             effects=effects,
         )
-        bypasses = [self._describe(Bypass(*fields), cut_links) for fields in report["bypasses"]]
+        direct = [Bypass(*fields) for fields in report["bypasses"]]
+        direct += self.journals.take([edge for edge in cut_links if set(edge).isdisjoint(dead)])
+        bypasses = [self._describe(bypass, cut_links) for bypass in direct]
         bypasses += [
             f"{client} is connected to {target} through the link of {source}, bypassing the cut"
             for client, source, target in report["borrowed"]

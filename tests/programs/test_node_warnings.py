@@ -1,0 +1,138 @@
+"""The warnings about dead threads and shared files, and the environment that a node gets."""
+
+import os
+import sqlite3
+import sys
+from contextlib import closing
+
+import pytest
+
+from cutheal import Command, ExternalProgram, ProgramError, Wsgi
+from cutheal.harness.machine.logs.dead_threads import dead_threads
+from tests.programs import careless_node
+
+ARGV = [sys.executable, careless_node.__file__, "{host}", "{port}"]
+LAUNCHERS = {
+    "wsgi": Wsgi(careless_node.make_app),
+    "command": Command(ARGV),
+    "without-hooks": Command(ARGV, inherit_env=False),
+}
+WITH_HOOKS = ["wsgi", "command"]
+
+
+@pytest.fixture
+def start(cluster_factory):
+    return lambda launcher, nodes=1: cluster_factory(
+        program=ExternalProgram(LAUNCHERS[launcher]), nodes=nodes
+    )
+
+
+def warnings_after(cluster, code, names=None):
+    for name in names or cluster.names:
+        cluster[name].api.post("/", code)
+    warnings = cluster.parts.node_warnings
+    warnings.look()
+    return warnings.take_dead_threads() + warnings.shared_files()
+
+
+@pytest.mark.parametrize("launcher", LAUNCHERS)
+def test_a_dead_thread_or_task_is_quoted_once(start, launcher):
+    cluster = start(launcher)
+    (line,) = warnings_after(cluster, "in_thread(lambda: {}['color'])")
+    assert line.endswith("KeyError: 'color'")
+    (line,) = warnings_after(cluster, "asyncio.run(forget())")
+    assert line.endswith("TimeoutError: peer")
+    handled = "in_thread(sys.exit)\ntry: 1 / 0\nexcept Exception: logging.exception('retrying')"
+    assert warnings_after(cluster, handled) == []
+
+
+@pytest.mark.parametrize(("launcher", "loop"), [("wsgi", "asyncio"), ("command", "uvloop")])
+def test_a_task_that_is_still_referenced_counts_unless_its_error_is_seen(start, launcher, loop):
+    pytest.importorskip(loop)
+    cluster = start(launcher)
+    assert warnings_after(cluster, f"import {loop}; {loop}.run(keep(lambda task: task.exception()))") == []
+    (line,) = warnings_after(cluster, f"{loop}.run(keep())")
+    assert line.endswith("TimeoutError: peer")
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        'Exception in thread "sync" java.lang.IllegalStateException: boom\n\tat Sync.run(Sync.java:3)',
+        "thread 'sync' panicked at src/main.rs:2:5:\nboom",
+        "#<Thread:0x1 a.rb:1 run> terminated with exception (report_on_exception is true):\na.rb:1: boom",
+        "Exception in thread sync:\n  File\nOSError: first\n\nDuring handling of the above exception\n\n"
+        "  File\nINFO: GET /\n  File\nrequests.Timeout: boom",
+    ],
+)
+def test_the_error_of_a_thread_is_found_in_a_log(log):
+    ((_, error),) = dead_threads(log.splitlines(), includes_python=True)
+    assert error.endswith("boom")
+
+
+INSERT = "CREATE TABLE IF NOT EXISTS t (x); INSERT INTO t VALUES (1)"
+SHARING = {
+    "brief.db": f"sql('brief.db', '{INSERT}')",
+    "wal.db": f"db = sqlite3.connect('wal.db'); db.executescript('PRAGMA journal_mode=WAL; {INSERT}')",
+    "renamed.json": "Path('new').write_text('1'); os.replace('new', 'renamed.json')",
+    "one-writer": "file = Path('one-writer'); file.read_text() if file.exists() else file.write_text('1')",
+}
+
+
+@pytest.mark.parametrize("launcher", LAUNCHERS)
+def test_a_shared_data_file_is_named(start, launcher, tmp_path):
+    cluster = start(launcher, nodes=2)
+    for name in SHARING if launcher in WITH_HOOKS else ["wal.db"]:
+        (line,) = warnings_after(cluster, f"os.chdir('{tmp_path}'); {SHARING[name]}")
+        assert f"{tmp_path / name};" in line
+        for file in tmp_path.iterdir():
+            file.unlink()
+
+
+@pytest.mark.parametrize("launcher", WITH_HOOKS)
+def test_logs_locks_constants_and_own_files_are_not_shared_data(start, launcher, tmp_path):
+    with closing(sqlite3.connect(tmp_path / "cities.db")) as database:
+        database.executescript(INSERT)
+    os.utime(tmp_path / "cities.db", (0, 0))
+    (tmp_path / "helper.py").write_text("x = 1")
+    code = f"""
+os.chdir('{tmp_path}'); sys.path.append('{tmp_path}'); import helper
+sql('cities.db', 'SELECT * FROM t')
+sql(f'{{os.getpid()}}.db', '{INSERT}')
+logging.getLogger().addHandler(logging.FileHandler('events.txt')); logging.error('hello')
+Path('app.log').write_text('hello'); Path('/dev/null').write_text('hello')
+mutex = open('mutex', 'w')
+"""
+    assert warnings_after(start(launcher, nodes=2), code) == []
+
+
+@pytest.mark.parametrize("launcher", WITH_HOOKS)
+def test_a_node_keeps_the_environment_of_the_clusters_start(start, launcher, monkeypatch):
+    monkeypatch.setenv("MODE", "fast")
+    monkeypatch.delenv("PATH")
+    (node,) = start(launcher).nodes
+    monkeypatch.undo()
+    node.restart()
+    assert node.api.post("/", "result = os.getenv('MODE'), os.getenv('PATH')").text == "('fast', None)"
+
+
+def test_the_sitecustomize_of_an_application_still_runs(start, monkeypatch, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text("OWNER = 'user'")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    assert start("command")["s1"].api.post("/", "result = sys.modules['sitecustomize'].OWNER").text == "user"
+
+
+def test_the_nodes_of_one_command_may_have_their_own_files_and_variables(cluster_factory):
+    command = Command(
+        ARGV,
+        env={"ROLE": "replica"},
+        env_of={"s1": {"ROLE": "primary {name}"}},
+        files={"conf": "{links[s1]}"},
+        files_of={"s1": {"conf": '{"leads": true}'}},
+    )
+    s1, s2 = cluster_factory(program=ExternalProgram(command), nodes=2).nodes
+    code = "result = os.getenv('ROLE') + ' ' + Path('conf').read_text()"
+    assert s1.api.post("/", code).text == 'primary s1 {"leads": true}'
+    assert s2.api.post("/", code).text == f"replica {s2.plan.links['s1']}"
+    with pytest.raises(ProgramError, match="env_of"):
+        Command(ARGV, env_of={"ROLE": "primary"})
