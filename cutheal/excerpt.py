@@ -65,6 +65,13 @@ def pluralize(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
+def join_words(words: Sequence[str], conjunction: str = "and") -> str:
+    """Join words as in "s1, s2 and s3"."""
+    if len(words) < 2:
+        return "".join(words)
+    return f"{', '.join(words[:-1])} {conjunction} {words[-1]}"
+
+
 def printable(text: str) -> str:
     """Escape control characters, which a terminal would otherwise obey. A bell becomes `\\x07`."""
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)

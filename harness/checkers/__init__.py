@@ -4,10 +4,10 @@ from cutheal.harness.checkers.acknowledged import AcknowledgedResult as Acknowle
 from cutheal.harness.checkers.acknowledged import LostWrite as LostWrite
 from cutheal.harness.checkers.acknowledged import check_acknowledged as check_acknowledged
 from cutheal.harness.checkers.availability import check_availability as check_availability
+from cutheal.harness.checkers.deletes import check_deletes as check_deletes
 from cutheal.harness.checkers.elements import check_queue as check_queue
 from cutheal.harness.checkers.elements import check_set as check_set
 from cutheal.harness.checkers.elements import check_unique_ids as check_unique_ids
-from cutheal.harness.checkers.freshness import check_deletes as check_deletes
 from cutheal.harness.checkers.freshness import check_sessions as check_sessions
 from cutheal.harness.checkers.freshness import check_staleness as check_staleness
 from cutheal.harness.checkers.linearizable import Counterexample as Counterexample

@@ -1,4 +1,4 @@
-"""Checkers for eventually consistent stores: resurrected deletes, bounded staleness and session guarantees.
+"""Checkers for eventually consistent stores: bounded staleness and session guarantees.
 
 When several operations can have written a value, the newest one counts, so a read is never considered
 staler than it is. An indeterminate write may take effect at any later time.
@@ -6,69 +6,22 @@ staler than it is. An indeterminate write may take effect at any later time.
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from math import inf
 
 from cutheal.harness.checkers.formatting import format_value
-from cutheal.harness.checkers.grouping import group_by_key, successful
+from cutheal.harness.checkers.grouping import (
+    WritersByValue,
+    group_map_operations,
+    successful,
+    writers_by_value,
+)
 from cutheal.harness.checkers.models import value_written
 from cutheal.harness.checkers.operation import Operation, Outcome, Value, end_of
 from cutheal.harness.checkers.verdict import Anomaly, Conclusion, Finding, conclude
 
 _NS_PER_S = 1_000_000_000
-
-WritersByValue = dict[Value, list[Operation]]
-
-
-def check_deletes(operations: Iterable[Operation]) -> Conclusion:
-    """Check that no deleted value is resurrected: a node that showed it as deleted never returns it again.
-
-    The last operation of each finding is the read that saw the value again, and its `node` is the culprit.
-    A delete that never became visible is not reported here. `check_acknowledged` finds those.
-
-    Example:
-        require(check_deletes(history.operations))
-
-    Args:
-        operations: `write`, `delete`, and `read`, which returns null for a missing key.
-    """
-    findings = []
-    checked = 0
-    for key, subhistory in _group_map_operations(operations).items():
-        deletes = successful(subhistory, "delete")
-        first_delete_end = min(map(end_of, deletes), default=inf)
-        writers = _writers_by_value(subhistory)
-        last_null_reads: dict[str, Operation] = {}  # By node.
-        reported: set[Value] = set()
-        for read in successful(subhistory, "read"):
-            if read.result is None:
-                last_null_reads[read.node] = read
-            null_read = last_null_reads.get(read.node)
-            if null_read is None:
-                continue
-            checked += first_delete_end < read.invoked
-            if read.result is None or read.result in reported or not null_read.ended_before(read):
-                continue
-            if delete := _delete_between(writers[read.result], deletes, null_read):
-                reported.add(read.result)
-                evidence = (*writers[read.result][-1:], delete, null_read, read)
-                what = (
-                    f"a deleted value reappeared on {read.node}"
-                    if read.node
-                    else "a deleted value reappeared"
-                )
-                findings.append(Finding(kind=Anomaly.RESURRECTED, key=key, what=what, operations=evidence))
-    return conclude(checked, findings, None if checked else "no read observed a delete")
-
-
-def _delete_between(
-    writers: Sequence[Operation], deletes: Sequence[Operation], null_read: Operation
-) -> Operation | None:
-    """Return a delete that began after all writers of a value, and completed before the read of null."""
-    last_write_end = max(map(end_of, writers), default=inf)
-    candidates = (delete for delete in deletes if delete.invoked > last_write_end)
-    return next((delete for delete in candidates if delete.ended_before(null_read)), None)
 
 
 def check_staleness(operations: Iterable[Operation], *, at_most_real_s: float = 0.0) -> Conclusion:
@@ -86,9 +39,9 @@ def check_staleness(operations: Iterable[Operation], *, at_most_real_s: float = 
     """
     findings = []
     checked, worst_s = 0, 0.0
-    for key, subhistory in _group_map_operations(operations).items():
+    for key, subhistory in group_map_operations(operations).items():
         overwrites = _Overwrites(successful(subhistory, "write", "delete"))
-        writers = _writers_by_value(subhistory)
+        writers = writers_by_value(subhistory)
         for read in successful(subhistory, "read"):
             checked += 1
             if not writers[read.result] and read.result is not None:
@@ -145,8 +98,8 @@ def check_sessions(operations: Iterable[Operation]) -> Conclusion:
     """
     findings = []
     checked = 0
-    for key, subhistory in _group_map_operations(operations).items():
-        writers = _writers_by_value(subhistory)
+    for key, subhistory in group_map_operations(operations).items():
+        writers = writers_by_value(subhistory)
         sessions: dict[str, list[Operation]] = defaultdict(list)
         for operation in subhistory:
             if operation.outcome is Outcome.OK:
@@ -199,16 +152,3 @@ def _is_older(value: Value, previous: Operation, writers: WritersByValue) -> boo
         return False
     first_invocation = min(source.invoked for source in sources)
     return all(end_of(writer) < first_invocation for writer in writers[value])
-
-
-def _group_map_operations(operations: Iterable[Operation]) -> Mapping[Value, Sequence[Operation]]:
-    return group_by_key(operations, takes=["write"], returns=["read"], other=["delete"])
-
-
-def _writers_by_value(subhistory: Iterable[Operation]) -> WritersByValue:
-    """Return the operations that can have written each value. A delete writes null."""
-    writers: WritersByValue = defaultdict(list)
-    for operation in subhistory:
-        if operation.f != "read" and operation.outcome is not Outcome.FAIL:
-            writers[value_written(operation)].append(operation)
-    return writers

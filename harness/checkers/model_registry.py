@@ -8,6 +8,7 @@ from pathlib import Path
 from cutheal.clock import monotonic
 from cutheal.harness import checkers
 from cutheal.harness.checkers import MODELS, BadOperation, Conclusion, Finding, Operation
+from cutheal.harness.checkers.eventual.checker import check_eventual
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.transactions import ISOLATIONS
 from cutheal.harness.checkers.verdict import conclude
@@ -19,6 +20,7 @@ ANY_SUCCESS = 1e-9
 """The default success rate for "availability": one successful operation is enough."""
 
 ACKNOWLEDGED = "acknowledged"
+EVENTUAL = "eventual"
 
 _HISTORY_FILE_NAME = re.compile(r"history-([a-z-]*[a-z])(-\d+)?\.jsonl$")
 
@@ -128,9 +130,14 @@ PROPERTY_MODELS: Mapping[str, PropertyModel] = {
         lambda history, _: checkers.check_sessions(history.operations),
     ),
     "deletes": PropertyModel(
-        "write, delete, read: deleted values do not reappear",
+        "write, delete, read: deleted values do not reappear, and no final read returns one",
         "no deleted value reappeared",
         lambda history, _: checkers.check_deletes(history.operations),
+    ),
+    EVENTUAL: PropertyModel(
+        "write, delete, read: all nodes end with one value, from a write that nothing has replaced",
+        "the nodes agree, with every acknowledged write and without any deleted value",
+        lambda history, _: check_eventual(history),
     ),
     "staleness": PropertyModel(
         "write, delete, read: no value is read more than --bound seconds after it was overwritten",

@@ -85,6 +85,9 @@ ABSENT = Absent.ABSENT
 FINAL_READ_PREFIX = "last-"
 """The prefix of the processes that perform the final reads, which are cutheal's own."""
 
+SCRIPTED_PREFIX = "@"
+"""The prefix of the processes of a replication check, such as `@s1`. They often send nothing."""
+
 MAX_VALUE_DEPTH = 300
 """How deeply lists and objects may be nested in a value. Much more would overflow Python's stack."""
 

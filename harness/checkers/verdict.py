@@ -82,6 +82,8 @@ class Anomaly(StrEnum):
     TWO_HOLDERS = "two-holders"
     STALE_TOKEN = "stale-token"
     RESURRECTED = "resurrected"
+    DIVERGED = "diverged"
+    """The nodes of a replicated store still differ at the end."""
     STALE_READ = "stale-read"
     UNAVAILABLE = "unavailable"
     NOT_LINEARIZABLE = "not-linearizable"

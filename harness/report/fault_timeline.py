@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
+from cutheal.excerpt import join_words
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.facts import FaultFacts, FaultKind, process_facts
 from cutheal.harness.machine.processes.process import ProcessState
@@ -123,7 +124,7 @@ def describe_upgrades(spans: Iterable[Span], until_ns: int) -> str | None:
     clauses = []
     for version in dict.fromkeys(latest_version.values()):
         nodes = sorted(node for node in latest_version if latest_version[node] == version)
-        clauses.append(f"{_join(nodes)} had been upgraded to {version}")
+        clauses.append(f"{join_words(nodes)} had been upgraded to {version}")
     return ", and ".join(clauses) or None
 
 
@@ -154,7 +155,7 @@ def _outage(facts: FaultFacts) -> tuple[str, str] | None:
         case FaultFacts(kind=FaultKind.PARTITION, sides=[_, _]) if facts.cut in BLOCKING_CUTS:
             minority, majority = sorted(facts.sides, key=len)
             if len(minority) == 1:
-                return minority[0], f"was partitioned from {_join(majority)}"
+                return minority[0], f"was partitioned from {join_words(majority)}"
             return None
         case _:
             return None
@@ -168,7 +169,7 @@ def _describe_cut(facts: FaultFacts) -> str | None:
     match facts:
         case FaultFacts(kind=FaultKind.PARTITION, sides=[_, _]):
             minority, majority = sorted(facts.sides, key=len)
-            return f"{_join(minority)} were partitioned from {_join(majority)}"
+            return f"{join_words(minority)} were partitioned from {join_words(majority)}"
         case FaultFacts(kind=FaultKind.ONE_WAY, nodes=[source, target]):
             return f"{target} received nothing from {source}"
         case FaultFacts(kind=FaultKind.LINK):
@@ -191,10 +192,3 @@ def _describe_machine_fault(facts: FaultFacts) -> str | None:
         FaultKind.CLOCK: f"the clock of {node} was skewed by {facts.detail}",
     }
     return clauses.get(facts.kind)
-
-
-def _join(names: Sequence[str]) -> str:
-    """Join names as in "s1, s2 and s3"."""
-    if len(names) < 2:
-        return "".join(names)
-    return f"{', '.join(names[:-1])} and {names[-1]}"

@@ -193,7 +193,7 @@ def test_a_resurrected_value_is_reported_only_for_the_node_that_showed_the_delet
         "A write 1 0-1; A delete 2-3; B read -> null 4-5; C read -> 1 6-7; C read -> 1 8-9"
     )
     elsewhere = [*operations[:2], replace(operations[2], node="s1"), replace(operations[3], node="s2")]
-    assert check_deletes(elsewhere).verdict is YES
+    assert check_deletes(elsewhere).findings == ()
     (finding,) = check_deletes([replace(operation, node="s1") for operation in operations]).findings
     assert (finding.kind, finding.operations[-1].node) == ("resurrected", "s1")
     assert [operation.f for operation in finding.operations] == ["write", "delete", "read", "read"]

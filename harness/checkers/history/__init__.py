@@ -22,6 +22,9 @@ Under time dilation, the first line records the factor and the time at which it 
 
     {"index": 0, "process": "nemesis", "type": "info", "f": "speed", "value": 10, "time_ns": 1100}
 
+For the model "eventual", further `info` lines of the nemesis record the store's `Promises` under `promises`,
+and the name of each node that has lost its data under `data-loss`.
+
 Each line is written at once and unbuffered, so a writer that is killed loses at most its last line.
 """
 
@@ -38,11 +41,14 @@ from typing import Any
 from cutheal.clock import REAL_PACE, Pace, monotonic_ns
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers.operation import Operation, Outcome
+from cutheal.harness.checkers.promises import DataLoss, Promises
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts
 
 NEMESIS = "nemesis"
 FAULT = "fault"
 SPEED = "speed"
+PROMISES = "promises"
+DATA_LOSS = "data-loss"
 Json = Any
 
 
@@ -129,12 +135,16 @@ class History:
         faults: The faults, ordered by their start.
         is_torn: Whether an incomplete last line was ignored, which happens when the writer was killed.
         pace: The time dilation of the nodes. All times in the history are on their clock.
+        promises: What the store promises, for the model "eventual".
+        losses: When a node has lost its data, for the same model.
     """
 
     operations: Sequence[Operation]
     faults: tuple[FaultSpan, ...] = ()
     is_torn: bool = False
     pace: Pace = REAL_PACE
+    promises: Promises = field(default_factory=Promises)
+    losses: tuple[DataLoss, ...] = ()
 
     def in_flight(self, time_ns: int) -> int:
         """Return how many operations had been invoked but not completed at a given time.

@@ -7,25 +7,31 @@ two `info` events for every action of its nemesis, one before and one after. A s
 import math
 from collections.abc import Mapping
 from dataclasses import replace
+from typing import TypeVar
 
 import msgspec
 
 from cutheal._compat import prose
 from cutheal.clock import REAL_PACE, Pace
 from cutheal.harness.checkers.formatting import format_value
-from cutheal.harness.checkers.history import FAULT, SPEED, FaultSpan, Json, Kind
+from cutheal.harness.checkers.history import DATA_LOSS, FAULT, PROMISES, SPEED, FaultSpan, Json, Kind
 from cutheal.harness.checkers.operation import BadOperation, Value, frozen
+from cutheal.harness.checkers.promises import DataLoss, Promises
 from cutheal.harness.faults.facts import FaultFacts
+
+T = TypeVar("T")
 
 _JEPSEN_ENDS = {"stop": "start", "start": "kill", "resume": "pause"}
 """Jepsen's actions, and the fault that each ends. In addition, `stop-X` ends `start-X`."""
 
 
 class FaultEvents:
-    """Collects the faults of a history, and its time dilation."""
+    """Collects the faults of a history, and what else the nemesis has recorded."""
 
     def __init__(self) -> None:
         self.pace: Pace = REAL_PACE
+        self.promises = Promises()
+        self.losses: list[DataLoss] = []
         self._healed: list[FaultSpan] = []
         self._active: dict[Value, FaultSpan] = {}
         self._jepsen_actions: dict[str, bool] = {}
@@ -36,6 +42,10 @@ class FaultEvents:
         key, value = event.get("key"), event.get("value")
         if f == SPEED and type(value) in (int, float) and 0 < float(event["value"]) < math.inf:
             self.pace = Pace(event["value"], time_ns)
+        elif f == PROMISES:
+            self.promises = _convert(PROMISES, value, Promises)
+        elif f == DATA_LOSS and isinstance(value, str):
+            self.losses.append(DataLoss(time_ns, value))
         elif f != FAULT:
             self._add_jepsen_event(f, value, time_ns)
         elif kind == Kind.INVOKE:
@@ -77,9 +87,11 @@ class FaultEvents:
 
 def _facts_of(event: Mapping[str, Json]) -> FaultFacts | None:
     facts = event.get(FAULT)
-    if not isinstance(facts, dict):
-        return None
+    return _convert(FAULT, facts, FaultFacts) if isinstance(facts, dict) else None
+
+
+def _convert(name: str, value: Json, kind: type[T]) -> T:
     try:
-        return msgspec.convert(facts, FaultFacts)
-    except msgspec.ValidationError as error:
-        raise BadOperation(f"{FAULT}: {error}") from None
+        return msgspec.convert(value, kind)
+    except (msgspec.ValidationError, ValueError) as error:
+        raise BadOperation(f"{name}: {error}") from None

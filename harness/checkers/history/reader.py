@@ -135,6 +135,8 @@ class _HistoryBuilder:
             faults=faults,
             is_torn=self._is_torn,
             pace=self._faults.pace,
+            promises=self._faults.promises,
+            losses=tuple(self._faults.losses),
         )
 
     def _add_event(self, event: Json, interval: int | None = None) -> None:

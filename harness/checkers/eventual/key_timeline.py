@@ -1,0 +1,88 @@
+"""Tells what happened to one key: its changes, what each node showed, and the faults in between."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from cutheal.excerpt import join_words
+from cutheal.harness.checkers.eventual.checker import describe_value, replicas_of
+from cutheal.harness.checkers.history import FaultSpan, History
+from cutheal.harness.checkers.operation import Operation, Outcome, Value
+from cutheal.harness.faults.facts import FaultFacts, FaultKind
+
+_OUTCOMES = {Outcome.OK: "", Outcome.FAIL: " (refused)", Outcome.INFO: " (outcome unknown)"}
+
+
+class Step(NamedTuple):
+    """An event, or else a run of reads with what each node returned last."""
+
+    time_ns: int
+    event: str | None = None
+    shown: Mapping[str, Value] = {}
+
+
+def key_timeline(history: History, subhistory: Sequence[Operation]) -> list[Step]:
+    """Return the steps from a key's first change to its last read. Reads without news share a step."""
+    steps = [step for operation in subhistory for step in _steps_of_operation(operation)]
+    since_ns, until_ns = subhistory[0].invoked_ns, subhistory[-1].invoked_ns
+    for fault in history.faults:
+        if fault.until_ns is None or fault.until_ns > since_ns:
+            steps += [step for step in _steps_of_fault(fault, history) if step.time_ns < until_ns]
+    merged: list[Step] = []
+    for step in sorted(steps, key=lambda step: step.time_ns):
+        last = merged[-1].shown if merged else {}
+        if not (last and step.shown):
+            merged.append(step)
+        elif all(last.get(node, value) == value for node, value in step.shown.items()):
+            merged[-1] = merged[-1]._replace(shown={**last, **step.shown})
+        else:
+            merged.append(step._replace(shown={**last, **step.shown}))
+    return merged
+
+
+def narrate(history: History, subhistory: Sequence[Operation]) -> list[str]:
+    """Return one phrase for each step that leads up to a key's final reads."""
+    steps = key_timeline(history, subhistory)
+    replica_count = len(replicas_of(history))
+    phrases: list[str] = []
+    for step, following in pairwise(steps):
+        values = set(step.shown.values())
+        if step.event:
+            phrases.append(step.event)
+        elif len(step.shown) == replica_count and len(values) == 1:
+            if phrases and phrases[-1] != "all nodes agree":
+                phrases.append("all nodes agree")
+        elif following.event and len(values) == 1:
+            verb = "shows" if len(step.shown) == 1 else "show"
+            phrases.append(f"{join_words(sorted(step.shown))} {verb} {describe_value(values.pop())}")
+    return phrases
+
+
+def _steps_of_operation(operation: Operation) -> Iterator[Step]:
+    if operation.f != "read":
+        call = "delete" if operation.f == "delete" else f"write {describe_value(operation.value)}"
+        yield Step(operation.invoked_ns, f"{operation.node} {call}{_OUTCOMES[operation.outcome]}".lstrip())
+    elif operation.outcome is Outcome.OK:
+        yield Step(operation.invoked_ns, shown={operation.node: operation.result})
+
+
+def _steps_of_fault(fault: FaultSpan, history: History) -> Iterator[Step]:
+    match fault.facts:
+        case FaultFacts(kind=FaultKind.PROCESS, nodes=[node], state="paused"):
+            start, end = f"{node} is paused", f"{node} resumes"
+        case FaultFacts(kind=FaultKind.PROCESS, nodes=[node], state=state):
+            is_empty = (fault.since_ns, node) in history.losses
+            start, end = f"{node} is {state}", f"{node} restarts{' empty' if is_empty else ''}"
+        case _:
+            start = fault.name or fault.description
+            overlaps = any(_is_active_cut(other, fault.until_ns) for other in history.faults)
+            end = f"heal {start}" if overlaps or not fault.facts.cut else "heal"
+    yield Step(fault.since_ns, start)
+    if fault.until_ns is not None and fault.until_ns > fault.since_ns:
+        yield Step(fault.until_ns, end)
+
+
+def _is_active_cut(fault: FaultSpan, time_ns: int | None) -> bool:
+    if time_ns is None or not fault.facts.cut:
+        return False
+    return fault.since_ns < time_ns and (fault.until_ns is None or time_ns < fault.until_ns)

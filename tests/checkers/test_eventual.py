@@ -1,0 +1,114 @@
+"""The rules of the model "eventual", one history at a time."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from cutheal import BadHistory, BadOperation
+from cutheal.harness.checkers.eventual import legal_values
+from cutheal.harness.checkers.eventual.checker import check_eventual
+from cutheal.harness.checkers.eventual.excuses import excuses_for
+from cutheal.harness.checkers.history import History
+from cutheal.harness.checkers.promises import Promises
+from tests.checkers.histories import parse_history
+from tests.checkers.scripts import history_of
+
+RULES = """
+a write replaces the first absence    | a   | a  | s1 write a
+one node orders its changes           | b   | b  | s1 write a; s1 delete; s1 write b
+but not across a fault                | ab  | b  | s1 write a; cut; s1 write b
+what a node has shown is replaced     | b   | b  | s1 write a; s2 read a; cut; s2 write b
+what another has shown is not         | ab  | b  | s1 write a; s3 read a; s2 write b
+replacing is transitive               | c   | c  | s1 delete; s1 write b; s2 read b; s2 write c
+a delete of what was shown            | -   | -  | s1 write a; all a; s2 delete
+a delete of what was not              | a-  | -  | s1 write a; s2 delete
+a replaced delete may still win       | ab- | b  | s1 delete; s1 write a; s2 delete; s2 write b
+unless one write has seen all deletes | ab  | b  | s1 delete; s1 write a; s2 write b
+null after a value shows the delete   | b   | b  | s1 write a; all a; s1 delete; s2 read -; s2 write b
+null alone does not                   | b-  | b  | s1 write a; s1 delete; s2 read -; s2 write b
+nor which of two deletes              | b-  | b  | s1 write a; all a; s1 delete; s3 delete; all -; s2 write b
+a repeated value may be the first     | ac  | c  | s1 write a; s1 write b; s1 write a; all a; s2 write c
+an unknown write may come late        | ab  | ab | s1 write? a; s1 read a; s1 write b
+an unknown delete replaces nothing    | a-  | a- | s1 write a; s1 delete?
+a refused change never shows          | a   | a  | s1 write a; s1 write! b; s1 delete!
+a kill excuses nothing                | b   | b  | s1 write a; s1 write b; kill s1
+a wipe excuses what no other showed   | ab  | ab | s1 write a; all a; s1 write b; s1 read b; wipe s1
+and nothing else                      | -   | -  | s1 write a; all a; s1 delete; s2 read -; wipe s1
+an empty node has shown nothing       | ab  | b  | s1 write a; all a; wipe s1; s1 write b
+all copies are lost in turn           | a-  | a- | s1 write a; all a; wipe s1; wipe s2; wipe s3
+unless a node has refilled itself     | a   | a  | s1 write a; all a; wipe s1; all a; wipe s2; wipe s3
+a change after the wipe counts        | -   | -  | s1 write a; wipe s3; s2 read a; s2 delete
+"""
+"""A name, the legal values with conflicts="any" and with "latest", and the script."""
+
+ROWS = [[cell.strip() for cell in line.split("|")] for line in RULES.strip().splitlines()]
+
+
+@pytest.mark.parametrize(
+    ("if_any", "if_latest", "script"), [pytest.param(*cells, id=name) for name, *cells in ROWS]
+)
+def test_exactly_the_legal_values_pass(if_any, if_latest, script):
+    for conflicts, legal in (("any", if_any), ("latest", if_latest)):
+        histories = {value: history_of(f"{script}; end {value}", conflicts=conflicts) for value in "abc-"}
+        verdicts = {value: check_eventual(history).verdict for value, history in histories.items()}
+        assert verdicts == {value: "yes" if value in legal else "no" for value in "abc-"}, conflicts
+
+
+@pytest.mark.parametrize("value", [1, 2])
+def test_either_of_two_overlapping_writes_may_win(value):
+    *writes, read = parse_history(f"A write 1 0-2; B write 2 1-3; C read -> {value} 4-5")
+    history = History(
+        operations=[*writes, replace(read, process="last-1")], promises=Promises(conflicts="latest")
+    )
+    assert check_eventual(history).verdict == "yes"
+
+
+@pytest.mark.parametrize(
+    ("kind", "script"),
+    [
+        ("diverged", "s1 write a; s2 write b; end a a b"),
+        ("resurrected", "s1 write a; s1 delete; end a"),
+        ("lost", "s1 write a; s1 write b; end a"),
+        ("lost", "s1 write a; end -"),
+        ("unexpected", "s1 write a; end a x a"),
+        ("failed-write-visible", "s1 write a; s1 write! b; end b"),
+    ],
+)
+def test_a_finding_says_what_is_wrong(kind, script):
+    (finding,) = check_eventual(history_of(script)).findings
+    assert (finding.kind, finding.operations[-1].f) == (kind, "read")
+
+
+@pytest.mark.parametrize(
+    "script",
+    ["s1 write a; all a", "s1 write a; end a a", "s1 write a; end a; s1 write? b", "s1 write? a; end a"],
+)
+def test_no_verdict_without_an_acknowledged_change_and_a_final_read_of_every_node(script):
+    assert check_eventual(history_of(script, replicas=["s1", "s2", "s3"])).verdict == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "conflicts", "script"),
+    [
+        (['conflicts="any"'], "latest", "s1 write a; s2 write b; end a"),
+        (['conflicts="avoid"'], "any", "s1 write a; s2 write b; end a b b"),
+        (["durable=False"], "any", "s1 write a; kill s1; end -"),
+        ([], "latest", "s1 write a; all a; kill s3; s2 delete; end a"),
+    ],
+)
+def test_only_a_promise_that_would_excuse_a_finding_is_named(arguments, conflicts, script):
+    history = history_of(script, conflicts=conflicts)
+    excuses = excuses_for(check_eventual(history).findings, history)
+    assert re.findall(r'\w+=[\w"]+', " ".join(excuses)) == arguments
+
+
+def test_a_history_with_an_unknown_promise_is_refused():
+    with pytest.raises(BadHistory, match=r"line 1: promises: .*'first'"):
+        history_of("s1 write a", conflicts="first")
+
+
+def test_a_key_with_too_many_changes_is_refused(monkeypatch):
+    monkeypatch.setattr(legal_values, "MAX_CHANGES_PER_KEY", 2)
+    with pytest.raises(BadOperation, match="limit of 2"):
+        check_eventual(history_of("s1 write a; s1 write b; s1 write c; end c"))
