@@ -14,6 +14,7 @@ MIXES: Mapping[str, Mapping[str, float]] = {
     "sessions": DEFAULT_MIX,
     "staleness": DEFAULT_MIX,
     "deletes": {"read": 4, "write": 3, "delete": 3},
+    "eventual": {"read": 6, "write": 2, "delete": 2},
     "set": {"add": 9, "read": 1},
     "delivery": {"enqueue": 1, "dequeue": 1},
     "at-least-once": {"enqueue": 1, "dequeue": 1},

@@ -218,7 +218,7 @@ class Workload:
         calls = CallGenerator(self._plan, process)
         error_streak = 0
         while self._unpaused.wait() and not self._stopping.is_set():
-            call = calls.next_call()
+            call = self._adapt(calls.next_call(), client)
             with self._lock:
                 self._in_flight += 1
             started = monotonic()
@@ -234,6 +234,10 @@ class Workload:
             pause_real_s = ERROR_BACKOFF_REAL_S[error_streak - 1] if error_streak else self._plan.think_real_s
             if pause_real_s:
                 self._stopping.wait(pause_real_s)
+
+    def _adapt(self, call: Call, _client: Client) -> Call:
+        """Return the call that a client performs in place of a generated one."""
+        return call
 
     def _count_completion(self, *, is_acknowledged: bool, is_fast: bool) -> None:
         """Count a completed operation, and start another client after a streak of fast responses."""

@@ -6,9 +6,11 @@ because a retried command could take effect twice.
 """
 
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext, suppress
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from cutheal.coroutines import CoroutineTimeout, resolve_awaitable
 from cutheal.excerpt import excerpt
@@ -86,15 +88,22 @@ class FunctionClient:
         arguments = (call.key, call.value) if call.f in OPERATIONS_WITH_VALUE else (call.key,)
         with self._tracker.operation() if self._tracker else nullcontext():
             result = self.invoke(self._functions[call.f], *arguments)
-        return result if call.f in OPERATIONS_WITH_RESULT else None
+        if call.f not in OPERATIONS_WITH_RESULT:
+            return None
+        try:
+            return _as_json(result)
+        except TypeError as error:
+            if call.f == "acquire":  # Many libraries return a lock object, and no token.
+                return None
+            raise TypeError(f"the function {call.f}= returned {error}") from None
 
     @property
     def served_by(self) -> str | None:
         """The node that served the last operation, if that is known."""
         return self._tracker.node if self._tracker else None
 
-    def invoke(self, function: Callable[..., Any], *arguments: Json) -> Json:
-        """Call a function with the connection, and return its result as a JSON value."""
+    def invoke(self, function: Callable[..., Any], *arguments: Json) -> Any:
+        """Call a function with the connection, and return its result."""
         try:
             if self._connection is None:
                 self._connection = _disable_retries(self._resolve(self._connect(self._plan)))
@@ -104,7 +113,7 @@ class FunctionClient:
             raise Refused(f"no connection to {self.asks}: {_describe(error)}") from None
         with counting_requests() as requests:
             try:
-                return _as_json(self._resolve(function(self._connection, *arguments)))
+                return self._resolve(function(self._connection, *arguments))
             except Unreplicated:
                 raise
             except Refused as refused:
@@ -167,18 +176,23 @@ def _disable_retries(connection: Any) -> Any:
 
 def _as_json(result: Any) -> Json:
     """Convert a result for the history. Many stores return integers as strings or bytes."""
-    if isinstance(result, bytes):
-        result = result.decode("utf-8", "replace")
+    if isinstance(result, bytes | bytearray | memoryview):
+        result = bytes(result).decode("utf-8", "replace")
+    elif isinstance(result, Decimal):
+        result = int(result) if result == result.to_integral_value() else float(result)
     match result:
-        case str():
-            return int(result) if _INTEGER.match(result) else result
+        case str() | UUID():
+            return int(result) if _INTEGER.match(str(result)) else str(result)
         case set() | frozenset():
             return sorted(map(_as_json, result), key=lambda element: (type(element).__name__, element))
-        case list() | tuple():
+        case Sequence():
             return list(map(_as_json, result))
-        case dict():
+        case Mapping():
             return {str(_as_json(name)): _as_json(value) for name, value in result.items()}
-        case int() | float():
+        case int() | float() | None:
             return result
         case _:
-            return None  # This is a library-specific object, such as a receipt.
+            raise TypeError(
+                f"a {type(result).__name__}, which a history cannot hold; return the stored value itself, "
+                "such as response.json(), or None if there is none"
+            )

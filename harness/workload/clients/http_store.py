@@ -2,11 +2,20 @@
 
 import json
 import re
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
+from typing import Any
+from urllib.parse import quote
 
 from cutheal.harness.checkers.history import Json
-from cutheal.harness.http.client import ApiError, HttpClient
+from cutheal.harness.http.client import ACCEPT_ANY, ApiError, HttpClient
 from cutheal.harness.workload.clients import REGISTER_MODELS, Functions, Store
+from cutheal.harness.workload.workload import Refused
+
+_MOVED = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
+"""These ask the client to repeat its request elsewhere. Other redirects may follow a successful write."""
 
 
 def http_route(path: str) -> Store:
@@ -25,9 +34,9 @@ def http_route(path: str) -> Store:
     if not path.startswith("/") or re.findall(r"\{(\w*)\}", path) != ["key"]:
         raise ValueError(f"http_route: expected a path such as '/items/{{key}}', got {path!r}")
 
-    def read(api: HttpClient, key: str) -> Json:
+    def read(api: HttpClient, key: str, get: Callable[[HttpClient, str], Json] = _get) -> Json:
         try:
-            return api.get(path.format(key=key)).json()
+            return get(api, path.format(key=key))
         except ApiError as error:
             if error.status == HTTPStatus.NOT_FOUND:
                 return None
@@ -37,17 +46,44 @@ def http_route(path: str) -> Store:
         return read(api, key) or []
 
     def write(api: HttpClient, key: str, value: Json) -> None:
-        api.put(path.format(key=key), json.dumps(value))
+        _require_handled(api.put(path.format(key=key), json.dumps(value), **_json_header(api)))
 
     def add(api: HttpClient, key: str, value: Json) -> None:
-        api.post(path.format(key=key), json.dumps(value))
+        _require_handled(api.post(path.format(key=key), json.dumps(value), **_json_header(api)))
 
     def delete(api: HttpClient, key: str) -> None:
-        api.delete(path.format(key=key))
+        _require_handled(api.delete(path.format(key=key)))
 
     register: Functions = {"read": read, "write": write, "delete": delete}
+    elements: Functions = {"read": read_set, "add": add}
     return {
         **dict.fromkeys(REGISTER_MODELS, register),
-        "set": {"read": read_set, "add": add},
+        "eventual": {**register, "read": partial(read, get=_get_quickly)},
+        "set": elements,
         "counter": {"read": read, "add": add},
     }
+
+
+def _get(api: HttpClient, target: str) -> Json:
+    return _require_handled(api.get(target)).json()
+
+
+def _get_quickly(api: HttpClient, target: str) -> Json:
+    """Bypass `requests` for a plain response, because a replication check makes thousands of reads."""
+    if type(api) is HttpClient and not api.has_cookies and quote(target) == target:
+        reply = api.ask("GET", target, {}, ACCEPT_ANY)
+        if reply.status == HTTPStatus.OK:
+            with suppress(ValueError):
+                return json.loads(reply.body)
+    return _get(api, target)
+
+
+def _json_header(api: object) -> dict[str, Any]:
+    """Return the keyword that declares a JSON body, unless the client is the user's own."""
+    return {"headers": {"Content-Type": "application/json"}} if type(api) is HttpClient else {}
+
+
+def _require_handled(response: Any) -> Any:
+    if getattr(response, "status_code", None) in _MOVED:
+        raise Refused(f"{response.status_code}, a redirect to {response.headers.get('Location')}")
+    return response

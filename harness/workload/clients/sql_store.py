@@ -32,6 +32,7 @@ _COLUMNS_BY_TABLE = {
     "cutheal_elements": "k VARCHAR(99), v BIGINT",
 }
 
+_DELETE_TEXT = "DELETE FROM cutheal_texts WHERE k = ?"
 _UPDATE_TEXT = "UPDATE cutheal_texts SET v = ? WHERE k = ?"
 _INCREMENT = "UPDATE cutheal_numbers SET v = v + ? WHERE k = ?"
 
@@ -66,6 +67,15 @@ def _read(connection: Connection, key: str, table: str = "cutheal_texts") -> Jso
 
 def _write(connection: Connection, key: str, value: str | None) -> None:
     execute_all(connection, (_UPDATE_TEXT, value, key), if_unchanged=f"no row for {key}")
+
+
+def _replace_row(connection: Connection, key: str, value: str) -> None:
+    """Write a key whether or not it has a row. Each database has its own syntax for an upsert."""
+    execute_all(connection, (_DELETE_TEXT, key), ("INSERT INTO cutheal_texts VALUES (?, ?)", key, value))
+
+
+def _delete_row(connection: Connection, key: str) -> None:
+    execute_all(connection, (_DELETE_TEXT, key))
 
 
 def _write_many(connection: Connection, _key: str, values: Mapping[str, str]) -> None:
@@ -168,6 +178,7 @@ _REGISTER: Functions = {
 
 SQL: Store = {
     **dict.fromkeys(REGISTER_MODELS, _REGISTER),
+    "eventual": {"setup": _create_tables, "read": _read, "write": _replace_row, "delete": _delete_row},
     **{isolation: {"setup": _create_tables, "txn": sql_transaction} for isolation in ISOLATIONS},
     "set": {"setup": _create_rows, "add": _add_element, "read": _read_all},
     "counter": {"setup": _create_rows, "add": _increment, "read": partial(_read, table="cutheal_numbers")},
