@@ -36,12 +36,14 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
         divergence: The most telling difference between the nodes, or from the value that the test expected.
         node_exit: The node that exited while the test was waiting.
         client_errors: A summary of the error with which most client operations ended.
+        headline: The whole headline, if the exception already names the faults that matter.
     """
 
     wait: TimedOutWait | None = None
     divergence: str | None = None
     node_exit: NodeExit | None = None
     client_errors: str | None = None
+    headline: str | None = None
 
 
 def with_facts(error: E, **fields: object) -> E:

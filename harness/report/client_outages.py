@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from math import inf
 
-from cutheal.harness.checkers.operation import Operation, Outcome, of_clients
+from cutheal.harness.checkers.operation import SCRIPTED_PREFIX, Operation, Outcome, of_clients
 from cutheal.harness.faults.success_gaps import Gap, Successes
 from cutheal.harness.load.load_result import successes_of
 from cutheal.harness.report.bundle_reader import Bundle, in_machine_time, load_time_ns
@@ -30,7 +30,9 @@ class ClientOutages:
         self._writes: list[Successes] = []
         for history in bundle.histories.values() if timeline.faults else ():
             operations = [
-                in_machine_time(operation, history.pace) for operation in of_clients(history.operations)
+                in_machine_time(operation, history.pace)
+                for operation in of_clients(history.operations)
+                if not operation.process.startswith(SCRIPTED_PREFIX)
             ]
             if not operations:
                 continue

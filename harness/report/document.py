@@ -15,6 +15,8 @@ import msgspec
 
 from cutheal.clock import Pace
 from cutheal.harness.checkers import Operation
+from cutheal.harness.checkers.eventual.checker import describe_value
+from cutheal.harness.checkers.eventual.key_timeline import Step
 from cutheal.harness.checkers.formatting import format_value
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.model_registry import model_from_file_name
@@ -298,6 +300,7 @@ def _finding_in_machine_time(finding: ReportFinding, pace: Pace) -> ReportFindin
         operations=tuple(in_machine_time(operation, pace) for operation in finding.operations),
         order=tuple(replace(step, operation=in_machine_time(step.operation, pace)) for step in finding.order),
         lost=in_machine_time(finding.lost, pace) if finding.lost else None,
+        steps=[step._replace(time_ns=pace.real(step.time_ns)) for step in finding.steps],
     )
 
 
@@ -342,7 +345,13 @@ def _finding(
         "marks": with_rows(headline.operation_marks(finding)),
         "operations": [row_of[identity] for identity in identities if identity in row_of],
         "order": with_rows((step.operation, format_value(step.state)) for step in finding.order),
+        "steps": [_step_row(step, timeline) for step in finding.steps],
     }
+
+
+def _step_row(step: Step, timeline: Timeline) -> Row:
+    shown = {node: describe_value(value) for node, value in step.shown.items()}
+    return [timeline.ms(step.time_ns), step.event, shown]
 
 
 def _operation_row(operation: Operation, lane: int, timeline: Timeline) -> Row:

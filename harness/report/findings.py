@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
@@ -18,7 +18,9 @@ from cutheal.harness.checkers import (
     model_registry,
 )
 from cutheal.harness.checkers.acknowledged import explain_lost_write
+from cutheal.harness.checkers.eventual.key_timeline import Step, key_timeline
 from cutheal.harness.checkers.formatting import RETURNING, format_key, format_operation, format_value
+from cutheal.harness.checkers.grouping import group_map_operations
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.linearizable import Counterexample, explain_counterexample
 from cutheal.harness.checkers.linearization_search import OrderStep
@@ -41,7 +43,7 @@ CYCLE_MEANINGS = {
 """Plain descriptions for readers who do not know Adya's names."""
 
 MAX_ORDER_STEPS = 200
-"""How many steps from the end of a partial linearization the report lists."""
+"""How many steps from the end of a partial linearization, or of a key's timeline, the report lists."""
 
 MAX_MARKED_STEPS = 3
 """How many of those steps the timeline highlights, in addition to the illegal operation."""
@@ -64,6 +66,7 @@ class ReportFinding:
         lost: An acknowledged write that was lost.
         lost_count: How many writes were lost.
         is_cycle: Whether the text calls the operations T1, T2 and so on.
+        steps: What happened to the key, and what each node showed, if the model compares replicas.
     """
 
     kind: Anomaly
@@ -76,6 +79,7 @@ class ReportFinding:
     lost: Operation | None = None
     lost_count: int = 1
     is_cycle: bool = False
+    steps: Sequence[Step] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +112,8 @@ def _check(model: str, history: History, budget_real_s: float) -> Anomalies:
     if isinstance(result, checkers.Conclusion):
         # Lost updates go first. They are easy to understand, and other anomalies often follow from them.
         ordered = sorted(result.findings, key=lambda finding: finding.kind is not Anomaly.LOST_UPDATE)
-        return Anomalies([_from_finding(finding, model) for finding in ordered])
+        converted = [_from_finding(finding, model) for finding in ordered]
+        return Anomalies(_with_steps(converted, history) if model == model_registry.EVENTUAL else converted)
 
     lost_writes = _lost_writes_by_key(history.operations) if result.counterexamples else {}
     findings = [
@@ -119,6 +124,14 @@ def _check(model: str, history: History, budget_real_s: float) -> Anomalies:
         keys = f"{len(result.undecided)} of {pluralize(result.keys, 'key')}"
         return Anomalies(findings, f"{keys} could not be checked within {budget_real_s:g} s")
     return Anomalies(findings)
+
+
+def _with_steps(findings: Sequence[ReportFinding], history: History) -> list[ReportFinding]:
+    subhistories = group_map_operations(history.operations)
+    return [
+        replace(finding, steps=key_timeline(history, subhistories[finding.culprit.key])[-MAX_ORDER_STEPS:])
+        for finding in findings
+    ]
 
 
 def _lost_writes_by_key(operations: Sequence[Operation]) -> dict[Value, Operation]:
@@ -155,9 +168,12 @@ def _from_finding(finding: Finding, model: str) -> ReportFinding:
     if finding.kind in CYCLE_MEANINGS:
         level = model.replace("-", " ")
         summary = f"{CYCLE_MEANINGS[finding.kind]}, which {level} forbids ({CYCLE_NAMES[finding.kind]})"
-    if nodes := dict.fromkeys(
+    # Such a finding names its nodes itself, and ends with the read that reveals it.
+    ends_with_culprit = model in (model_registry.EVENTUAL, "deletes")
+    nodes = dict.fromkeys(
         operation.serving_node for operation in finding.operations if operation.serving_node
-    ):
+    )
+    if nodes and not ends_with_culprit:
         summary += f", on {' and '.join(nodes)}"
     # The operations of a loss are the lost writes, followed by the read that missed them.
     is_loss = finding.kind is Anomaly.LOST
@@ -166,7 +182,7 @@ def _from_finding(finding: Finding, model: str) -> ReportFinding:
         title=title,
         summary=summary,
         text=explain_finding(finding),
-        culprit=finding.operations[-1] if is_loss else finding.operations[0],
+        culprit=finding.operations[-1] if is_loss or ends_with_culprit else finding.operations[0],
         operations=finding.operations,
         lost=finding.operations[0] if is_loss else None,
         lost_count=finding.count,

@@ -65,7 +65,9 @@ def headline(
     # An upgrade lasts for the rest of the run, so it gets a clause of its own instead of displacing a fault.
     other_faults = [span for span in timeline.faults if span.facts.kind != FaultKind.UPGRADE]
     without_upgrades = timeline._replace(faults=other_faults)
-    if findings and failed_by_checker(record):
+    if record.failure and record.failure.headline:
+        text, failed_ns = record.failure.headline, record.failed_ns
+    elif findings and failed_by_checker(record):
         # A checker has a finding for each key, and the headline speaks for all of them.
         lost_count = sum(finding.lost_count for finding in findings if finding.lost)
         text = _finding_headline(replace(findings[0], lost_count=lost_count), record, without_upgrades)

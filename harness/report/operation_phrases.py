@@ -29,6 +29,8 @@ def describe_request(operation: Operation) -> str:
 
 def describe_effect(operation: Operation) -> str:
     """Return the function and the value that it wrote or read, such as "read 5"."""
+    if operation.f == "delete" and {operation.value, operation.result} <= {None, ABSENT}:
+        return operation.f
     shows_result = operation.f in RETURNING or operation.value is ABSENT
     return f"{operation.f} {_short(operation.result if shows_result else operation.value)}"
 

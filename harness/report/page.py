@@ -32,6 +32,7 @@ _SCRIPTS = (
     "clients.js",
     "arrows.js",
     "list.js",
+    "key_table.js",
     "navigation.js",
     "controls.js",
 )

@@ -209,10 +209,10 @@ function showFinding(index) {
 
   const text = finding.text.split("\n").map(printable).join("\n");
   let checkerOutput = finding.order.length ? [...createLinearization(finding), text] : [text];
-  const hasSummary = finding.gone !== null || finding.brief;
+  const hasSummary = finding.gone !== null || finding.brief || finding.steps.length;
   if (hasSummary) checkerOutput = [createFolded("Checker output", checkerOutput)];
   detailsPane.replaceChildren(
-    ...createEventList(finding.moments),
+    ...(finding.steps.length ? [createKeyTable(finding)] : createEventList(finding.moments)),
     printable(finding.brief),
     ...checkerOutput,
   );
