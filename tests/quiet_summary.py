@@ -9,7 +9,7 @@ import pytest
 
 from cutheal.fixtures.configuration.settings import SETTINGS
 from cutheal.fixtures.loads.load_summary import LoadSummary
-from cutheal.fixtures.reporting.drill_table import DrillTable
+from cutheal.fixtures.reporting.result_table import ResultTable
 from cutheal.fixtures.reporting.summary import OPEN_CLIENT, UNCHECKED, NoteSummary
 from cutheal.fixtures.workers.notes import NOTES
 
@@ -46,7 +46,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         return
     for plugin in config.pluginmanager.get_plugins():
         settings = config.stash[SETTINGS] if isinstance(plugin, LoadSummary) else None
-        if isinstance(plugin, NoteSummary | DrillTable) or (
+        if isinstance(plugin, NoteSummary | ResultTable) or (
             settings and not (settings.load_json or settings.load_charts)
         ):
             config.pluginmanager.unregister(plugin)

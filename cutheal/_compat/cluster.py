@@ -40,5 +40,7 @@ class ClusterAliases:
             connect=connect,
             within_s=within_s,
             no_answer=(),
+            conflicts="any",
+            durable=None,
             **functions,
         )

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
 
     from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
+    from cutheal.harness.cluster.replication.results import ReplicationResult
     from cutheal.harness.network.forwarding.message_log import CapturedMessage
     from cutheal.harness.workload.clients import Store
     from cutheal.harness.workload.plan import WorkloadPlan
@@ -808,7 +809,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
 
     # ---- workloads and diagnostics ----
 
-    def check(
+    def check(  # noqa: PLR0913 - all but one are optional
         self,
         model: str,
         store: "Store | None" = None,
@@ -818,6 +819,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         connect: Callable[[NodePlan], Any] | None = None,
         within_s: float = 60,
         no_answer: Sequence[type[Exception]] = (),
+        conflicts: str = "any",
+        durable: bool | None = None,
         **functions: Callable[..., Any],
     ) -> "CheckedWorkload":
         """Run concurrent clients for the duration of a `with` block, then check their history.
@@ -825,7 +828,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         When the block ends, every key is read once more, from the first node that responds. For the models
         "set" and "acknowledged", a read that shows a violation is repeated, because a write may only be late.
         Once that read passes, the clients' other nodes are read too, unless a fault is still active or one of
-        those nodes is down.
+        those nodes is down. For "eventual" and "deletes", every node is read and gets `within_s` to catch up.
 
         A ready-made system has its own clients, and needs neither a store nor functions.
 
@@ -844,6 +847,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
                 scaled seconds. A late write gets a quarter of this time to appear on the first node, and all
                 of it on each further node.
             no_answer: Further exceptions after which the outcome of an operation is unknown.
+            conflicts: For "eventual", as in `check_replication`.
+            durable: For "eventual", as in `check_replication`.
             functions: Your own operations. Each takes a connection, a key and, if it writes, a value:
                 `add=lambda db, key, value: ...`. `setup` takes a connection and all keys, and is called once
                 before the clients start.
@@ -855,7 +860,61 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """
         from cutheal.harness.cluster.checks.preparation import prepare_check  # noqa: PLC0415 - takes 30 ms
 
-        return prepare_check(self.parts, model, store, plan, nodes, connect, within_s, no_answer, functions)
+        return prepare_check(
+            self.parts, model, store, plan, nodes, connect, within_s, no_answer, functions, conflicts, durable
+        )
+
+    def check_replication(  # noqa: PLR0913 - all but one are optional
+        self,
+        scenario: str,
+        store: "Store | None" = None,
+        *,
+        conflicts: str = "any",
+        durable: bool | None = None,
+        nodes: Sequence[Node | str] = (),
+        for_s: float | None = None,
+        within_s: float | None = None,
+        connect: Callable[[NodePlan], Any] | None = None,
+        no_answer: Sequence[type[Exception]] = (),
+        **functions: Callable[..., Any],
+    ) -> "ReplicationResult":
+        """Write and delete keys during a fault, and check that all nodes end with the same, correct data.
+
+        The nodes then have to keep agreeing, take further writes, survive a restart, and take writes again.
+        This call is experimental.
+
+        Example:
+            cluster.check_replication("partition", http_route("/keys/{key}"), conflicts="latest")
+
+        Args:
+            scenario: One of `SCENARIOS`.
+            store: `http_route(path)`, `REDIS` or `SQL`. The built-in nodecore needs none.
+            conflicts: Of two writes that did not see each other, "any" may win, or the "latest" has to. With
+                "avoid", no key is changed on two nodes at once.
+            durable: False if a node keeps its data only in memory. The default is True, except for
+                nodecore without Raft.
+            nodes: The nodes that take writes. The default is all. Every node of the store is compared.
+            for_s: How long a fault lasts, in scaled seconds. The default is 3 s on the nodes' clocks.
+            within_s: How long the nodes then get to agree. The default is 30 s on their clocks.
+            connect: As in `check`.
+            no_answer: As in `check`.
+            functions: `write`, `delete` and `read` in place of a store, as in `check`.
+
+        Returns:
+            A result whose `notes` say what could not be staged. The summary of the run has them too.
+
+        Raises:
+            AssertionError: The nodes differ, a deleted value is back, or a write is lost.
+            ValueError: An argument is wrong, or the functions do not work even without a fault.
+            Unsupported: The store has fewer than three nodes, or cannot go through the scenario.
+            NodeDied: A node exited unexpectedly.
+        """
+        from cutheal.harness.cluster.replication import preparation  # noqa: PLC0415 - loaded on first use
+
+        plan = preparation.ReplicationPlan(
+            scenario, store, functions, conflicts, durable, nodes, for_s, within_s, connect, no_answer
+        )
+        return preparation.check_replication(self, plan)
 
     def record(self) -> Recording:
         """Record a history of client operations, faults and downtimes for the duration of a `with` block.

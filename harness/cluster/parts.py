@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from cutheal.harness.cluster.drills.results import DrillRecord
+    from cutheal.harness.cluster.replication.results import ReplicationResult
     from cutheal.harness.cluster.systems.failover_audit import PastFailover
     from cutheal.harness.workload.workload import Workload
 
@@ -49,6 +50,8 @@ class ClusterParts:
         """The CLOCK_MONOTONIC times between which each was written. The second is infinite until it ends."""
         self.failovers: list[PastFailover] = []
         self.drills: list[DrillRecord] = []
+        self.replication_results: list[ReplicationResult] = []
+        """The results that no summary has yet."""
         self.workloads: list[Workload] = []
         """The clients of the checks that are in progress."""
         self.doubts: list[str] = []

@@ -33,7 +33,9 @@ class CheckedKeys:
         used: The keys that have been used since the nodes last had their initial data.
         fixed_by_test: Whether the test chooses or prepares its keys. The next run then cannot switch to
             unused keys, and needs the initial data instead.
+        replication_checks: How many of those have run. Each has its number in its keys.
     """
 
     used: set[str] = field(default_factory=set)
     fixed_by_test: bool = False
+    replication_checks: int = 0

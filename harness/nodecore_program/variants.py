@@ -4,6 +4,7 @@ from dataclasses import replace
 from functools import cache
 
 from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.nodecore_program.key_store import key_store
 from cutheal.harness.nodecore_program.raft import agreed_leader, raft_or_reason
 from cutheal.harness.nodecore_program.raft_probe import RaftHandshakeProbe
 from cutheal.harness.programs.distributed import DistributedSystem
@@ -18,7 +19,7 @@ WITHOUT_CP = "this cluster does not run the CP protocol; create it with cp=True"
 @cache
 def nodecore_variant(profile: str, *, cp: bool) -> Variant:
     """Return the variant for the keywords `profile` and `cp` of a cluster."""
-    variant = Variant(options={"cp": cp, "profile": profile}, system=_whole_system)
+    variant = Variant(options={"cp": cp, "profile": profile}, system=_whole_system, store=key_store(cp=cp))
     if not cp:
         return replace(variant, why_no_leader=WITHOUT_CP)
     return replace(

@@ -26,6 +26,13 @@ class Election(NamedTuple):
     decide: Callable[[Mapping[str, Any]], str | None]
 
 
+class OwnStore(NamedTuple):
+    """The functions with which a program serves as a store of keys, and whether those survive a kill."""
+
+    functions: Mapping[str, Callable[..., Any]]
+    is_durable: bool
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Variant:
     """How some nodes run their program. It is fixed when they are created, and outlasts an upgrade.
@@ -38,6 +45,7 @@ class Variant:
         why_no_leader: The reason why there is certainly no leader, or "" if there may be one.
         why_no_reset: The reason why a reset would not restore the initial state, or "" if it would.
         system: Returns the description of the whole system that the nodes form, for its URL and clients.
+        store: What a replication check uses if the test passes no store.
     """
 
     options: Mapping[str, Any] = field(default_factory=dict)
@@ -46,6 +54,7 @@ class Variant:
     why_no_leader: str = ""
     why_no_reset: str = ""
     system: Callable[[], "DistributedSystem"] | None = None
+    store: OwnStore | None = None
 
 
 PLAIN = Variant()

@@ -6,37 +6,37 @@ check, the test is inconclusive and says why.
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
-from typing import Any, Self
+from typing import Self
 
 from cutheal.clock import monotonic
 from cutheal.coroutines import ThreadedAsyncContext
 from cutheal.excerpt import pluralize
 from cutheal.failure_facts import with_facts
-from cutheal.harness.checkers import Inconclusive, Verdict, require
+from cutheal.harness.checkers import Conclusion, Inconclusive, Verdict, require
 from cutheal.harness.checkers.dependencies import transactions_of
+from cutheal.harness.checkers.eventual.excuses import excuses_for
 from cutheal.harness.checkers.history import Call, History, Kind
-from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.checkers.model_registry import EVENTUAL, check_history
 from cutheal.harness.checkers.operation import FINAL_READ_PREFIX, of_clients
+from cutheal.harness.checkers.promises import Promises
 from cutheal.harness.checkers.verdict import CheckerResult
+from cutheal.harness.cluster.checks.client_choice import ClientChoice
 from cutheal.harness.cluster.checks.recording import Recording
+from cutheal.harness.cluster.checks.replica_reads import POLL_REAL_S, ReplicaReads
+from cutheal.harness.cluster.checks.replicas import Replicas, nodes_of_store, peers_of
 from cutheal.harness.cluster.checks.successor_writes import unchecked_successor
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
-from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
-from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.workload.clients import FunctionClient, Functions
 from cutheal.harness.workload.plan import WorkloadPlan
 from cutheal.harness.workload.workload import Indeterminate, Refused, Workload, perform
 
 __tracebackhide__ = True  # pytest shows an error at the test's own line, unless --full-trace is given.
-
-POLL_REAL_S = 0.2
-"""The pause between two attempts at a final read. Every attempt is recorded in the history."""
 
 EXIT_DETECTION_REAL_S = 0.5
 """How long it can take until this process learns that a node has exited."""
@@ -57,36 +57,24 @@ class CheckedWorkload(ThreadedAsyncContext):
         self,
         cluster: ClusterParts,
         model: str,
-        functions: Functions,
+        clients: ClientChoice,
         plan: WorkloadPlan,
-        nodes: Sequence[Node],
-        connect: Callable[[NodePlan], Any],
         within_s: float,
         no_answer: Sequence[type[Exception]] = (),
+        *,
+        promises: Promises | None = None,
+        workload_type: Callable[..., Workload] = Workload,
     ) -> None:
-        self._recording = Recording(cluster, model)
-        self._model = model
-        self._functions = functions
-        self._plan = plan
         self._within_real_s = cluster.deployment.timeouts.real_s(within_s)
-
-        names_by_address = {
-            address: node.name
-            for node in cluster.nodes
-            for address in (node.address, node.plan.address, *node.plan.ports.values())
-        }
+        self._recording = Recording(cluster, model, promises)
+        self._model = model
+        self._functions = clients.functions
+        self._plan = plan
+        self._client_for = clients.factory(cluster, no_answer)
+        nodes = clients.nodes
 
         def make_client(number: int) -> FunctionClient:
-            node = nodes[number % len(nodes)]
-            errors = (*cluster.deployment.spec.program.no_answer, *no_answer)
-            return FunctionClient(
-                functions,
-                node.plan,
-                connect,
-                errors,
-                short_timeouts=cluster.mode.takes_shortcuts,
-                names_by_address=names_by_address,
-            )
+            return self._client_for(nodes[number % len(nodes)])
 
         self._clients = deque(map(make_client, range(len(nodes))))
         """The clients for setup and final reads. The last to respond is first: its node may lead."""
@@ -94,7 +82,7 @@ class CheckedWorkload(ThreadedAsyncContext):
         self._cluster = cluster
         self._nodes = nodes
         self._check_alive = cluster.waits.check_alive_now
-        self._workload = Workload(plan, self._recording.writer, make_client)
+        self._workload = workload_type(plan, self._recording.writer, make_client)
         self._began = monotonic()
         self._is_stopped = False
         self._attempt_numbers = count(1)
@@ -215,7 +203,13 @@ class CheckedWorkload(ThreadedAsyncContext):
     def _require_valid(self, result: CheckerResult) -> None:
         """Fail on a violation. If the check proves nothing, raise `Inconclusive` with the clients' errors."""
         if result.verdict is Verdict.NO:
-            require(result)
+            try:
+                require(result)
+            except AssertionError as violation:
+                if self._model == EVENTUAL and isinstance(result, Conclusion):
+                    for excuse in excuses_for(result.findings, self.history()):
+                        violation.add_note(excuse)
+                raise
         if self._has_writes and not self.acknowledged:
             cause = "nothing was acknowledged"
         elif result.verdict is Verdict.YES:
@@ -238,6 +232,8 @@ class CheckedWorkload(ThreadedAsyncContext):
 
     def _final_result(self) -> CheckerResult:
         """Read the final state and check the history. Writes that are only late get some time to appear."""
+        if self._model in (EVENTUAL, "deletes") and "read" in self._functions:
+            return self._read_replicas()
         self._failed_clients.clear()
         result = self._read_and_check()
         if self._model not in MODELS_WITH_LATE_WRITES:
@@ -246,6 +242,13 @@ class CheckedWorkload(ThreadedAsyncContext):
         if result.verdict is Verdict.YES and self._is_fault_free():
             return self._confirm_on_other_nodes(result)
         return result
+
+    def _read_replicas(self) -> Conclusion:
+        find_nodes = nodes_of_store if self._model == EVENTUAL else peers_of
+        nodes = find_nodes(self._cluster.deployment, self._nodes)
+        with closing(Replicas(nodes, self._client_for, self._recording.writer)) as replicas:
+            reads = ReplicaReads(self._cluster, self._recording, replicas, self._within_real_s)
+            return reads.check_eventual() if self._model == EVENTUAL else reads.check_deletes(self._plan.keys)
 
     def _is_fault_free(self) -> bool:
         """Return whether every node can be expected to catch up."""

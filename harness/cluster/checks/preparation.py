@@ -1,13 +1,17 @@
 """Turns the arguments of `cluster.check` into the clients and the plan of one block."""
 
 from collections.abc import Sequence
+from functools import partial
+from itertools import cycle
 
+from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks import check_plan
 from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
 from cutheal.harness.cluster.checks.client_choice import Connect, choose_clients
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.workload.clients import Functions, Store
+from cutheal.harness.workload.eventual_workload import EventualWorkload
 from cutheal.harness.workload.plan import WorkloadPlan
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -23,6 +27,8 @@ def prepare_check(  # noqa: PLR0913, PLR0917 - these are the arguments of `Clust
     within_s: float,
     no_answer: Sequence[type[Exception]],
     functions: Functions,
+    conflicts: str,
+    durable: bool | None,
 ) -> CheckedWorkload:
     """Return a block that has not been entered yet."""
     clients = choose_clients(parts.deployment, model, store, nodes, connect, functions)
@@ -30,8 +36,18 @@ def prepare_check(  # noqa: PLR0913, PLR0917 - these are the arguments of `Clust
     if clients.is_log and plan is None:
         workload = check_plan.for_a_log(workload)
     workload = check_plan.scale_plan(workload, parts.mode.speedup)
-    if "setup" in functions or check_plan.has_own_keys(plan):
-        parts.keys.fixed_by_test = True
+    has_fixed_keys = "setup" in functions or check_plan.has_own_keys(plan)
+    parts.keys.fixed_by_test |= has_fixed_keys
+    if model != EVENTUAL:
+        if conflicts != "any" or durable is not None:
+            raise ValueError(
+                f'cluster.check: conflicts= and durable= need the model "eventual", got {model!r}'
+            )
+        return CheckedWorkload(parts, model, clients, workload, within_s, no_answer)
+    promises = clients.promises(parts.deployment, conflicts, durable)
+    writers = [node.name for node in clients.nodes[: workload.clients]]
+    owners = dict(zip(workload.keys, cycle(writers))) if conflicts == "avoid" else None
+    workload_type = partial(EventualWorkload, renews_keys=not has_fixed_keys, owners=owners)
     return CheckedWorkload(
-        parts, model, clients.functions, workload, clients.nodes, clients.connect, within_s, no_answer
+        parts, model, clients, workload, within_s, no_answer, promises=promises, workload_type=workload_type
     )

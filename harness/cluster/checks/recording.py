@@ -12,9 +12,20 @@ from typing import Self
 import msgspec
 
 from cutheal.clock import monotonic
-from cutheal.harness.checkers.history import FAULT, NEMESIS, Call, History, HistoryWriter, Kind
+from cutheal.harness.checkers.history import (
+    DATA_LOSS,
+    FAULT,
+    NEMESIS,
+    PROMISES,
+    Call,
+    History,
+    HistoryWriter,
+    Kind,
+)
 from cutheal.harness.checkers.history.reader import read_history
+from cutheal.harness.checkers.promises import Promises
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.cause import with_cause
@@ -32,7 +43,9 @@ class Recording:
         require(check_acknowledged(recording.history().operations))
     """
 
-    def __init__(self, cluster: ClusterParts, model: str | None = None) -> None:
+    def __init__(
+        self, cluster: ClusterParts, model: str | None = None, promises: Promises | None = None
+    ) -> None:
         self.path = _unused_path(cluster.deployment.directory, f"history-{model}" if model else "history")
         """The history file. Its name includes the model, so that the report can check it the same way."""
         self._began = monotonic()
@@ -45,6 +58,9 @@ class Recording:
         self._followed: list[Node] = []
         self.writer = HistoryWriter(self.path, cluster.deployment.pace)
         """Pass this to a workload, or write the events of your own client to it."""
+        self._is_durable = promises is None or promises.durable
+        if promises:
+            self.writer.write(NEMESIS, Kind.INFO, Call(f=PROMISES, value=msgspec.to_builtins(promises)))
 
     def __enter__(self) -> Self:
         for fault in self._cluster.faults.injected:
@@ -59,6 +75,7 @@ class Recording:
         self._cluster.faults.recordings.remove(self)
         for node in self._followed:
             node.watchers.remove(self._on_state_change)
+            node.lifecycle.reset_watchers.remove(self._on_reset)
         self.writer.close()
         self._cluster.history_periods[self.path] = (self._began, monotonic())
 
@@ -79,6 +96,7 @@ class Recording:
         """Record the state changes of a node's process from now on."""
         self._followed.append(node)
         node.watchers.append(self._on_state_change)
+        node.lifecycle.reset_watchers.append(self._on_reset)
         self._on_state_change(node)
 
     def _on_state_change(self, node: Node) -> None:
@@ -90,6 +108,14 @@ class Recording:
             description = with_cause(f"{node.name} {condition}")
             number = self._write_start(description, process_facts(node.name, condition), since_s)
             self._downtimes[node.name] = (number, description)
+
+    def _on_reset(self, node: NodeState, is_wipe: bool) -> None:
+        """Record a loss of data. A node that is not durable has one at each start, and so needs no wipe."""
+        if is_wipe == self._is_durable:
+            since_s, _ = node.conditions[-1]
+            time_s = monotonic() if node.is_running else since_s  # `restart=` does not change the state.
+            call = Call(f=DATA_LOSS, value=node.name)
+            self.writer.write(NEMESIS, Kind.INFO, call, time_ns=round(time_s * _NS_PER_S))
 
     def _write_start(self, description: str, facts: FaultFacts, time_s: float) -> int:
         number = next(self._fault_numbers)

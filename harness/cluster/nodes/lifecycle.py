@@ -6,7 +6,7 @@ an open port, because its proxy would still accept connections.
 
 import shutil
 import signal
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -75,6 +75,8 @@ class NodeLifecycle:
         """Whether a process of the node has got the test's environment."""
         self.awaits_forming = False
         """Whether `form=` has yet to finish. What `data=` and `members=` read may not exist until then."""
+        self.reset_watchers: list[Callable[[NodeState, bool], None]] = []
+        """Called with True when the node's data is wiped, and with False before each new process starts."""
         self._launcher = launcher
         self._observed = observed
         self._command: str | None = None
@@ -160,6 +162,7 @@ class NodeLifecycle:
         """Replace a process that has exited, for the restart policy. The node's condition does not change."""
         node = self._node
         self._begin_log()
+        self._announce_reset(is_wipe=False)
         process = self._launcher.spawn(self.launch())
         process.earlier_restarts = node.process.earlier_restarts + 1
         self.crashes.follow_restart(process, self._command)
@@ -169,6 +172,10 @@ class NodeLifecycle:
         self._node.log_start = self._node.log.mark()
         self._node.log_searches = {}
 
+    def _announce_reset(self, *, is_wipe: bool) -> None:
+        for watcher in list(self.reset_watchers):
+            watcher(self._node, is_wipe)
+
     def wipe(self) -> None:
         """Remove all data of a node that is down."""
         node = self._node
@@ -176,6 +183,7 @@ class NodeLifecycle:
         if node.disk:
             node.disk.forget()
         empty_directory(node.data_dir)
+        self._announce_reset(is_wipe=True)
 
     def start(self, program: Program) -> None:
         """Start a node that is down, and return as soon as its process is running."""
@@ -183,6 +191,7 @@ class NodeLifecycle:
         if program is not node.program:
             self._replace_program(program)
         self._begin_log()
+        self._announce_reset(is_wipe=False)
         if node.links.uses_namespaces:
             node.links.require_hosts("restart").power_on(node.name)
         with node.waking:

@@ -3,6 +3,7 @@
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from math import inf
 from typing import Any, TypeVar
 
 from cutheal.clock import monotonic
@@ -57,6 +58,36 @@ def wait_with_watchdog(
 def interrupting(after_real_s: float) -> AbstractContextManager[InterruptibleCalls]:
     """Return a block whose calls are interrupted from some time on."""
     return _watchdog(after_real_s, lambda: -RETRY_REAL_S, RETRY_REAL_S)
+
+
+class TimedCalls:
+    """Makes many calls, and interrupts any that outlasts a limit. A thread for each would cost too much."""
+
+    def __init__(self, limit_real_s: float) -> None:
+        self._limit_real_s = limit_real_s
+        self._started_at = inf
+        self._calls = InterruptibleCalls()
+        self._is_closed = threading.Event()
+        self._thread = threading.Thread(target=self._watch, name="watchdog of calls", daemon=True)
+        self._thread.start()
+
+    def call(self, function: Callable[[], T]) -> T:
+        """Return the result of a function. Raises CallBlocked."""
+        self._started_at = monotonic()
+        try:
+            return self._calls.call(function)
+        finally:
+            self._started_at = inf
+
+    def close(self) -> None:
+        """Stop the thread."""
+        self._is_closed.set()
+        self._thread.join()
+
+    def _watch(self) -> None:
+        while not self._is_closed.wait(RETRY_REAL_S):
+            if monotonic() - self._started_at > self._limit_real_s:
+                self._calls.interrupt()
 
 
 @contextmanager

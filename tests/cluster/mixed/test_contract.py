@@ -525,7 +525,7 @@ def test_each_observation_is_the_same_inside_a_host(mixed: Cluster, mode: Mode, 
 # ---- completeness ----
 
 NOT_FAULTS = {
-    "Cluster": "check record service_owned_by capture messages stall_warning close "
+    "Cluster": "check check_replication record service_owned_by capture messages stall_warning close "
     "host describe agent probe_links",
     "Node": "port_of view view_or_reason raft_or_reason has_logged close",
     "DiskControl": "counts forget begin_to_lose_power delays_suspended",

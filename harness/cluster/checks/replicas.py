@@ -1,0 +1,147 @@
+"""Reads keys on every node of a replicated store, each through a client of its own."""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import count
+from typing import TypeVar
+
+from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
+from cutheal.harness.checkers.operation import FINAL_READ_PREFIX, SCRIPTED_PREFIX, Value, frozen
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.faults.facts import FaultKind
+from cutheal.harness.machine.waits.interruption import CallBlocked
+from cutheal.harness.machine.waits.watchdog import TimedCalls
+from cutheal.harness.programs.protocol import Capability, has_port
+from cutheal.harness.workload.clients import FunctionClient
+from cutheal.harness.workload.workload import STOP_TIMEOUT_REAL_S, WorkloadStuck, perform
+from cutheal.stacks import describe_blocked
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+T = TypeVar("T")
+
+Shown = dict[str, dict[str, Value]]
+"""For each key, what each node has returned. A node that did not respond is missing."""
+
+
+def peers_of(roster: Roster, nodes: Collection[Node]) -> list[Node]:
+    """Return some nodes together with all that run the same program, or serve the same system's clients."""
+    groups = {node.state.group for node in nodes}
+    served = roster.nodes_for_clients([node.state.part.key for node in nodes if node.state.part])
+    return [node for node in roster.nodes if node.state.group in groups or node in served]
+
+
+def nodes_of_store(roster: Roster, writers: Collection[Node]) -> list[Node]:
+    """Return the nodes that replicate what these take. A primary and its replicas may run two programs."""
+    peers = peers_of(roster, writers)
+    if any(node.state.part for node in writers):
+        return peers
+
+    def is_replica(node: Node) -> bool:
+        has_data = Capability.CONVERGENCE in node.program.capabilities
+        return not node.state.part and (has_data or (len(peers) == 1 and has_port(node.program)))
+
+    return [node for node in roster.nodes if node in peers or is_replica(node)]
+
+
+def why_not_whole(cluster: ClusterParts, nodes: Iterable[Node]) -> str | None:
+    """Return why these nodes may be unable to agree although they are correct. Raises NodeDied."""
+    cluster.waits.check_alive_now()
+    obstacles = [f"{node.name} is {node.condition}" for node in nodes if not node.is_running]
+    active = [fault for fault in cluster.faults.injected if fault.ended is None]
+    obstacles += [f"{fault.description} is active" for fault in active if fault.facts.kind != FaultKind.CLOCK]
+    return next(iter(obstacles), None)
+
+
+class Replicas:
+    """One thread's clients for the nodes of a store. All that they do is recorded in a history."""
+
+    def __init__(
+        self, nodes: Sequence[Node], make_client: Callable[[Node], FunctionClient], writer: HistoryWriter
+    ) -> None:
+        self.clients = {node.name: make_client(node) for node in nodes}
+        self.errors: dict[str, str] = {}
+        """The error of each node whose last operation has failed."""
+        self.stand_ins: dict[str, str] = {}
+        """For a node whose final reads the client library took elsewhere, the node that served them."""
+        self._writer = writer
+        self._final_numbers = count(1)
+        self._calls = TimedCalls(STOP_TIMEOUT_REAL_S)
+
+    def guarded(self, name: str, function: Callable[[], T]) -> T:
+        """Call a function of the test. Raises WorkloadStuck if it does not return."""
+        try:
+            return self._calls.call(function)
+        except CallBlocked as blocked:
+            raise WorkloadStuck(
+                f"{name} did not return within {STOP_TIMEOUT_REAL_S:g} s; give every request a timeout. "
+                f"It was {describe_blocked(blocked.stack)}"
+            ) from None
+
+    def perform(self, node: str, call: Call, process: str | None = None) -> tuple[Kind, Json]:
+        """Perform an operation on a node, and return its outcome with the result or the error message."""
+        process = process or f"{SCRIPTED_PREFIX}{node}"
+        operation = partial(perform, self._writer, process, self.clients[node], call)
+        kind, result = self.guarded(f"a {call.f} on {node}", operation)
+        if kind is Kind.OK:
+            self.errors.pop(node, None)
+        else:
+            self.errors[node] = result
+        return kind, result
+
+    def read(
+        self, keys: Iterable[str], nodes: Iterable[str] | None = None, *, is_final: bool = False
+    ) -> Shown:
+        """Read keys on some nodes, or on all. A node that fails is left alone, as it may cost a timeout."""
+        responding = list(self.clients if nodes is None else nodes)
+        process = f"{FINAL_READ_PREFIX}{next(self._final_numbers)}" if is_final else None
+        shown: Shown = {}
+        for key in keys:
+            shown[key] = {}
+            for node in list(responding):
+                kind, result = self.perform(node, Call(f="read", key=key), process)
+                if kind is not Kind.OK:
+                    responding.remove(node)
+                    continue
+                shown[key][node] = frozen(result)
+                if is_final and (serving := self.clients[node].served_by) and serving != node:
+                    self.stand_ins[node] = serving
+        return shown
+
+    def unsettled(
+        self,
+        keys: Iterable[str],
+        legal: Mapping[str, Collection[Value]],
+        nodes: Collection[str] | None = None,
+        *,
+        is_final: bool,
+    ) -> list[str]:
+        """Read keys, and return those for which not all nodes return one and the same legal value."""
+
+        def is_settled(key: str, values: Collection[Value]) -> bool:
+            have_all_responded = len(values) == len(nodes or self.clients)
+            return have_all_responded and len(set(values)) == 1 and set(values) <= set(legal[key])
+
+        shown = self.read(keys, nodes, is_final=is_final)
+        return [key for key in shown if not is_settled(key, shown[key].values())]
+
+    def describe_errors(self) -> str:
+        """Return the last errors of the nodes on one line."""
+        return "; ".join(
+            error if node in error else f"{node}: {error}" for node, error in self.errors.items()
+        )
+
+    def describe_stand_ins(self) -> list[str]:
+        """Return a note for each node whose own copy of the data has not been read."""
+        return [
+            f"the client for {node} has read from {serving}; to read {node} itself, pass connect="
+            for node, serving in self.stand_ins.items()
+        ]
+
+    def close(self) -> None:
+        """Close all connections."""
+        self._calls.close()
+        for client in self.clients.values():
+            client.close()

@@ -1,0 +1,126 @@
+"""The stories that every scenario plays. A story is a few writes and deletes of one key."""
+
+from collections.abc import Iterable
+from enum import Enum, auto
+from itertools import count
+from typing import NamedTuple
+
+
+class Action(Enum):
+    """One request of a story."""
+
+    WRITE = auto()
+    """Writes a value that no key has had."""
+    RESTORE = auto()
+    """Writes the key's first value again."""
+    DELETE = auto()
+
+
+WRITE, RESTORE, DELETE = Action
+
+
+class Story(NamedTuple):
+    """What one node is sent, and what another is sent afterward.
+
+    Args:
+        name: The beginning of its keys.
+        here: The requests to the first node.
+        there: The requests to the second node.
+        is_new: Whether the key has no value at first.
+        waits: Whether the second node is sent its requests only once it shows those of the first.
+    """
+
+    name: str
+    here: tuple[Action, ...] = ()
+    there: tuple[Action, ...] = ()
+    is_new: bool = False
+    waits: bool = False
+
+    @property
+    def is_conflict(self) -> bool:
+        """Whether it changes its key on two nodes at once."""
+        return bool(self.there) and not self.waits
+
+
+# The plain stories come first, because a node that refuses writes is sent only a few.
+STORIES = (
+    Story("delete", (DELETE,)),
+    Story("update", (WRITE,)),
+    Story("create", (WRITE,), is_new=True),
+    Story("untouched"),
+    Story("create-then-delete-there", (WRITE,), (DELETE,), is_new=True, waits=True),
+    Story("update-then-delete-there", (WRITE,), (DELETE,), waits=True),
+    Story("update-then-update-there", (WRITE,), (WRITE,), waits=True),
+    Story("delete-then-create-there", (DELETE,), (WRITE,), waits=True),
+    Story("create-delete", (WRITE, DELETE), is_new=True),
+    Story("update-delete", (WRITE, WRITE, DELETE)),
+    Story("delete-create", (DELETE, WRITE)),
+    Story("delete-restore", (DELETE, RESTORE)),
+    Story("update-restore", (WRITE, RESTORE)),
+    Story("delete-create-delete", (DELETE, WRITE, DELETE)),
+    Story("both-create", (WRITE,), (WRITE,), is_new=True),
+    Story("both-update", (WRITE,), (WRITE,)),
+    Story("both-delete", (DELETE,), (DELETE,)),
+    Story("both-delete-create", (DELETE, WRITE), (DELETE, WRITE)),
+    # If a store counts a key's versions, these two have a tie, and an earlier change with more versions.
+    Story("delete-here-update-there", (DELETE,), (WRITE,)),
+    Story("update-here-delete-there", (WRITE, WRITE), (DELETE,)),
+    Story("create-here-delete-there", (WRITE,), (DELETE,), is_new=True),
+    Story("update-here-restore-there", (WRITE,), (RESTORE,)),
+    Story("delete-here-restore-there", (WRITE, DELETE), (RESTORE,)),
+)
+
+BULK_STORIES = (
+    Story("bulk-delete", (DELETE,)),
+    Story("bulk-create", (WRITE,), is_new=True),
+    Story("bulk-delete", (DELETE,)),
+    Story("bulk-create", (WRITE,), is_new=True),
+    Story("bulk-update", (WRITE,)),
+)
+"""A backlog repeats these."""
+
+STREAM_STORIES = (
+    Story("stream-create", (WRITE,), is_new=True),
+    Story("stream-create-delete", (WRITE, DELETE), is_new=True),
+    Story("stream-create-update", (WRITE, WRITE), is_new=True),
+)
+"""A stream of writes repeats these."""
+
+PROBE = Story("first-write", (WRITE,), is_new=True)
+"""It shows whether a node takes writes."""
+
+
+class Case(NamedTuple):
+    """A story with its own key, and the value that the key has or gets first."""
+
+    story: Story
+    key: str
+    first_value: str
+
+
+class Cases:
+    """Names the keys and values of one check, whose number among the checks of its cluster is `series`."""
+
+    def __init__(self, series: int) -> None:
+        self._series = series
+        self._key_numbers, self._value_numbers = count(1), count(1)
+        self.by_key: dict[str, Case] = {}
+
+    def new(self, story: Story, *, suffix: str = "", first_value: str | None = None) -> Case:
+        """Return a story with an unused key."""
+        key = self.new_key(story.name) + suffix
+        self.by_key[key] = Case(story, key, self.new_value() if first_value is None else first_value)
+        return self.by_key[key]
+
+    def new_key(self, name: str) -> str:
+        """Return an unused key that is not checked."""
+        return f"{name}-{self._series}-{next(self._key_numbers)}"
+
+    def new_value(self) -> str:
+        """Return an unused value."""
+        return f"v{next(self._value_numbers)}"
+
+    def values(self, case: Case, actions: Iterable[Action]) -> list[str | None]:
+        """Return what each action writes. None stands for a delete."""
+        fixed = {RESTORE: case.first_value, DELETE: None}
+        return [self.new_value() if action is WRITE else fixed[action] for action in actions]
