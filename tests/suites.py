@@ -27,6 +27,8 @@ WAITING_DRILLS = "-n 4 --dist worksteal --links embedded"
 
 START_AND_FAILOVER = r"as_soon_as_it_starts|in_a_failover_by_a_partition"
 DRILLS_OF_REDIS_AND_POSTGRES = r"::Test(Redis|Postgres)::\w+_in_a_drill"
+FURTHER_SCENARIOS = r"test_planted_bugs|_in_every_scenario|reach_every_node\[(?!late_messages)"
+"""Each recipe has one scenario in the suite `servers`."""
 
 
 @dataclass(frozen=True)
@@ -67,6 +69,11 @@ SUITES = {
     "released": Suite(
         ["tests/released", "tests/fixtures/test_pages.py"], options="-n 4 --dist load --links toxiproxy"
     ),
+    "replication": Suite(
+        ["tests/replication", *(f"examples/test_{name}.py" for name in ("alertmanager", "devpi", "pycrdt"))],
+        pattern=FURTHER_SCENARIOS,
+        options="-n 4 --dist worksteal --links toxiproxy",
+    ),
     "slow": Suite(["tests", "examples"], mark="slow"),
     "quick": Suite(
         [str(path.relative_to(ROOT)) for pattern in TESTPATHS for path in sorted(ROOT.glob(pattern))]
@@ -85,6 +92,7 @@ SUITES = {
             "tests/load",
             "tests/mutants",
             "tests/packaging",
+            "tests/replication",
             "tests/report",
             "tests/search",
             "tests/soak",

@@ -1,0 +1,61 @@
+"""A write counts only if it has seen every delete of its key.
+
+The nodes compare digests of buckets of keys, and pull the buckets that differ.
+"""
+
+import uuid
+import zlib
+from collections import defaultdict
+
+from tests.replication.stores.replica import Replica
+
+BUCKETS = 16
+
+
+def bucket_of(key):
+    return zlib.crc32(key.encode()) % BUCKETS
+
+
+class RemoveWins(Replica):
+    def __init__(self, node):
+        super().__init__(node)
+        self.changes = defaultdict(dict)
+        """For each key, its changes by their IDs."""
+        self.digests = [0] * BUCKETS
+
+    def apply(self, change):
+        self.changes[change["key"]][change["id"]] = change
+        self.digests[bucket_of(change["key"])] ^= int(change["id"], 16)
+
+    def change(self, key, value):
+        with self.lock:
+            self.commit({"id": uuid.uuid4().hex, "key": key, "value": value, "seen": list(self.changes[key])})
+
+    def value(self, key):
+        changes = self.changes.get(key, {}).values()
+        deletes = {change["id"] for change in changes if change["value"] is None}
+        replaced = {seen for change in changes for seen in change["seen"]}
+        live = [
+            change for change in changes if change["id"] not in replaced and deletes <= set(change["seen"])
+        ]
+        return max(live, key=lambda change: change["id"])["value"] if live else None
+
+    def keys(self):
+        return self.changes
+
+    def on_compare(self, digests):
+        with self.lock:
+            differing = {number for number in range(BUCKETS) if digests[number] != self.digests[number]}
+            keys = [key for key in self.changes if bucket_of(key) in differing]
+            return [change for key in keys for change in self.changes[key].values()]
+
+    def sync(self, peer):
+        changes = self.call(peer, "compare", digests=self.digests)
+        with self.lock:
+            for change in changes:
+                if change["id"] not in self.changes[change["key"]]:
+                    self.commit(change)
+
+
+def make_app(node):
+    return RemoveWins(node).start()

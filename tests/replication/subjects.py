@@ -1,0 +1,29 @@
+"""The correct stores as programs, with the strongest promises that each keeps."""
+
+import pytest
+
+from cutheal import ExternalProgram, Wsgi, http_route
+from tests.replication.stores import add_wins, last_writer_wins, primary, quirks, quorum, remove_wins
+
+KEYS = http_route("/keys/{key}")
+
+FACTORIES = {
+    "last_writer_wins": last_writer_wins.make_app,
+    "add_wins": add_wins.make_app,
+    "remove_wins": remove_wins.make_app,
+    "primary": primary.make_app,
+    "quorum": quorum.make_app,
+}
+
+CONFLICTS = {design: "any" if design in ("add_wins", "remove_wins") else "latest" for design in FACTORIES}
+
+
+def program(make_app, env=None, **options):
+    return ExternalProgram(Wsgi(make_app, env=env or {}), **{"data": "/keys", **options})
+
+
+def on_store(quirk=quirks.LastWriterWins, nodes=3, **options):
+    """Return the mark for a cluster of one of the quirks."""
+    return pytest.mark.cluster(
+        program=program(quirks.make_app, {"QUIRK": quirk.__name__}, **options), nodes=nodes
+    )

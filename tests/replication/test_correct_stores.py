@@ -1,0 +1,34 @@
+"""No scenario raises a false alarm on a correct store of any design."""
+
+import pytest
+
+from cutheal import SCENARIOS
+from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, program
+
+pytestmark = pytest.mark.takes_long
+
+HARDEST = {
+    "last_writer_wins": "flapping",
+    "add_wins": "empty_node_in_partition",
+    "remove_wins": "three_way_partition",
+    "primary": "empty_node_meets_stale_node",
+    "quorum": "crash_in_partition",
+}
+
+
+def check(cluster_factory, design, scenario):
+    cluster = cluster_factory(program=program(FACTORIES[design]), nodes=3)
+    return cluster.check_replication(scenario, KEYS, conflicts=CONFLICTS[design], for_s=1)
+
+
+@pytest.mark.parametrize(("design", "scenario"), HARDEST.items())
+def test_a_correct_store_passes(cluster_factory, design, scenario):
+    assert check(cluster_factory, design, scenario).acknowledged > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("design", FACTORIES)
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_a_correct_store_passes_in_every_scenario(cluster_factory, design, scenario):
+    has_no_quorum = (design, scenario) == ("quorum", "three_way_partition")
+    assert (check(cluster_factory, design, scenario).acknowledged == 0) is has_no_quorum
