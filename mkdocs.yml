@@ -69,6 +69,7 @@ nav:
       - install.md
       - Test a cluster:
           - first-test.md
+          - guides/replication.md
           - guides/clusters.md
           - guides/programs.md
           - guides/reports.md
@@ -113,6 +114,7 @@ nav:
       - reference/api.md
       - reference/cuts.md
       - reference/systems.md
+      - reference/replication.md
       - reference/drills.md
       - reference/sweep.md
       - reference/link.md

@@ -32,7 +32,7 @@ def take_screenshot(picture: Path, files: dict[str, str]) -> None:
 
 def main() -> None:
     """Write the screenshots."""
-    store, test, _fix, _adapter = examples(DOCS / "first-test.md", "py")
+    store, test, *_ = examples(DOCS / "first-test.md", "py")
     take_screenshot(DOCS / "images/first-test.png", {"store.py": store, "test_store.py": test})
     _failover, _random_faults, minimized, _fixed = examples(DOCS / "tutorial.md", "py")
     take_screenshot(DOCS / "images/report.png", {"test_writes.py": minimized})
