@@ -106,7 +106,10 @@ def test_get():
 """
 
 GRPC_CLIENT = """
+import itertools
 import grpc
+
+is_retry_sent = itertools.cycle([True, False])
 
 def call(address, method):
     # In the global pool, a new channel can still find the connection that has just been reset.
@@ -119,7 +122,8 @@ def charge(address):
     try:
         call(address, "Charge")
     except grpc.RpcError:
-        call(address, "Charge")
+        if next(is_retry_sent):  # With a shared channel, chance decides whether it meets the dead connection.
+            call(address, "Charge")
 """
 
 GRPC_TESTS = """
@@ -168,7 +172,7 @@ def test_the_requests_of_a_writer_thread_are_told_apart_and_the_untried_ones_nam
     assert ["unsafe_retry"] in [spot["checks"] for spot in run.report["operations"][0]["blind_spots"]]
 
 
-def test_each_grpc_method_has_the_call_site_of_its_caller(shop: SampleProject) -> None:
+def test_a_grpc_retry_is_found_at_its_caller_although_it_is_not_always_sent(shop: SampleProject) -> None:
     pytest.importorskip("grpc")
     run = sweep(shop, GRPC_CLIENT, GRPC_TESTS)
     assert {site["site"]["label"] for site in run.report["sites"]} == {

@@ -7,7 +7,7 @@ from cutheal.harness.faults.sweep_faults import ERROR_STATUSES, SweepFault
 from cutheal.harness.network.protocols.commands import WireProtocol
 from cutheal.harness.sweep.checks.comparisons import check_run
 from cutheal.harness.sweep.checks.retries import unsafe_retry
-from cutheal.harness.sweep.checks.suspects import Suspect
+from cutheal.harness.sweep.checks.suspects import Suspect, shared_frame
 from cutheal.harness.sweep.effects.exemptions import Exemptions
 from cutheal.harness.sweep.planning.candidates import Candidate
 from cutheal.harness.sweep.recording.runs import Run
@@ -16,6 +16,13 @@ from cutheal.harness.sweep.workers.messages import BODY
 
 FIRING_ATTEMPTS = 3
 """How often a fault is armed at a call site that the test reaches, but not in every run."""
+
+RETRY_ATTEMPTS = 10
+"""How often a reply is lost until the client's retry reaches the server.
+
+A client can race with its own library. gRPC may report a reset before it has dropped the connection, and
+an immediate retry then fails without being sent. On a busy machine, every second retry does.
+"""
 
 Inject = Callable[[SweepFault], Run]
 
@@ -54,18 +61,51 @@ def _with_effect(suspect: Suspect, compared: Sequence[Suspect]) -> Suspect:
 
 def inject_resets(inject: Inject, after_each: Callable[[Run], list[Suspect]]) -> Evidence:
     """Lose a request, and then its reply if that can make a difference."""
-    lost_request = inject(SweepFault.LOSE_REQUEST)
+    lost_request = _lose_request(inject)
     if (faulted := lost_request.faulted) is None:
         return Evidence()
     evidence = Evidence([lost_request], after_each(lost_request))
     # The client cannot tell the two faults apart. If it gave up, it would do the same again.
     if not (faulted.may_be_unsafe_to_repeat and faulted.record.expects_reply) or _has_given_up(lost_request):
         return evidence
-    if (lost_reply := _fire(inject, SweepFault.LOSE_REPLY)) is None:
+    if (lost_reply := _lose_reply(inject, lost_request)) is None:
         return replace(evidence, has_unfired_fault=True)
     evidence.runs.append(lost_reply)
     evidence.suspects += [*filter(None, [unsafe_retry(lost_request, lost_reply)]), *after_each(lost_reply)]
     return evidence
+
+
+def _lose_request(inject: Inject) -> Run:
+    """Code that handles the errors of a shared connection gets a few chances to show that it retries."""
+    run = inject(SweepFault.LOSE_REQUEST)
+    for _ in range(FIRING_ATTEMPTS - 1):
+        faulted = run.faulted
+        may_race = faulted and faulted.is_handled and faulted.record.protocol is WireProtocol.HTTP2
+        if not may_race or any(_resends(run)):
+            break
+        run = _fire(inject, SweepFault.LOSE_REQUEST) or run
+    return run
+
+
+def _lose_reply(inject: Inject, lost_request: Run) -> Run | None:
+    """The client cannot tell the two faults apart, so a run that lacks its immediate retry shows nothing."""
+    retries_at_once = any(_resends(lost_request)[:1])
+    for _ in range(RETRY_ATTEMPTS if retries_at_once else 1):
+        run = _fire(inject, SweepFault.LOSE_REPLY)
+        if run is None or run.outcome == "hung" or any(_resends(run)):
+            break
+    return run
+
+
+def _resends(run: Run) -> list[bool]:
+    """Return for each of the project's requests after the fault whether it is a retry of the faulted one."""
+    faulted = run.faulted
+    assert faulted is not None
+    return [
+        faulted.may_be_repeated_by(request) and shared_frame(faulted, request) is not None
+        for request in run.after_fault
+        if request.site
+    ]
 
 
 def inject_error_responses(inject: Inject) -> Evidence:
