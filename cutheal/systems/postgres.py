@@ -16,7 +16,7 @@ from cutheal.systems.either_mode import EitherMode, route
 from cutheal.systems.postgres_extensions import find_with_extensions
 from cutheal.systems.postgres_locale import initdb_options
 from cutheal.systems.postgres_server import OWN_RULES, REJECTION, SOFTWARE, PostgresServer
-from cutheal.systems.postgres_settings import replication_problem
+from cutheal.systems.postgres_settings import quoted, replication_problem
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
 from cutheal.systems.settings import as_text, is_off
 from cutheal.systems.software import Installation
@@ -32,6 +32,7 @@ if [ ! -e data ]; then
     if [ {name} = "$FIRST" ] && [ ! -e standby ]; then
         eval "$INITDB" --pgdata=new --username=postgres --auth=trust --no-sync
         [ ! -s account.sql ] || "$1" --single -F -D new -c exit_on_error=on postgres < account.sql
+        echo "include_if_exists '../standbys.conf'" >> new/postgresql.conf && sync new/postgresql.conf
     else
         until "$BASEBACKUP" --pgdata=new --checkpoint=fast --dbname="$PRIMARY"; do sleep 0.2; done
         touch new/standby.signal && sync new/standby.signal new
@@ -111,12 +112,16 @@ class Postgres(PostgresServer, EitherMode):
         }
         if is_off(settings.get("default_transaction_read_only")):
             del settings["default_transaction_read_only"]  # The command line would override `FENCE`.
+        files = {"start": START, "pg_hba.conf": "\n".join(self._hba), "account.sql": self._account_file()}
+        if "config_file" not in settings:  # On the command line, the names would override `hold_writes`.
+            standbys = quoted(as_text(settings.pop("synchronous_standby_names", ""), "on", "off"))
+            files["standbys.conf"] = literally(f"synchronous_standby_names = {standbys}\n")
         options = [f"--{name}={as_text(value, 'on', 'off')}" for name, value in settings.items()]
         locale = [f"--{name}={value}" for name, value in initdb_options(self.settings).items()]
         command = self._command(
             names,
             lambda peers: ["./start", ",".join(peers.values()) or "{host}", str(found.server), *options],
-            files={"start": START, "pg_hba.conf": "\n".join(self._hba), "account.sql": self._account_file()},
+            files=files,
             env={
                 "PGPASSWORD": literally(self.password or ""),
                 "FIRST": names[0],

@@ -18,6 +18,12 @@ def as_parameters(settings: Mapping[str, Any]) -> dict[str, Any]:
     return {name.lower().replace("-", "_"): _parse(value) for name, value in flattened(settings).items()}
 
 
+def quoted(text: str) -> str:
+    """Return a string as the server's file has it."""
+    escaped = text.replace("\\", "\\\\").replace("'", "''").replace("\n", "\\n")
+    return f"'{escaped}'"
+
+
 def missing_standbys(parameters: Mapping[str, Any], standbys: Sequence[str]) -> str | None:
     """Return why a primary with only the named standbys would complete no commit, if it would not."""
     wanted = str(parameters.get("synchronous_standby_names", ""))
@@ -51,8 +57,8 @@ def replication_problem(parameters: Mapping[str, Any], standbys: int) -> str | N
 
 
 def _parse(value: Any) -> Any:
-    quoted = QUOTED.fullmatch(value) if isinstance(value, str) else None
-    return ESCAPE.sub(_unescape, quoted[1]) if quoted else value
+    match = QUOTED.fullmatch(value) if isinstance(value, str) else None
+    return ESCAPE.sub(_unescape, match[1]) if match else value
 
 
 def _unescape(escape: re.Match[str]) -> str:

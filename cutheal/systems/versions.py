@@ -40,7 +40,10 @@ def parse_version(given: object, highest_minor: int) -> NamedVersion:
     numbers = numbers_in(found["numbers"] or "")
     if isinstance(given, float) and numbers and 0 < 10 * numbers[1] <= highest_minor:
         raise ValueError(f'a float cannot tell {given} from {given}0; write "{given}" or "{given}0"')
-    return NamedVersion(PRODUCTS_OF_IMAGES.get(found["product"], found["product"]), numbers)
+    product = PRODUCTS_OF_IMAGES.get(found["product"], found["product"])
+    if product == "postgresql" and numbers[2:] == (0,):  # Bitnami's tags add a number that PostgreSQL lacks.
+        numbers = numbers[:2]
+    return NamedVersion(product, numbers)
 
 
 def begins_with(version: Version, numbers: Version) -> bool:

@@ -68,6 +68,7 @@ def test_an_installed_server_that_matches_is_used_wherever_it_is(install, versio
         (Postgres, "16.4-alpine3.20", "16.4"),
         (Patroni, "docker.io/library/postgres:16-bookworm@sha256:0a1b", "postgresql 16"),
         (Redis, "valkey/valkey:9-alpine", "valkey 9"),
+        (Postgres, "bitnami/postgresql:15.18.0-debian-12-r5", "postgresql 15.18"),
         (Redis, "bitnami/redis:7.4.1-debian-12-r3", "redis 7.4.1"),
         (MySQL, "8.4-oraclelinux9", "8.4"),
         (MySQL, "mariadb:10.11-jammy", "mariadb 10.11"),
