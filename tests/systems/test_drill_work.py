@@ -74,11 +74,13 @@ def client(cluster):
         yield client
 
 
-@pytest.mark.parametrize(("event", "node"), [("kill", "worker"), ("kill", None), ("switchover", None)])
-def test_a_careful_worker_passes_without_a_warning(cluster, event, node):
+@pytest.mark.parametrize(("event", "node"), [("kill", None), ("kill", "worker"), ("switchover", None)])
+def test_a_careful_worker_passes_with_a_warning_only_for_its_own_exits(cluster, event, node):
+    """It exits on any error of Redis. Neither the drill's kill nor the exits in earlier drills count."""
     before = int(cluster.leader().api.call("LLEN", "done"))
     result = drill_jobs(cluster, event, node=node)
-    assert (result.lost, result.duplicated, result.warnings) == (0, 0, ())
+    assert (result.lost, result.duplicated, len(result.warnings)) == (0, 0, 0 if node else 1)
+    assert all(re.match(r"worker .*redis\.exceptions\.\w+Error", warning) for warning in result.warnings)
     done = int(cluster.leader().api.call("LLEN", "done")) - before
     assert result.accepted <= done <= result.accepted + sum(result.errors.values())
 
@@ -173,8 +175,13 @@ def test_retry_on_error_repeats_a_write_after_a_timeout(cluster):
     assert last_counts(cluster) == ("work done twice", 0, 1)
 
 
-def test_a_repeated_commit_stores_its_row_twice(cluster_factory):
-    cluster = cluster_factory(program=Postgres())
+@pytest.mark.parametrize("standbys", ["", "*"], ids=["asynchronous", "synchronous"])
+def test_a_repeated_commit_stores_its_row_twice(cluster_factory, standbys):
+    system = Postgres(nodes=3 if standbys else 2, settings={"synchronous_standby_names": standbys})
+    cluster = cluster_factory(program=system)
+    assert [node.api.value("SHOW synchronous_standby_names") or "" for node in cluster.nodes] == [
+        standbys
+    ] * system.nodes
     cluster.leader().api.query("CREATE TABLE orders (n int)")
 
     def execute(statement, *values):

@@ -12,6 +12,7 @@ from cutheal.excerpt import excerpt
 from cutheal.harness.cluster.drills.calling.caller import Caller
 from cutheal.harness.cluster.drills.calling.failures import MESSAGE_CHARS_MAX, raised
 from cutheal.harness.cluster.drills.calling.ledger import JOB_MIN_REAL_S, Ledger
+from cutheal.harness.cluster.drills.restart_watch import RestartWatch
 from cutheal.harness.cluster.drills.verdict.observations import Period, Snapshot, Surroundings
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
@@ -40,6 +41,7 @@ class Application:
     def __init__(self, parts: ClusterParts, callers: Sequence[Caller], ledger: Ledger | None = None) -> None:
         self.callers, self.ledger = callers, ledger
         self.nodes = [node for node in parts.nodes if node.state.part is None]
+        self.restart_watches = [RestartWatch(node) for node in self.nodes]
         self.call_real_s = 0.0
         """How long a call takes without a fault."""
         self._parts = parts
@@ -57,7 +59,9 @@ class Application:
     def surroundings(self, since: float) -> Surroundings:
         """Return the errors since a time, and where the calls in progress are."""
         stacks = (caller.function.stack() for caller in self.callers)
+        restarts = (watch.restarts(_last_error(watch.node, self._began)) for watch in self.restart_watches)
         return Surroundings(
+            restarts=tuple(filter(None, restarts)),
             dead_threads=tuple(dict.fromkeys(self._dead_threads)),
             logged_errors={node.name: line for node in self.nodes if (line := _last_error(node, since))},
             blocked_at=dict(enumerate(map(describe_blocked, stacks))),

@@ -133,6 +133,8 @@ class Drill:
     def _watch(self, application: Application, conductor: threading.Thread) -> None:
         while conductor.is_alive():
             self._guard.note_progress()
+            for watch in application.restart_watches:
+                watch.note_process()
             if self._guard.has_intervened:
                 application.abandon(Unsupported(greenlets.BLOCKED, call=CALL))
             if application.ledger:

@@ -68,7 +68,8 @@ class Examiner:
         if not has_recovered(seen, attempt):
             return Transcript(staged, attempt, seen, seen, target.surroundings(staged))
         final = self._await_accepted_work() or seen
-        around = replace(around, dead_threads=application.surroundings(staged.began).dead_threads)
+        latest = application.surroundings(staged.began)
+        around = replace(around, dead_threads=latest.dead_threads, restarts=latest.restarts)
         return Transcript(staged, attempt, seen, final, around)
 
     def _warm_up(self) -> None:

@@ -4,7 +4,12 @@ from collections.abc import Iterator
 
 from cutheal.excerpt import pluralize
 from cutheal.harness.cluster.drills.verdict.account import Account
-from cutheal.harness.cluster.drills.verdict.evidence import CAME_BACK_EMPTY, THREAD_DIED, describe_connections
+from cutheal.harness.cluster.drills.verdict.evidence import (
+    CAME_BACK_EMPTY,
+    THREAD_DIED,
+    describe_connections,
+    describe_restarts,
+)
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged, Surroundings
 from cutheal.harness.cluster.drills.verdict.recovery import STEADY_CALLS, successes_while_away
 
@@ -41,6 +46,7 @@ def doubts_of(seen: Snapshot, staged: Staged, around: Surroundings, account: Acc
         held = " ".join(describe_connections(around.stale, staged, around))
         yield f"{held} A later request on such a connection may fail or hang."
     yield from map(THREAD_DIED.format, around.dead_threads)
+    yield from map(describe_restarts, around.restarts)
     if staged.node and _has_worked_without_node(seen, staged):
         yield (
             f"The application kept working while {staged.node} was down, so the drill cannot show that "

@@ -10,6 +10,7 @@ from cutheal.harness.cluster.drills.verdict.observations import (
     TEST_PROCESS,
     EndedCall,
     OpenConnection,
+    Restarts,
     Snapshot,
     Staged,
     Surroundings,
@@ -91,8 +92,18 @@ def start_of(staged: Staged) -> str:
 
 def describe_errors(around: Surroundings) -> Iterator[str]:
     """Yield the errors that the application has shown apart from its calls."""
-    yield from (f"{node} has logged: {error}" for node, error in around.logged_errors.items())
+    quoted = {(restarts.node, restarts.last_error) for restarts in around.restarts}
+    for node, error in around.logged_errors.items():
+        if (node, error) not in quoted:
+            yield f"{node} has logged: {error}"
     yield from map(THREAD_DIED.format, around.dead_threads)
+    yield from map(describe_restarts, around.restarts)
+
+
+def describe_restarts(restarts: Restarts) -> str:
+    """Return the sentences for a node whose crashes only its restart policy has made up for."""
+    error = f"Its last error: {restarts.last_error}" if restarts.last_error else "It has logged no error."
+    return f"{restarts.node} exited by itself {pluralize(restarts.times, 'time')}, and was restarted. {error}"
 
 
 def describe_connections(

@@ -96,6 +96,14 @@ class OpenConnection(NamedTuple):
     is_by_primary_address: bool = True
 
 
+class Restarts(NamedTuple):
+    """How often a node of the application has exited by itself under a restart policy."""
+
+    node: str
+    times: int
+    last_error: str | None
+
+
 class Hold(NamedTuple):
     """How a leader has held writes back just before it died."""
 
@@ -143,6 +151,7 @@ class Surroundings:
     """Those of the connections that the application should have given up."""
     is_old_running: bool = False
     dead_threads: Sequence[str] = ()
+    restarts: Sequence[Restarts] = ()
     logged_errors: Mapping[str, str] = field(default_factory=dict)
     """The last error that each node of the application has logged since the event."""
     blocked_at: Mapping[int, str] = field(default_factory=dict)
