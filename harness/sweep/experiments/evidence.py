@@ -90,6 +90,7 @@ def _lose_request(inject: Inject) -> Run:
 def _lose_reply(inject: Inject, lost_request: Run) -> Run | None:
     """The client cannot tell the two faults apart, so a run that lacks its immediate retry shows nothing."""
     retries_at_once = any(_resends(lost_request)[:1])
+    run = None
     for _ in range(RETRY_ATTEMPTS if retries_at_once else 1):
         run = _fire(inject, SweepFault.LOSE_REPLY)
         if run is None or run.outcome == "hung" or any(_resends(run)):
