@@ -1,6 +1,5 @@
 """The application of a drill, as the thread that conducts the drill sees and steers it."""
 
-import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
@@ -8,15 +7,12 @@ from math import inf
 from statistics import median_high
 
 from cutheal.clock import monotonic
-from cutheal.excerpt import excerpt
 from cutheal.harness.cluster.drills.calling.caller import Caller
-from cutheal.harness.cluster.drills.calling.failures import MESSAGE_CHARS_MAX, raised
+from cutheal.harness.cluster.drills.calling.failures import raised
 from cutheal.harness.cluster.drills.calling.ledger import JOB_MIN_REAL_S, Ledger
-from cutheal.harness.cluster.drills.restart_watch import RestartWatch
+from cutheal.harness.cluster.drills.node_errors import RestartWatch, last_error
 from cutheal.harness.cluster.drills.verdict.observations import Period, Snapshot, Surroundings
-from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.machine.logs.log_tail import last_lines
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.stacks import describe_blocked
 
@@ -27,12 +23,6 @@ SAMPLE_CALLS = 3
 
 AIM_JOBS = 10
 """An event waits for the middle of a job for as long as this many jobs take."""
-
-LOG_LINES = 500
-_ERROR_LINE = re.compile(
-    r"^(?!\s)(.*((Error|Exception): \S|\b(ERROR|CRITICAL|FATAL|error|panic)\b)|[\w.]+\.[A-Z]\w+: \S)"
-)
-"""A line that reports an error. The frames of a stack trace are indented."""
 
 
 class Application:
@@ -59,11 +49,10 @@ class Application:
     def surroundings(self, since: float) -> Surroundings:
         """Return the errors since a time, and where the calls in progress are."""
         stacks = (caller.function.stack() for caller in self.callers)
-        restarts = (watch.restarts(_last_error(watch.node, self._began)) for watch in self.restart_watches)
         return Surroundings(
-            restarts=tuple(filter(None, restarts)),
+            restarts=tuple(filter(None, (watch.restarts() for watch in self.restart_watches))),
             dead_threads=tuple(dict.fromkeys(self._dead_threads)),
-            logged_errors={node.name: line for node in self.nodes if (line := _last_error(node, since))},
+            logged_errors={node.name: line for node in self.nodes if (line := last_error(node, since))},
             blocked_at=dict(enumerate(map(describe_blocked, stacks))),
         )
 
@@ -155,10 +144,3 @@ class Application:
             yield
         finally:
             threading.excepthook = report
-
-
-def _last_error(node: Node, since: float) -> str | None:
-    lines = last_lines(node.log.path, LOG_LINES, node.log.size_at(round(since * 1e9)))
-    return next(
-        (excerpt(line, MESSAGE_CHARS_MAX) for line in reversed(lines) if _ERROR_LINE.match(line)), None
-    )
