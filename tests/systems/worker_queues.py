@@ -11,11 +11,9 @@ from functools import partial
 from pathlib import Path
 from threading import Event
 
-JOB_REAL_S = 0.25
-
 
 def work(number):
-    Event().wait(JOB_REAL_S)
+    Event().wait(float(os.environ["JOB_REAL_S"]))
     with Path(os.environ["DONE_FILE"]).open("a") as done:
         done.write(f"{number}\n")
 
