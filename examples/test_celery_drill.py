@@ -10,12 +10,13 @@ import os
 import socket
 import sqlite3
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from threading import Event
 
 import pytest
 from celery import Celery
+from celery.exceptions import OperationalError
 
 from cutheal import DRILLS, Command, ExternalProgram, LogLine
 from cutheal.systems import Redis
@@ -29,7 +30,7 @@ app.conf.broker_transport_options = {
     "socket_keepalive_options": {socket.TCP_KEEPIDLE: 1, socket.TCP_KEEPINTVL: 1, socket.TCP_KEEPCNT: 2},
 }
 app.conf.broker_pool_limit = 0
-app.conf.beat_schedule = {"resubmit": {"task": "resubmit", "schedule": 2}}
+app.conf.beat_schedule = {"resubmit": {"task": "resubmit", "schedule": 5}}
 
 
 def query(statement, *values):
@@ -39,13 +40,14 @@ def query(statement, *values):
 
 def place_order(number):
     query("INSERT INTO orders VALUES (?)", number)
-    send_invoice.delay(number)
+    with suppress(OperationalError):  # The order is safe, so the job can be submitted later.
+        send_invoice.delay(number)
 
 
 @app.task(name="send_invoice")
 def send_invoice(number):
     if not query("SELECT 1 FROM invoices WHERE number = ?", number):
-        Event().wait(0.2)  # the job's work
+        Event().wait(3)  # the job's work
         query("INSERT OR IGNORE INTO invoices VALUES (?)", number)
 
 
@@ -59,7 +61,7 @@ def sent_invoices():
     return query("SELECT number FROM invoices")
 
 
-CELERY = f"-m celery -A {Path(__file__).stem} worker --beat -c 1 -l info --without-mingle --without-gossip"
+CELERY = f"-m celery -A {Path(__file__).stem} worker --beat -c 4 -l info --without-mingle --without-gossip"
 ENV = {"CELERY_BROKER_URL": "{primary_url[broker]}", "PYTHONPATH": str(Path(__file__).parent)}
 
 
@@ -75,6 +77,11 @@ def cluster(cluster_factory_module, tmp_path_factory):
         cluster = cluster_factory_module(nodes={"broker": Redis(), "worker": worker})
         patch.setenv("CELERY_BROKER_URL", cluster.primary_url)
         yield cluster
+
+
+def test_the_worker_outlasts_a_long_outage(cluster):
+    result = cluster.drill("outage", place_order, done=sent_invoices, for_s=60)
+    assert not result.warnings
 
 
 @pytest.mark.parametrize("event", DRILLS)
