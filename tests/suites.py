@@ -61,7 +61,9 @@ SUITES = {
         pattern=f"{START_AND_FAILOVER}|{DRILLS_OF_REDIS_AND_POSTGRES}",
         options=HEAVY_SERVERS,
     ),
-    "queues": Suite(["tests/systems/test_worker_queues.py"], options=WAITING_DRILLS),
+    "queues": Suite(
+        ["tests/systems/test_worker_queues.py", "examples/test_celery_drill.py"], options=WAITING_DRILLS
+    ),
     "systems": Suite(["tests/systems"], mark="systems", options=HEAVY_SERVERS),
     "frameworks": Suite(
         ["tests/sweep/rules", "tests/sweep/in_process/test_sql_clients.py"], mark="frameworks"
