@@ -8,6 +8,8 @@ from cutheal import Inconclusive
 from tests.replication.stores import add_wins, quirks
 from tests.replication.subjects import KEYS, on_store, program
 
+pytestmark = pytest.mark.takes_long
+
 both_models = pytest.mark.parametrize("model", ["eventual", "deletes"])
 
 
