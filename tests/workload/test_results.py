@@ -7,7 +7,8 @@ from uuid import UUID
 import pytest
 import requests
 
-from cutheal import Call, Refused, http_route
+from cutheal import Refused, http_route
+from cutheal.harness.checkers.history import Call
 from cutheal.harness.workload.clients import FunctionClient
 
 
