@@ -228,7 +228,7 @@ def test_a_correct_store_passes_every_model(tmp_path: Path, question: str) -> No
         with Workload(plan, writer, lambda _: client(functions, connect)) as work:
             wait_for("some work", lambda: work.acknowledged, lambda done: done > ENOUGH_WORK, 60)
         for key in KEYS if "read" in functions else []:
-            perform(writer, f"last {key}", last, Call(f="read", key=None if question == "bank" else key))
+            perform(writer, f"last-{key}", last, Call(f="read", key=None if question == "bank" else key))
     last.close()
     answer = check_history(question, read_history(tmp_path / "history.jsonl"))
     assert answer.verdict in ({Verdict.YES} if question in SQL else {Verdict.YES, Verdict.UNKNOWN}), answer
