@@ -9,6 +9,7 @@ import psutil
 import pytest
 from cutheal.harness.cluster.controls import PROXY_BACKEND_REPLACED
 
+from cutheal import Nodecore
 from cutheal._compat.programs import ForeignProgram
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.session import Session, SessionOptions
@@ -20,6 +21,7 @@ from cutheal.harness.network.proxies.verification.matrix import Evidence, RoundT
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
 from cutheal.harness.programs import Function
 from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.variant import SLOTS_PER_NODE
 from tests.integration.registrations import lasting
 
 pytestmark = pytest.mark.usefixtures("warm_launchers")
@@ -59,6 +61,21 @@ def test_links_are_not_probed_at_start_if_the_nodes_have_reached_each_other(sess
         found = cluster.links.matrix().reading(s1.name, s3.name)
         assert (found.evidence, found.new, found.existing) == (Evidence.PROBE, SILENT, SILENT)
         assert cluster.links.matrix().reading(s1.name, s2.name).new == WHOLE
+
+
+def test_links_are_probed_at_start_if_the_nodes_do_not_vouch_for_them(session: Session) -> None:
+    cluster = session.cluster(ClusterSpec(program=Nodecore(calls_all_it_sees=False)), owner="test")
+    assert [PROBED in node.api.metrics() for node in cluster.nodes] == [True, True, True]
+
+
+def test_a_cluster_holds_slots_for_all_of_its_nodes_until_it_is_closed(session: Session) -> None:
+    def free_slots() -> int:
+        with session._slots.take(session.slots_capacity, owner="counter") as taken:
+            return taken
+
+    with closing(session.cluster(ClusterSpec(nodes=3), owner="test")):
+        assert free_slots() == session.slots_capacity - 3 * SLOTS_PER_NODE
+    assert free_slots() == session.slots_capacity
 
 
 def test_proxy_created_by_the_test_is_kept_and_is_not_a_leak(session: Session) -> None:
