@@ -5,6 +5,7 @@ from copy import copy
 
 import pytest
 
+from cutheal import FaultNotApplied
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.faults.active import ActiveFault
@@ -132,3 +133,12 @@ def test_a_grudge_may_be_a_list_of_pairs(cluster):
     for mistake in ([], ("s1", "s2"), {"s1": ["s2"]}, [["s1", "s2"], ["s3"]], None):
         with pytest.raises(TypeError, match="pairs"):
             cluster.grudge(mistake)
+
+
+def test_a_heal_that_the_backend_has_not_applied_is_an_error(cluster: Cluster, monkeypatch) -> None:
+    cluster.parts.deployment.mark_unreusable("its links stay cut")
+    proxies, fault = cluster.links._proxies, cluster.isolate("s3")
+    with monkeypatch.context() as patch:
+        patch.setattr(proxies, "apply", lambda _stages: proxies.fetch_state())
+        with pytest.raises(FaultNotApplied, match="s3"):
+            fault.heal()
