@@ -117,7 +117,7 @@ class ReplicationCheck:
         rewritten, deleted, rewritten_later, _ = _quarters(stage.cases)
         earlier = stage.moment
         stage.moment = earlier._replace(when=f"with further writes, {earlier.when}")
-        stage.change([*self._changes(rewritten, deleted), *self._last_deletes()]).reach()
+        self._change_and_end_with_deletes(list(self._changes(rewritten, deleted)))
         if self._can_restart:
             self._restart()
             stage.moment = stage.moment._replace(when=f"with further writes, {stage.moment.when}")
@@ -133,11 +133,17 @@ class ReplicationCheck:
             loser = _losing_node(subhistories.get(case.key, ())) if case.story.is_conflict else None
             yield loser or next(writers), case.key, None
 
-    def _last_deletes(self) -> Iterator[Change]:
-        """Make each node's last change a delete. A counter that is rebuilt from values is then too low."""
-        for node in self._setting.writers:
-            case = self._setting.cases.new(Story("last-delete", is_new=True))
-            yield from ((node, case.key, case.first_value), (node, case.key, None))
+    def _change_and_end_with_deletes(self, changes: Sequence[Change]) -> None:
+        """Make a delete the last change that each node takes, and the last that it receives.
+
+        A counter that is rebuilt from values is then too low, and no later write takes the delete to disk.
+        """
+        stage, setting = self._stage, self._setting
+        last = {node: setting.cases.new(Story("last-delete", is_new=True)) for node in setting.writers}
+        stage.change([*changes, *((node, case.key, case.first_value) for node, case in last.items())]).reach()
+        for node, case in last.items():
+            stage.player.send(node, case.key, [None])
+        stage.agreement([case.key for case in last.values()]).reach()
 
     def _restart(self) -> None:
         stage, setting = self._stage, self._setting
