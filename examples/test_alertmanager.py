@@ -23,7 +23,7 @@ OPTIONS = """
 
 
 def silences(api, key=None):
-    """Return the silences that are in force, the newest last. Two nodes may each create one for a key."""
+    """Return the active silences, the newest last. Two nodes may each create one for a key."""
     query = {"filter": f"key={json.dumps(key, ensure_ascii=False)}"} if key else {}
     found = [
         silence for silence in api.read("/api/v2/silences", query) if silence["status"]["state"] != "expired"
@@ -57,7 +57,7 @@ def delete(api, key):
 
 
 def alertmanager(*options):
-    files = {"config.yml": "route:\n  receiver: nobody\nreceivers:\n- name: nobody\n"}
+    files = {"config.yml": "route:\n  receiver: discard\nreceivers:\n- name: discard\n"}
     command = Command(
         [SERVER or "alertmanager", *OPTIONS.split(), *options], files=files, port=9093, netns=True
     )

@@ -30,7 +30,7 @@ DIED, RETRACTED = "died", "retracted"
 
 _FILES_MAX = 20_000
 _FIRST_LOOK_S = 0.02
-"""How long the error of a task may wait for whoever awaits it."""
+"""How long a failed task has to be awaited before its error is recorded."""
 _NEXT_LOOK_S = 0.1
 _CODE_SUFFIXES = (".py", ".pyc")
 

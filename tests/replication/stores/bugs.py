@@ -60,7 +60,7 @@ class TombstoneInheritsTimestamp(LastWriterWins):
 class OperationsAreNotRelayed(AddWins):
     """A node pushes only its own operations.
 
-    After a node loses its disk, nobody sends it the operations of its former identity.
+    After a node loses its disk, no peer sends it the operations of its former identity.
     """
 
     def sync(self, peer):
