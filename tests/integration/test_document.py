@@ -1,6 +1,14 @@
-"""The scenarios of the document on Nacos' consistency layer, in its order, under the default profile.
+"""One test for each scenario of the document from which nodecore was built, under the default profile.
 
-Each runs twice: with nodecore's versioned digests, and with the document's checksums and pulls.
+"The document" is the customer's description of how Nacos keeps its nodes consistent. It is not in the
+repository. docs/nodecore/protocol.md restates it as the requirements R1 to R28, and
+docs/nodecore/behaviors.md maps each of its behaviors to a test. The tests follow the document's order.
+
+Each test runs twice: with nodecore's versioned digests, and with the document's checksums and pulls.
+
+One timer differs from nodecore's defaults. `STEADY_RING` raises the timeout of a member report from 2.5 s to
+15 s. Otherwise, a busy machine could delay one report long enough to take a healthy node out of the ring,
+which would change the owners in the middle of a test. test_health.py checks the default timeout.
 """
 
 from dataclasses import replace
@@ -26,7 +34,7 @@ from tests.integration.timing import HEAL_WITHIN_S, SETTLE_S, STEADY_RING
 pytestmark = pytest.mark.takes_long
 
 A, B, C = SERVICES = ("ServiceA0", "ServiceB1", "ServiceC5")
-"""Nacos' hash gives these names the owners that the document gives to ServiceA, ServiceB and ServiceC."""
+"""With Nacos' hash, s1 owns A, s2 owns B and s3 owns C, as in the document's example of a partition."""
 
 
 @pytest.fixture(
@@ -43,7 +51,7 @@ def verification() -> None:
 
 @pytest.fixture
 def clients(cluster: Cluster) -> list[Agent]:
-    """C1, C2 and C3, which all nodes list in all three services."""
+    """Start the clients C1, C2 and C3, and wait until all nodes list them in all three services."""
     agents = [cluster.agent(name, SERVICES) for name in ("C1", "C2", "C3")]
     wait_clients(cluster, cluster.nodes, agents)
     return agents
@@ -65,7 +73,7 @@ def wait_owners(cluster: Cluster, nodes: list[Node], owners: dict[str, Node]) ->
     cluster.wait_until(owners_by_node, {node.name: addresses for node in nodes}, within_s=60)
 
 
-# Synchronization at the start
+# The initial load of a starting node
 
 
 @pytest.mark.requirement("R14")
@@ -121,7 +129,7 @@ def test_a_deregistration_through_any_node_reaches_all_nodes(cluster: Cluster) -
     wait_listed(cluster, A, [kept])
 
 
-# Synchronization of updates
+# Writes and reads
 
 
 @pytest.mark.requirement("R10", "R11")
@@ -139,7 +147,7 @@ def test_a_read_is_served_without_the_owner(cluster: Cluster) -> None:
         assert cluster["s2"].api.instances(A) == instances
 
 
-# Synchronization after a partition
+# Partitions and their heal
 
 
 @pytest.mark.requirement("R9", "R22")
@@ -170,7 +178,7 @@ def test_all_lists_are_complete_after_a_cut_of_only_s2_and_s3(cluster: Cluster, 
     s1, s2, s3 = cluster.nodes
     with cluster.partition([s2], [s3]):
         cluster.wait_members({s1: [s1, s2, s3], s2: [s1, s2], s3: [s1, s3]}, within_s=60)
-        cluster.run_for(35)  # A client whose heartbeats go to the wrong owner expires.
+        cluster.run_for(35)  # This is long enough for an instance to expire (R18).
     cluster.wait_converged(within_s=HEAL_WITHIN_S)
     wait_clients(cluster, cluster.nodes, clients)
 
