@@ -116,6 +116,7 @@ nav:
       - reference/systems.md
       - reference/replication.md
       - reference/drills.md
+      - reference/queues.md
       - reference/sweep.md
       - reference/link.md
       - reference/targeting.md

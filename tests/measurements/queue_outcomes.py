@@ -1,4 +1,4 @@
-"""Counts what drills find in five job queues, and prints the table of the guide for workers.
+"""Counts what drills find in five job queues, and prints the table of docs/reference/queues.md.
 
 python -m tests.measurements.queue_outcomes --trials 3 -n 4 [PYTEST OPTIONS]
 """

@@ -1,4 +1,4 @@
-"""Drills one of the queues in the table of the guide for workers."""
+"""Drills one of the queues in the table of docs/reference/queues.md."""
 
 import os
 import sys

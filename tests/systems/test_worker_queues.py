@@ -1,4 +1,4 @@
-"""What the guide for workers says is certain about five queues. Each claim has to hold in a single drill.
+"""What docs/reference/queues.md says is certain about five queues. Each claim has to hold in a single drill.
 
 Any event can hit the fetch of a job by chance, so no test asserts that every job is done exactly once.
 `tests.measurements.queue_outcomes` counts how often that is so.

@@ -1,4 +1,4 @@
-"""The queues in the table of the guide for workers, with their defaults or with the guide's fix.
+"""The queues in the table of docs/reference/queues.md, with their defaults or with that page's fix.
 
 Each `open_` function yields the object that the worker loads, and a function that submits a job.
 """
