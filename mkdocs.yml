@@ -140,6 +140,7 @@ nav:
   - Evaluate:
       - Comparison: comparison.md
       - bugs.md
+      - reference/reproductions.md
       - benchmarks.md
   - Help:
       - troubleshooting.md
