@@ -121,6 +121,7 @@ nav:
       - reference/link.md
       - reference/targeting.md
       - reference/programs.md
+      - reference/subclasses.md
       - reference/compose-keys.md
       - reference/checkers.md
       - reference/cli.md
