@@ -147,3 +147,4 @@ nav:
       - troubleshooting.md
       - stability.md
       - upgrading.md
+      - reference/upgrading.md
