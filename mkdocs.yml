@@ -67,7 +67,7 @@ nav:
   - Get started:
       - Overview: index.md
       - install.md
-      - Test a cluster:
+      - Test your replicated store:
           - first-test.md
           - guides/replication.md
           - guides/clusters.md
@@ -112,9 +112,9 @@ nav:
   - Reference:
       - pytest: reference/pytest.md
       - reference/api.md
+      - reference/replication.md
       - reference/cuts.md
       - reference/systems.md
-      - reference/replication.md
       - reference/drills.md
       - reference/queues.md
       - reference/sweep.md
