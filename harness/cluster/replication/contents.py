@@ -4,11 +4,16 @@ This comes before any read of a client, because such a read can hide a differenc
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from cutheal.harness.cluster.checks.replicas import Replicas
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements, log_differences
+from cutheal.harness.cluster.waiting.convergence import (
+    DataDifference,
+    NodeViews,
+    data_disagreements,
+    log_differences,
+    state_disagreements,
+)
 from cutheal.harness.programs.protocol import Capability, View
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -36,8 +41,7 @@ class Contents:
         self.digests = [view.digest for view in views.values() if isinstance(view, View)]
         data = _data_differences(views)
         members = {node.name: node.address for node in self._nodes}
-        known = set(data)
-        others = [line for line in disagreements(views, members, as_one_group=True) if line not in known]
+        others = state_disagreements(views, members)
         if not others:
             self.ignored &= set(map(_key_of, data))
         return [line for line in data if _key_of(line) not in self.ignored] + ([] if only_data else others)
@@ -48,13 +52,9 @@ class Contents:
 
 
 def _data_differences(views: NodeViews) -> list[str]:
-    ready = {
-        name: replace(view, pending=0)
-        for name, view in views.items()
-        if isinstance(view, View) and view.ready
-    }
-    return disagreements(ready, members={}, as_one_group=True) + log_differences(ready)
+    ready = {name: view for name, view in views.items() if isinstance(view, View) and view.ready}
+    return data_disagreements(ready, as_one_group=True) + log_differences(ready)
 
 
 def _key_of(difference: str) -> str:
-    return difference.partition(": ")[0]
+    return difference.key if isinstance(difference, DataDifference) else difference

@@ -19,10 +19,16 @@ _ENTRIES_CHARS_MAX = 60
 _UNGROUPED_NODES_MAX = 2
 
 
-class _DataDifference(str):
+class DataDifference(str):  # noqa: SLOT000 - a string cannot have slots of its own
     """A disagreement about the value of a key, as opposed to one about health or readiness."""
 
-    __slots__ = ()
+    key: str
+
+
+def _difference(key: str, description: str) -> DataDifference:
+    line = DataDifference(f"{key}: {description}")
+    line.key = key
+    return line
 
 
 def disagreements(views: NodeViews, members: Mapping[str, str], *, as_one_group: bool = False) -> list[str]:
@@ -36,6 +42,11 @@ def disagreements(views: NodeViews, members: Mapping[str, str], *, as_one_group:
         members: The advertised address of each of those nodes, by name.
         as_one_group: Whether the data of nodes with different programs is compared too.
     """
+    return state_disagreements(views, members) + data_disagreements(views, as_one_group=as_one_group)
+
+
+def state_disagreements(views: NodeViews, members: Mapping[str, str]) -> list[str]:
+    """Return one line for each node that does not respond, is not ready, or is not in sync."""
     lines = [f"{name}: {reason}" for name, reason in views.items() if isinstance(reason, str)]
     available = {name: view for name, view in views.items() if isinstance(view, View)}
     lines += [f"{name}: {_why_not_ready(view)}" for name, view in available.items() if not view.ready]
@@ -45,12 +56,17 @@ def disagreements(views: NodeViews, members: Mapping[str, str], *, as_one_group:
         for name, view in available.items()
         if (pending := _pending_for(members, view))
     ]
+    return lines
+
+
+def data_disagreements(views: NodeViews, *, as_one_group: bool) -> list[str]:
+    """Return one line for each key whose value differs between the nodes whose data has been read."""
     # The nodes may form several independent clusters, and only those of the same one must agree.
     groups: dict[str, dict[str, View]] = defaultdict(dict)
-    for name, view in available.items():
-        if view.ready or view.digest is not None:  # Otherwise its data has not been read.
+    for name, view in views.items():
+        if isinstance(view, View) and (view.ready or view.digest is not None):
             groups["" if as_one_group else view.cluster][name] = view
-    return lines + [line for peers in groups.values() for line in _differing_views(peers)]
+    return [line for peers in groups.values() for line in _differing_views(peers)]
 
 
 def _why_not_ready(view: View) -> str:
@@ -116,7 +132,7 @@ def _differing_values(values_by_node: Mapping[str, Mapping[Hashable, Hashable]])
             holders[shown.get(name)].append(name)
         label = str(key) if labels[str(key)] == 1 else repr(key)
         remark = ", which look the same but are not equal" if len(holders) == 1 else ""
-        lines.append(_DataDifference(f"{label}: {_describe_holders(holders)}{remark}"))
+        lines.append(_difference(label, _describe_holders(holders) + remark))
     return lines
 
 
@@ -141,7 +157,7 @@ def _differences_by_key(data_by_node: Mapping[str, Mapping[str, Sequence[str]]])
         for name, data in data_by_node.items():
             holders[tuple(data[key]) if key in data else None].append(name)
         if len(holders) > 1:
-            lines[key] = _DataDifference(f"{key}: {_describe_holders(holders)}")
+            lines[key] = _difference(key, _describe_holders(holders))
     return lines
 
 
@@ -189,5 +205,5 @@ class DisagreementAges(Struct):
 
     def _by_relevance(self) -> list[str]:
         return sorted(
-            self.first_seen, key=lambda line: (not isinstance(line, _DataDifference), self.first_seen[line])
+            self.first_seen, key=lambda line: (not isinstance(line, DataDifference), self.first_seen[line])
         )
