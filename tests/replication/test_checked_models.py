@@ -4,7 +4,7 @@ from collections import defaultdict
 
 import pytest
 
-from cutheal import Inconclusive
+from cutheal import Inconclusive, WorkloadPlan
 from tests.replication.stores import add_wins, quirks
 from tests.replication.subjects import KEYS, on_store, program
 
@@ -67,6 +67,13 @@ def test_the_clients_and_the_history_follow_the_promises(cluster):
         nodes_by_key[change.key].add(change.node)
     assert {len(nodes) for nodes in nodes_by_key.values()} == {1}
     assert [loss.node for loss in history.losses] == ["s3"]
+
+
+@on_store()
+def test_keys_may_be_integers(cluster):
+    with cluster.check("eventual", KEYS, plan=WorkloadPlan(clients=3, keys=range(3))) as clients:
+        wait_for_changes(cluster, clients, 10)
+    assert {operation.key for operation in clients.history().operations} == {0, 1, 2}
 
 
 def test_other_models_take_no_promises(cluster):

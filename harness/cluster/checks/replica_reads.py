@@ -1,17 +1,16 @@
 """The end of a `cluster.check` block for the models "eventual" and "deletes", which read every node."""
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from itertools import cycle
+from typing import cast
 
-from cutheal.harness.checkers import Conclusion, Inconclusive, Verdict, check_deletes
+from cutheal.harness.checkers import Conclusion, Inconclusive, Value, Verdict, check_deletes
 from cutheal.harness.checkers.eventual.checker import check_eventual, legal_values_by_key
 from cutheal.harness.checkers.grouping import successful
 from cutheal.harness.checkers.history import Call
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.checks.replicas import Replicas, Shown, why_not_whole
+from cutheal.harness.cluster.checks.replicas import Replicas, Shown, happens, why_not_whole
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -37,7 +36,8 @@ class ReplicaReads:
                 f'check("eventual") cannot expect the nodes to agree, because {obstacle}; end all faults '
                 "inside its block, for example with cluster.restore()"
             )
-        legal = {str(key): values for key, values in legal_values_by_key(self._recording.history()).items()}
+        # The keys stay as the plan has them, because an untyped test may have given integers.
+        legal = cast("dict[str, list[Value]]", legal_values_by_key(self._recording.history()))
         pending = list(legal)
 
         def have_all_agreed() -> bool:
@@ -99,15 +99,5 @@ class ReplicaReads:
         return why_not_whole(self._cluster, map(self._cluster.deployment.node, self._replicas.clients))
 
     def _repeat(self, read: Callable[[], bool]) -> None:
-        with suppress(WaitTimeout):
-            wait_for(
-                "the nodes to catch up",
-                read,
-                bool,
-                self._within_real_s,
-                POLL_REAL_S,
-                interrupt=self._cluster.waits.check_alive,
-                stalled_s_since=self._cluster.deployment.timeouts.stalled_s_since,
-            )
-            return
-        read()  # A round of many reads may have begun long before the deadline.
+        if not happens(self._cluster, "the nodes to catch up", read, self._within_real_s, POLL_REAL_S):
+            read()  # A round of many reads may have begun long before the deadline.

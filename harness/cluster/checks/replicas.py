@@ -1,6 +1,7 @@
 """Reads keys on every node of a replicated store, each through a client of its own."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import TypeVar
@@ -12,6 +13,7 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.faults.facts import FaultKind
 from cutheal.harness.machine.waits.interruption import CallBlocked
+from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.machine.waits.watchdog import TimedCalls
 from cutheal.harness.programs.protocol import Capability, has_port
 from cutheal.harness.workload.clients import FunctionClient
@@ -53,6 +55,28 @@ def why_not_whole(cluster: ClusterParts, nodes: Iterable[Node]) -> str | None:
     active = [fault for fault in cluster.faults.injected if fault.ended is None]
     obstacles += [f"{fault.description} is active" for fault in active if fault.facts.kind != FaultKind.CLOCK]
     return next(iter(obstacles), None)
+
+
+def happens(
+    cluster: ClusterParts,
+    name: str,
+    condition: Callable[[], object],
+    within_real_s: float,
+    poll_real_s: float,
+) -> bool:
+    """Poll a condition, and return whether it came true in time. Raises NodeDied."""
+    with suppress(WaitTimeout):
+        wait_for(
+            name,
+            condition,
+            bool,
+            within_real_s,
+            poll_real_s,
+            interrupt=cluster.waits.check_alive,
+            stalled_s_since=cluster.deployment.timeouts.stalled_s_since,
+        )
+        return True
+    return False
 
 
 class Replicas:

@@ -1,17 +1,15 @@
 """What all steps of one replication check share."""
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from cutheal.harness.checkers.promises import Promises
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.checks.replicas import Replicas
+from cutheal.harness.cluster.checks.replicas import Replicas, happens
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.replication.results import ReplicationResult
 from cutheal.harness.cluster.replication.stories import Cases
-from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.workload.clients import FunctionClient
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -52,25 +50,14 @@ class Setting:
     within_real_s: float
     result: ReplicationResult
 
-    def note(self, text: str) -> None:
-        """Say in the result that the check shows less than it seems to."""
-        if text not in self.result.notes:
-            self.result.notes.append(text)
+    def note(self, text: str, evidence: str | None = None) -> None:
+        """Say in the result that the check shows less than it seems to. Only the first evidence is kept."""
+        if not any(note == text or note.startswith(f"{text}: ") for note in self.result.notes):
+            self.result.notes.append(f"{text}: {evidence}" if evidence else text)
 
     def happens(self, name: str, condition: Callable[[], object], within_real_s: float) -> bool:
         """Poll a condition, and return whether it came true in time. Raises NodeDied."""
-        with suppress(WaitTimeout):
-            wait_for(
-                name,
-                condition,
-                bool,
-                within_real_s,
-                POLL_REAL_S,
-                interrupt=self.parts.waits.check_alive,
-                stalled_s_since=self.parts.deployment.timeouts.stalled_s_since,
-            )
-            return True
-        return False
+        return happens(self.parts, name, condition, within_real_s, POLL_REAL_S)
 
     def run_for(self, real_s: float) -> None:
         """Let the nodes run, unless the duration is negative."""
