@@ -49,10 +49,21 @@ def test_a_read_that_returns_a_response_is_refused(store):
         store.check_replication("partition", KEYS, read=lambda api, key: api.get(f"/keys/{key}"))
 
 
-def test_a_function_that_hangs_is_interrupted(store, monkeypatch):
-    monkeypatch.setattr(replicas, "STOP_TIMEOUT_REAL_S", 0.3)
+def hang(*_):
+    threading.Event().wait(60)
+
+
+def write_that_hangs_on_a_colon(api, key, value):
+    return hang() if ":" in key else KEYS["eventual"]["write"](api, key, value)
+
+
+@pytest.mark.parametrize(
+    "functions", [{"write": hang}, {"setup": hang}, {"write": write_that_hangs_on_a_colon}]
+)
+def test_a_function_that_hangs_is_interrupted(store, monkeypatch, functions):
+    monkeypatch.setattr(replicas, "STOP_TIMEOUT_REAL_S", 2.0)
     with pytest.raises(WorkloadStuck, match="timeout"):
-        store.check_replication("partition", KEYS, write=lambda *_: threading.Event().wait(60))
+        store.check_replication("unusual_data", KEYS, **functions)
 
 
 @on_store(nodes=2)

@@ -26,6 +26,17 @@ def test_contents_that_only_a_read_repairs_have_not_converged(cluster):
         cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=0.5)
 
 
+def contents_with_one_prefix(api):
+    return {f"key: {key}": value for key, value in api.get("/keys").json().items()}
+
+
+@on_store(quirks.OnlyReadsReplicate, data=contents_with_one_prefix)
+def test_a_key_that_differs_from_the_start_hides_no_other_key(cluster):
+    WRITE(cluster["s1"].api, "mine", "only here")
+    with pytest.raises(AssertionError, match=r"first-write-1-2: .*no such key"):
+        cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=0.5)
+
+
 @on_store(quirks.ForgetsDeletesInARestart, data=None)
 def test_deletes_have_to_survive_a_restart(cluster):
     with pytest.raises(AssertionError, match=r"\A.*restarted") as failure:
@@ -94,5 +105,6 @@ def test_a_pass_admits_that_its_fault_has_met_no_write_and_no_traffic(cluster):
 @on_store(quirks.PlainKeysOnly)
 def test_unusual_data_is_used_only_if_it_works_without_a_fault(cluster):
     result = cluster.check_replication("unusual_data", KEYS, for_s=0.3)
-    assert any("key-with-colon" in note for note in result.notes)
+    (note,) = [note for note in result.notes if "key-with-colon" in note]
+    assert "404" in note
     assert "" in cluster["s1"].api.get("/keys").json().values()

@@ -1,6 +1,7 @@
 """Tries the test's functions before any fault, so that a mistake in them is not blamed on the store."""
 
 from collections.abc import Callable
+from functools import partial
 
 from cutheal.excerpt import excerpt, join_words
 from cutheal.harness.checkers.eventual.checker import describe_value
@@ -19,11 +20,11 @@ _ERROR_CHARS_MAX = 240
 
 def set_up(setting: Setting, setup: Callable[..., object]) -> None:
     """Call the store's `setup` on the first node that takes it. The keys are not known yet."""
-    errors = []
+    replicas, errors = setting.replicas, []
 
     def is_done_on(node: str) -> bool:
         try:
-            setting.replicas.clients[node].invoke(setup, [])
+            replicas.guarded(f"setup= on {node}", partial(replicas.clients[node].invoke, setup, []))
         except (Refused, Indeterminate) as error:
             errors.append(str(error))
             return False
