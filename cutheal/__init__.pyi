@@ -83,8 +83,6 @@ from .harness.nodecore_program.client import NodeApi as NodeApi
 from .harness.nodecore_program.program import Nodecore as Nodecore
 from .harness.programs import Capability as Capability
 from .harness.programs import Command as Command
-from .harness.programs import Compose as Compose
-from .harness.programs import Container as Container
 from .harness.programs import ExternalProgram as ExternalProgram
 from .harness.programs import File as File
 from .harness.programs import Function as Function
@@ -96,6 +94,8 @@ from .harness.programs import ProgramError as ProgramError
 from .harness.programs import TcpOpen as TcpOpen
 from .harness.programs import Unsupported as Unsupported
 from .harness.programs import Wsgi as Wsgi
+from .harness.programs.compose import Compose as Compose
+from .harness.programs.containers import Container as Container
 from .harness.programs.distributed import Clients as Clients
 from .harness.programs.distributed import DistributedSystem as DistributedSystem
 from .harness.programs.distributed import HostPort as HostPort

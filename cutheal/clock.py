@@ -22,6 +22,9 @@ monotonic_ns = partial(time.clock_gettime_ns, _MONOTONIC_CLOCK)
 wall_ns = partial(time.clock_gettime_ns, time.CLOCK_REALTIME)
 """Return the time in nanoseconds since the Unix epoch, for comparison with timestamps in logs."""
 
+SPEED_MAX = 20
+"""Above this speed, ordinary scheduling delays look like a stalled clock to Redis Sentinel."""
+
 
 @cache
 def is_virtual() -> bool:

@@ -7,6 +7,7 @@ if TYPE_CHECKING:
     from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
     from cutheal.harness.cluster.cluster import Cluster
     from cutheal.harness.cluster.nodes.node import Node
+    from cutheal.harness.cluster.triggers.triggers import Triggers
     from cutheal.harness.programs.plan import NodePlan
     from cutheal.harness.workload.clients import Store
     from cutheal.harness.workload.plan import WorkloadPlan
@@ -16,6 +17,11 @@ __tracebackhide__ = True
 
 class ClusterAliases:
     """A base class of `Cluster`."""
+
+    @property
+    def triggers(self) -> "Triggers":
+        """The old name of `parts.triggers`."""
+        return cast("Cluster", self).parts.triggers
 
     def judge(
         self,

@@ -6,7 +6,7 @@ This module is the interface and its documentation. The work is done by the obje
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
@@ -14,12 +14,8 @@ from cutheal._compat.cluster import ClusterAliases
 from cutheal._compat.members import with_released_members
 from cutheal.clock import Pace, monotonic
 from cutheal.coroutines import wait_in_thread
-from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.deployment import Deployment
-from cutheal.harness.cluster.drills.plan import DrillPlan
-from cutheal.harness.cluster.drills.results import DrillResult
-from cutheal.harness.cluster.nemesis.factory import NemesisFactory
 from cutheal.harness.cluster.nodecore_members import NodecoreClusterMembers
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
@@ -27,11 +23,7 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import ClusterReport, take_snapshot
 from cutheal.harness.cluster.stalls import stall_warning
-from cutheal.harness.cluster.systems.failover import Failover, only_system
-from cutheal.harness.cluster.systems.restoration import restore_cluster
-from cutheal.harness.cluster.systems.running_system import RunningSystem
 from cutheal.harness.cluster.topologies import Topologies
-from cutheal.harness.cluster.triggers.triggers import Trigger, Triggers
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.convergence import NodeViews
 from cutheal.harness.cluster.waiting.observation import Expected, Observe
@@ -39,7 +31,6 @@ from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import Direction, Matching, Times
 from cutheal.harness.faults.topology import Grudge
-from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.processes import Exit
 from cutheal.harness.machine.waits.waiting import POLL_MIN_REAL_S
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
@@ -51,7 +42,13 @@ if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
 
     from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
+    from cutheal.harness.cluster.checks.recording import Recording
+    from cutheal.harness.cluster.drills.results import DrillResult
+    from cutheal.harness.cluster.nemesis.factory import NemesisFactory
     from cutheal.harness.cluster.replication.results import ReplicationResult
+    from cutheal.harness.cluster.systems.running_system import RunningSystem
+    from cutheal.harness.cluster.triggers.triggers import Trigger
+    from cutheal.harness.machine.disks.disk_control import LostPower
     from cutheal.harness.network.forwarding.message_log import CapturedMessage
     from cutheal.harness.workload.clients import Store
     from cutheal.harness.workload.plan import WorkloadPlan
@@ -79,9 +76,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def __init__(
         self, deployment: Deployment, release: Callable[[], None], mode: RunMode, keys: CheckedKeys
     ) -> None:
-        # These two are for cutheal itself. The other members are the interface for tests.
+        # This one is for cutheal itself. The other members are the interface for tests.
         self.parts = ClusterParts(deployment, mode, keys, perform=lambda call: call.on(self))
-        self.triggers = Triggers(self.parts)
         self._deployment, self._faults, self._waits = deployment, self.parts.faults, self.parts.waits
         self._release = release
         self.program = deployment.spec.program
@@ -96,8 +92,6 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """The history files that `record` and `check` have written, or are writing."""
         self.topology = Topologies(self.parts, deployment.seed)
         """Creates random partition shapes, as in `cluster.grudge(cluster.topology.minority(leader=True))`."""
-        self.nemesis = NemesisFactory(self.parts, deployment.seed)
-        """Injects random faults during a block, as in `with cluster.nemesis(seed=7, for_s=60): ...`."""
         self.ready_since = monotonic()
         """The CLOCK_MONOTONIC time at which it became ready. Before that, nodes may wait for each other."""
 
@@ -107,8 +101,13 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def __getitem__(self, name: str) -> Any:
         """Return the node, the client or the `RunningSystem` of this name, as in `cluster["s1"]`."""
         if part := self._deployment.systems.get(name):
-            return RunningSystem(self.parts, part, self.check)
+            return self.parts.running_system(part, self.check)
         return self._deployment[name]
+
+    @cached_property
+    def nemesis(self) -> "NemesisFactory":
+        """Injects random faults during a block, as in `with cluster.nemesis(seed=7, for_s=60): ...`."""
+        return self.parts.create_nemesis()
 
     @property
     def url(self) -> str:
@@ -172,8 +171,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def primary_delay_real_s(self, delay_real_s: float) -> None:
         self._only_system("primary_delay_real_s").primary_delay_real_s = delay_real_s
 
-    def _only_system(self, member: str) -> RunningSystem:
-        return RunningSystem(self.parts, only_system(self.parts, member), self.check)
+    def _only_system(self, member: str) -> "RunningSystem":
+        return self.parts.running_system(self.parts.only_system(member), self.check)
 
     @property
     def nodes(self) -> list[Node]:
@@ -359,7 +358,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             Unsupported: There is no leader, as in Galera, or several, or no node that could succeed it.
             ConditionNotMet: No successor took over in time.
         """
-        return Failover(self.parts, target, by, key, within_s).run()
+        return self.parts.fail_over(target, by, key, within_s)
 
     def drill(  # noqa: PLR0913 - all but two are optional keywords
         self,
@@ -373,7 +372,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         within_real_s: float = 30,
         callers: int = 1,
         key: str | None = None,
-    ) -> DrillResult:
+    ) -> "DrillResult":
         """Call an operation before, during and after an event. Check that it recovers and loses no work.
 
         The system is formed again afterwards. In an asynchronous test, await the result.
@@ -403,7 +402,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             NodeDied: The application has exited, and has no `restart=`.
             Unsupported: There is no single ready-made system, or it cannot go through the event.
         """
-        from cutheal.harness.cluster.drills.drill import Drill  # noqa: PLC0415 - it imports asyncio
+        from cutheal.harness.cluster.drills.drill import Drill  # noqa: PLC0415 - optional part
+        from cutheal.harness.cluster.drills.plan import DrillPlan  # noqa: PLC0415
 
         plan = DrillPlan(event, operation, done, allow, node, for_s, within_real_s, callers, key)
         return Drill(self.parts, plan).start()
@@ -415,11 +415,11 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             cluster.fail_over()
             cluster.restore()  # The next test can use the same cluster.
         """
-        restore_cluster(self.parts)
+        self.parts.restore()
 
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
-    ) -> Trigger:
+    ) -> "Trigger":
         """Return a trigger with which a fault starts as soon as a node logs a line.
 
         Only lines that are written after the fault is armed count. The node runs on for the few milliseconds
@@ -434,7 +434,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             node: The node whose log is watched. The default is all of them.
             after: How many matching lines are ignored first.
         """
-        return self.triggers.on_log(pattern, node, after)
+        return self.parts.triggers.on_log(pattern, node, after)
 
     def on_message(
         self,
@@ -444,7 +444,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         target: Endpoint | None = None,
         port: int | None = None,
         after: int = 0,
-    ) -> Trigger:
+    ) -> "Trigger":
         """Return a trigger with which a fault becomes active just before a message is delivered.
 
         The switch holds the message back until the fault is verified.
@@ -464,9 +464,9 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         Raises:
             Unsupported: The cluster is not in namespace mode.
         """
-        return self.triggers.on_message(source, target, CutScope(port, matching, times=1, after=after))
+        return self.parts.triggers.on_message(source, target, CutScope(port, matching, times=1, after=after))
 
-    def lose_power(self, seed: int | None = None) -> dict[str, LostPower]:
+    def lose_power(self, seed: int | None = None) -> "dict[str, LostPower]":
         """Cut the power of all nodes at once, and return what each one lost. See `Node.lose_power`.
 
         This includes paused nodes. A node that was killed earlier loses what was still in the page cache.
@@ -916,7 +916,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         )
         return preparation.check_replication(self, plan)
 
-    def record(self) -> Recording:
+    def record(self) -> "Recording":
         """Record a history of client operations, faults and downtimes for the duration of a `with` block.
 
         The file is written next to the nodes' logs. Give `recording.writer` to a workload or to your client.
@@ -926,7 +926,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
                 cluster.run_for(10)
             require(check_acknowledged(recording.history().operations))
         """
-        return Recording(self.parts)
+        return self.parts.record()
 
     def describe(self) -> ClusterReport:
         """Return a snapshot of the nodes and cuts, as a failure report shows them.
@@ -993,7 +993,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             cluster.close()  # frees its slots for the next cluster
         """
         try:
-            self.triggers.end_all(requires_events=False)
+            self.parts.end_triggers(requires_events=False)
             self.parts.settle_failovers()
         finally:
             self._release()

@@ -1,6 +1,6 @@
 """The arguments that narrow a cut or a trigger down to one port or to single requests."""
 
-from typing import NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import (
@@ -13,7 +13,9 @@ from cutheal.harness.faults.selector import (
     make_selector,
 )
 from cutheal.harness.network.interface import Network
-from cutheal.harness.network.namespaces.switch_faults import SwitchFaults
+
+if TYPE_CHECKING:
+    from cutheal.harness.network.namespaces.switch_faults import SwitchFaults
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -43,7 +45,7 @@ class CutScope(NamedTuple):
         return selector
 
 
-def require_switch(network: Network, feature: str) -> SwitchFaults:
+def require_switch(network: Network, feature: str) -> "SwitchFaults":
     """Return the network if it can look into packets. Otherwise raise Unsupported with the remedy."""
     network.require_hosts(feature)
     return cast("SwitchFaults", network)

@@ -6,13 +6,12 @@ A deployment can outlive a test. When it is reused, the next test gets a new `Cl
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.node_warnings import NodeWarnings
 from cutheal.harness.cluster.nodes.addresses import check_cut
-from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.environment import is_same_environment
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
@@ -21,17 +20,10 @@ from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
 from cutheal.harness.cluster.start_order import OrderedStart, Step, plan_start
-from cutheal.harness.cluster.systems.formation import Formation
-from cutheal.harness.cluster.systems.membership import SystemMembership
-from cutheal.harness.cluster.systems.own_connections import OwnConnections
-from cutheal.harness.cluster.systems.primary_address import PrimaryAddress
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.active import ActiveFault, FaultCallback
-from cutheal.harness.machine.containers.engine import find_engine
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.cpus.slots import ExtraSlots
-from cutheal.harness.machine.disks.mount import can_attach_for
-from cutheal.harness.machine.disks.sync_interception import sync_warning
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.machine.logs.node_log import Arrivals, NodeLog
@@ -46,6 +38,11 @@ from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.plan import Address, NodePlan, Ports
 from cutheal.harness.programs.protocol import Capability, View, logs_timestamps, names_of_container
 from cutheal.harness.programs.system import program_of
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.nodes.disk import NodeDisk
+
+# ruff: noqa: PLC0415 - an optional part is imported when a test first uses it
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -112,27 +109,28 @@ class Deployment(Roster):
         self.start_plan = plan_start(programs, self.systems.values())
         self.links.follow(self._root_pids, self._check_cut)
         self._initial_nodes = self._create_nodes(self.spec.names)
-        self._create_primaries()
+        for key, part in self.systems.items():
+            self._create_primary(key, part)
         self._write_members_files(self._initial_nodes)
         first = {step.names[0] for step in self.start_plan if not step.needs_ready}
         self._start_initial([node for node in self._initial_nodes if node.name in first])
         if not logs_timestamps(self.spec.program):
             self._cleanup.callback(Arrivals(lambda: [node.log for node in self.nodes]).close)
 
-    def _create_primaries(self) -> None:
-        for key, part in self.systems.items():
-            servers = part.voters or list(filter(part.serves_clients, part.programs))
-            server = next(node for node in self._initial_nodes if node.name in servers)
-            forwarder, port = self.links.forwarder_of(server.name, str(part)), Address(server.address).port
-            address = HostPort(forwarder.reserve_primary(port), port)
-            name = part.primary_name if self.links.uses_namespaces else address.host
-            if part.primary_url(address) is not None and name not in self.links.names:
-                self.primaries[key] = PrimaryAddress(
-                    forwarder, address, name, partial(self._find_primary, part)
-                )
+    def _create_primary(self, key: str, part: Part) -> None:
+        from cutheal.harness.cluster.systems.formation import Formation
+        from cutheal.harness.cluster.systems.primary_address import PrimaryAddress
 
-    def _find_primary(self, part: Part, current: str | None) -> str | None:
-        return Formation(self, self.leaders, part).primary(current)
+        def find_primary(current: str | None) -> str | None:
+            return Formation(self, self.leaders, part).primary(current)
+
+        servers = part.voters or list(filter(part.serves_clients, part.programs))
+        server = next(node for node in self._initial_nodes if node.name in servers)
+        forwarder, port = self.links.forwarder_of(server.name, str(part)), Address(server.address).port
+        address = HostPort(forwarder.reserve_primary(port), port)
+        name = part.primary_name if self.links.uses_namespaces else address.host
+        if part.primary_url(address) is not None and name not in self.links.names:
+            self.primaries[key] = PrimaryAddress(forwarder, address, name, find_primary)
 
     def finish_start(self, cluster: object, within_s: float) -> None:
         """Start the nodes that wait for others, and call each `form=` with the cluster and its nodes."""
@@ -332,7 +330,7 @@ class Deployment(Roster):
     def _create_node(self, name: str, ports: Ports) -> Node:
         program = program_of(self.spec.program, name)
         is_container = bool(names_of_container(program))
-        has_disk = self.spec.disk and (not is_container or can_attach_for(find_engine()))
+        has_disk = self.spec.disk and (not is_container or _can_mount_in_containers())
         plan = NodePlan(
             name=name,
             client_address=ports.doors.get("", ports.client),
@@ -357,16 +355,31 @@ class Deployment(Roster):
         self.node_warnings.watch(node)
         node.data_dir.mkdir(parents=True)
         if state.part:
-            node.injector.membership = SystemMembership(self, state.part, node)
-            self.own_connections[name] = OwnConnections(Address(node.address).host)
+            self._join_system(node, state.part)
         if has_disk:
-            (address,) = self._ports.reserve(1)
-            self._cleanup.callback(self._ports.release, [address])
-            node.disk = NodeDisk(name, node.data_dir, address, self._launcher, self._record_fault, self.speed)
-            if is_container:
-                node.disk.sync_warning = sync_warning(plan.disk_server, is_podman=find_engine().is_podman)
-            self._disks.append(node.disk)
+            self._attach_disk(node, plan, is_container=is_container)
         return node
+
+    def _join_system(self, node: Node, part: Part) -> None:
+        from cutheal.harness.cluster.systems.membership import SystemMembership
+        from cutheal.harness.cluster.systems.own_connections import OwnConnections
+
+        node.injector.membership = SystemMembership(self, part, node)
+        self.own_connections[node.name] = OwnConnections(Address(node.address).host)
+
+    def _attach_disk(self, node: Node, plan: NodePlan, *, is_container: bool) -> None:
+        from cutheal.harness.cluster.nodes.disk import NodeDisk
+        from cutheal.harness.machine.containers.engine import find_engine
+        from cutheal.harness.machine.disks.sync_interception import sync_warning
+
+        (address,) = self._ports.reserve(1)
+        self._cleanup.callback(self._ports.release, [address])
+        node.disk = NodeDisk(
+            node.name, node.data_dir, address, self._launcher, self._record_fault, self.speed
+        )
+        if is_container:
+            node.disk.sync_warning = sync_warning(plan.disk_server, is_podman=find_engine().is_podman)
+        self._disks.append(node.disk)
 
     def _retire(self, node: Node) -> None:
         """Stop the node's process, if it has one, and remove its links. Its ports stay reserved."""
@@ -431,6 +444,13 @@ class Deployment(Roster):
 
     def _log(self, name: str) -> NodeLog:
         return NodeLog(self.directory / f"{name}.log", self.timeouts)
+
+
+def _can_mount_in_containers() -> bool:
+    from cutheal.harness.machine.containers.engine import find_engine
+    from cutheal.harness.machine.disks.mount import can_attach_for
+
+    return can_attach_for(find_engine())
 
 
 def _is_view(view: View | str) -> bool:

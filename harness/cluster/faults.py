@@ -5,7 +5,7 @@ Every cut and every heal is verified before the call returns.
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
-from typing import Protocol, cast
+from typing import TYPE_CHECKING, Protocol, cast
 
 from msgspec import structs
 
@@ -24,8 +24,10 @@ from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.model import NetworkFault
 from cutheal.harness.faults.selector import describe_selected_cut
 from cutheal.harness.faults.topology import Grudge, groups
-from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.programs.protocol import Capability
+
+if TYPE_CHECKING:
+    from cutheal.harness.machine.disks.disk_control import LostPower
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -102,7 +104,7 @@ class ClusterFaults:
         expanded = map(self._deployment.with_systems_expanded, listed)
         return tuple(tuple(map(self._deployment.name_of, side)) for side in expanded)
 
-    def lose_power(self, seed: int | None = None) -> dict[str, LostPower]:
+    def lose_power(self, seed: int | None = None) -> "dict[str, LostPower]":
         """Cut the power of all nodes at once, and return what each one lost."""
         # Each step covers all nodes before the next begins, so that none runs on while another is killed.
         for node in self._deployment.nodes:

@@ -1,9 +1,14 @@
-"""The objects behind one `Cluster`, on which the nemesis, triggers and checked workloads are built."""
+"""The objects behind one `Cluster`, on which the nemesis, triggers and checked workloads are built.
+
+Those are optional parts, which `ClusterParts` imports when a test first uses them.
+"""
 
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from cutheal.clock import monotonic
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.faults import ClusterFaults
 from cutheal.harness.cluster.nodes.node import Node
@@ -16,10 +21,20 @@ from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from cutheal.harness.cluster.checks.recording import Recording
     from cutheal.harness.cluster.drills.results import DrillRecord
+    from cutheal.harness.cluster.nemesis.factory import NemesisFactory
     from cutheal.harness.cluster.replication.results import ReplicationResult
     from cutheal.harness.cluster.systems.failover_audit import PastFailover
+    from cutheal.harness.cluster.systems.running_system import RunningSystem
+    from cutheal.harness.cluster.triggers.armed_fault import ArmedFault
+    from cutheal.harness.cluster.triggers.triggers import Triggers
+    from cutheal.harness.programs.part import Part
     from cutheal.harness.workload.workload import Workload
+
+# ruff: noqa: PLC0415 - an optional part is imported when a test first uses it
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
 class ClusterParts:
@@ -39,6 +54,8 @@ class ClusterParts:
         self.mode = mode
         self.keys = keys
         self.perform = perform
+        self._seed = deployment.seed
+        self._created_at = monotonic()
         self.faults = ClusterFaults(deployment, is_strict=mode.strict)
         self.node_warnings = deployment.node_warnings
         self.waits = Waits(deployment)
@@ -48,6 +65,8 @@ class ClusterParts:
         """The history files that have been written, or are being written."""
         self.history_periods: dict[Path, tuple[float, float]] = {}
         """The CLOCK_MONOTONIC times between which each was written. The second is infinite until it ends."""
+        self.armed_faults: list[ArmedFault] = []
+        """The faults that the test has tied to an event."""
         self.failovers: list[PastFailover] = []
         self.drills: list[DrillRecord] = []
         self.replication_results: list[ReplicationResult] = []
@@ -56,6 +75,61 @@ class ClusterParts:
         """The clients of the checks that are in progress."""
         self.doubts: list[str] = []
         """The reasons why the test shows less than it seems to, as far as no summary has them yet."""
+
+    @cached_property
+    def triggers(self) -> "Triggers":
+        """The object behind `Cluster.on_log` and `Cluster.on_message`."""
+        from cutheal.harness.cluster.triggers.triggers import Triggers
+
+        return Triggers(self)
+
+    def end_triggers(self, *, requires_events: bool) -> None:
+        """Disarm what the test has left waiting for an event, and optionally raise if that never came."""
+        all_armed = self.armed_faults.copy()
+        self.armed_faults.clear()
+        with ExitStack() as steps:
+            for armed in all_armed:
+                if requires_events:
+                    steps.callback(armed.require_started)
+                steps.callback(armed.disarm)
+            for cut in self.faults.selective_cuts() if requires_events else ():
+                steps.callback(cut.heal)
+
+    def create_nemesis(self) -> "NemesisFactory":
+        """Return the object behind `Cluster.nemesis`, whose record begins when the test got the cluster."""
+        from cutheal.harness.cluster.nemesis.factory import NemesisFactory
+
+        return NemesisFactory(self, self._seed, self._created_at)
+
+    def record(self) -> "Recording":
+        """Implement `Cluster.record`."""
+        from cutheal.harness.cluster.checks.recording import Recording
+
+        return Recording(self)
+
+    def only_system(self, member: str) -> "Part":
+        """Return the one whole system, or raise Unsupported for the member of `Cluster` that needs it."""
+        from cutheal.harness.cluster.systems.failover import only_system
+
+        return only_system(self, member)
+
+    def running_system(self, part: "Part", check: Callable[..., Any]) -> "RunningSystem":
+        """Return the object through which a test uses a whole system. `check` is `Cluster.check`."""
+        from cutheal.harness.cluster.systems.running_system import RunningSystem
+
+        return RunningSystem(self, part, check)
+
+    def fail_over(self, target: Node | str | None, by: str, key: str | None, within_s: float | None) -> Node:
+        """Implement `Cluster.fail_over`."""
+        from cutheal.harness.cluster.systems.failover import Failover
+
+        return Failover(self, target, by, key, within_s).run()
+
+    def restore(self) -> None:
+        """Implement `Cluster.restore`."""
+        from cutheal.harness.cluster.systems.restoration import restore_cluster
+
+        restore_cluster(self)
 
     def short_stall_since(self, since: float) -> str | None:
         """Describe a stall since a CLOCK_MONOTONIC time that is too short for `Cluster.stall_warning`."""

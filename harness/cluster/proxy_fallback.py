@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from cutheal.harness.network.namespaces.hosts.unavailable import NamespacesUnavailable, namespace_problem
 from cutheal.harness.programs.distributed import DistributedSystem
 from cutheal.harness.programs.protocol import Program, uses_netns
 from cutheal.harness.programs.system import chosen_modes, leaves_mode_open
@@ -18,6 +17,8 @@ def fall_back_to_proxies(nodes: Mapping[str, Program | DistributedSystem], speed
     """
     if not any(map(leaves_mode_open, nodes.values())) or not all(chosen_modes(nodes)):
         return None
+    from cutheal.harness.network.namespaces.hosts.unavailable import NamespacesUnavailable, namespace_problem  # noqa: PLC0415 - optional part
+
     problem = namespace_problem()
     if problem is None:
         return None

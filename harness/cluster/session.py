@@ -38,10 +38,8 @@ from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedC
 from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.start_order import order_hint
-from cutheal.harness.cluster.systems.formation import finish_forming, raise_if_rejected
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import NodeDied
-from cutheal.harness.machine.clocks.dilation import ClusterTime, dilation_problem
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.cpus.slots import ExtraSlots, Slots, capacity_for
 from cutheal.harness.machine.cpus.stall_canary import Canary
@@ -53,14 +51,14 @@ from cutheal.harness.machine.sockets.open_connections import connected_to
 from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
-from cutheal.harness.network.namespaces.hosts.hosts import Hosts
-from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork, host_names
 from cutheal.harness.network.proxies.backend_process import BackendProcess
 from cutheal.harness.network.proxies.backends import Backend, choose
 from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.programs.protocol import ProgramError, Unsupported, View, prepare, uses_netns
 from cutheal.harness.programs.variant import SLOTS_PER_NODE
+
+# ruff: noqa: PLC0415 - an optional part is imported when a test first uses it
 
 ACCELERATED_STARTS = "accelerated-starts"
 """A file in the run's directory, in which the workers of a search count the starts of their clusters."""
@@ -198,8 +196,8 @@ class Session:
             if on_created is not None:
                 on_created(cluster)
             return cluster
-        if speed > 1 and (problem := dilation_problem()):
-            raise Unsupported(f"speed={speed:g}: {problem}")
+        if speed > 1:
+            _require_dilation(speed)
         prepare(spec.program, on_progress)
         time_scale = 1 / choice.speed if choice.speed else self._requested_time_scale(spec)
         specs.check_fits(spec.nodes_max, time_scale, usable_cores(), spec.program.calls_per_pair_s)
@@ -293,8 +291,13 @@ class Session:
         try:
             deployment.finish_start(cluster, within_s)
             views = cluster.wait_ready(within_s=within_s)
-            finish_forming(deployment)
+            if deployment.systems:
+                from cutheal.harness.cluster.systems.formation import finish_forming
+
+                finish_forming(deployment)
         except NodeDied as died:
+            from cutheal.harness.cluster.systems.formation import raise_if_rejected
+
             raise_if_rejected(deployment)
             if hint := order_hint(died, cluster.nodes):
                 died.args = (f"{died}\n    {hint}",)
@@ -403,6 +406,10 @@ class Session:
 
     def _create_network(self, spec: ClusterSpec, directory: Path, seed: int, speed: float) -> Network:
         if uses_netns(spec.program):
+            from cutheal.harness.machine.clocks.dilation import ClusterTime
+            from cutheal.harness.network.namespaces.hosts.hosts import Hosts
+            from cutheal.harness.network.namespaces.namespace_network import NamespaceNetwork, host_names
+
             time = ClusterTime.start(speed, has_power_cuts=spec.disk)
             names = host_names(spec.program, spec.names)
             hosts = Hosts(self._launcher, self._ports, directory, seed, time, names)
@@ -495,3 +502,11 @@ class Session:
         shared_entries = {SLOTS_DIRECTORY, ACCELERATED_STARTS, run_directories.OWNER_FILE}
         if run_directory.exists() and {path.name for path in run_directory.iterdir()} <= shared_entries:
             shutil.rmtree(run_directory, ignore_errors=True)
+
+
+def _require_dilation(speed: float) -> None:
+    __tracebackhide__ = True
+    from cutheal.harness.machine.clocks.dilation import dilation_problem
+
+    if problem := dilation_problem():
+        raise Unsupported(f"speed={speed:g}: {problem}")

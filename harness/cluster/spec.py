@@ -7,8 +7,8 @@ from numbers import Integral, Real
 from typing import Any
 
 from cutheal._compat.spec import accepts_profile_and_cp
+from cutheal.clock import SPEED_MAX
 from cutheal.harness.cluster.proxy_fallback import fall_back_to_proxies
-from cutheal.harness.machine.clocks.dilation import SPEED_MAX
 from cutheal.harness.nodecore_program.program import CALLS_PER_PAIR_S, Nodecore
 from cutheal.harness.programs.distributed import DistributedSystem
 from cutheal.harness.programs.protocol import (

@@ -12,18 +12,19 @@ from cutheal.harness.faults.active import ActiveCut, Explain, no_explanation
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.node_links import Link
 from cutheal.harness.faults.topology import Edge
-from cutheal.harness.machine.clocks.dilation import ClusterTime
 from cutheal.harness.machine.processes import Launch
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.forwarding.forwarded_primary import Primary
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
-from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 from cutheal.harness.network.proxies.advertised.address_proxy_process import RootPids
 from cutheal.harness.network.proxies.toxiproxy_api import ToxiproxyApi
 from cutheal.harness.programs.plan import NodePlan, Ports
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
+
+    from cutheal.harness.machine.clocks.dilation import ClusterTime
+    from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 
 
 class Forwarder(Protocol):
@@ -60,7 +61,7 @@ class Network(Protocol):
         """The name of this network in reports."""
 
     @property
-    def time(self) -> ClusterTime | None:
+    def time(self) -> "ClusterTime | None":
         """The nodes' shared clock, if this network supports time dilation."""
 
     @property
@@ -132,7 +133,7 @@ class Network(Protocol):
     def port_of(self, name: str, port: int) -> int:
         """Return the port on localhost that is forwarded to a node's port, bypassing all cuts."""
 
-    def require_hosts(self, call: str) -> Hosts:
+    def require_hosts(self, call: str) -> "Hosts":
         """Return the network namespaces. Outside namespace mode, raise Unsupported and name the call."""
 
     def forwarder_of(self, node: str, call: str) -> Forwarder:

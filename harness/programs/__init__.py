@@ -4,16 +4,20 @@ An `ExternalProgram` describes a system under test: how a node is started (`Wsgi
 `Container`), when it is ready (`TcpOpen`, `HttpOk`, `LogLine` or a predicate), and how its state is read.
 """
 
+from typing import TYPE_CHECKING
+
 from cutheal._compat.fallback import attributes_of_former_module
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
-from cutheal.harness.programs.compose import Compose
-from cutheal.harness.programs.containers import Container
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.forms import Command, Function, Wsgi
 from cutheal.harness.programs.named import program_named
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, File, Program, ProgramError, Unsupported
 from cutheal.harness.programs.readiness import HttpOk, LogLine, TcpOpen
+
+if TYPE_CHECKING:
+    from cutheal.harness.programs.compose import Compose
+    from cutheal.harness.programs.containers import Container
 
 __all__ = [
     "ApiError",
@@ -37,4 +41,15 @@ __all__ = [
     "program_named",
 ]
 
-__getattr__ = attributes_of_former_module(__name__)
+
+def __getattr__(name: str) -> object:
+    """Import `Compose` and `Container` on first use, because containers are an optional part."""
+    if name == "Compose":
+        from cutheal.harness.programs.compose import Compose  # noqa: PLC0415
+
+        return Compose
+    if name == "Container":
+        from cutheal.harness.programs.containers import Container  # noqa: PLC0415
+
+        return Container
+    return attributes_of_former_module(__name__)(name)

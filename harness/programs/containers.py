@@ -149,6 +149,7 @@ class Container:
     is_awaited: bool = True
     _compose: ComposeSettings = field(default_factory=ComposeSettings, kw_only=True, repr=False)
 
+    _is_container: ClassVar[bool] = True  # for `forms.is_container`
     netns: ClassVar[bool] = True
     own_host: ClassVar[bool] = netns
     has_peer_port: ClassVar[bool] = False

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, ClassVar, NamedTuple, Self
 
-from cutheal.harness.machine.clocks.dilation import SPEED_MAX
+from cutheal.clock import SPEED_MAX
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, ProgramError
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from types import NoneType
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, TypeGuard
 
 from cutheal._compat.own_host import OwnHostAlias, accepts_own_host
 from cutheal.dependencies import require
@@ -24,6 +24,9 @@ from cutheal.harness.programs.files import as_file
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import PROBE_PATH, File, ProgramError, Start
 from cutheal.harness.programs.waitress_members import require_waitress_members
+
+if TYPE_CHECKING:
+    from cutheal.harness.programs.containers import Container
 
 UNBUFFERED_PYTHON = ("PYTHONUNBUFFERED", "1")
 """A node's log is read while it runs and after it was killed, so output must not wait in a buffer."""
@@ -392,3 +395,8 @@ def _find_executable(name: str) -> str:
         raise ProgramError(f"{name} is not executable: run `chmod +x {name}`")
     searched = f"in {Path.cwd()}" if os.sep in name else "on PATH"
     raise ProgramError(f"there is no executable {name!r} {searched}")
+
+
+def is_container(runs: object) -> "TypeGuard[Container]":
+    """Return whether this is a `Container`. Unlike `isinstance`, it does not import that optional part."""
+    return getattr(type(runs), "_is_container", False)

@@ -4,7 +4,7 @@ import re
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import ClassVar, Protocol
+from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from cutheal.coroutines import SyncWrapper
 from cutheal.excerpt import excerpt
@@ -12,9 +12,11 @@ from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.machine.sockets.ports import CONNECT_REAL_S, accepts
 from cutheal.harness.programs import container_status, protocol
 from cutheal.harness.programs.container_status import ContainerReport, ContainerStage
-from cutheal.harness.programs.containers import Container, awaited_stages
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Observed, ProgramError, View
+
+if TYPE_CHECKING:
+    from cutheal.harness.programs.containers import Container
 
 NO_PORT_HINT = 'if it does not listen on a port, use ready=LogLine("...")'
 BUFFERING_HINT = "if it buffers its output, run it as `stdbuf -oL COMMAND`"
@@ -175,7 +177,7 @@ class PredicateCheck(ReadyCheck):
 class ContainerReady(ReadyCheck):
     """A node is ready when the supervisor of its container reports that it is up, or has completed."""
 
-    container: Container
+    container: "Container"
 
     @property
     def when(self) -> str:
@@ -201,6 +203,8 @@ class ContainerReady(ReadyCheck):
         return _not_ready(f"{reason}; {report.why}" if report.why else reason)
 
     def _waiting_view(self, plan: NodePlan) -> View:
+        from cutheal.harness.programs.containers import awaited_stages  # noqa: PLC0415 - optional part
+
         pending = {}
         for dependency, condition in self.container.after.items():
             report = ContainerReport.read(plan.stage_path_of(dependency))

@@ -7,8 +7,8 @@ starts. Another program can take its place only if it needs the same ones.
 from collections.abc import Callable, Iterator, Mapping
 
 from cutheal.harness.programs import protocol
-from cutheal.harness.programs.containers import Container, private_volumes
 from cutheal.harness.programs.distributed import DistributedSystem
+from cutheal.harness.programs.forms import is_container
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, ProgramError
@@ -100,8 +100,10 @@ def _fixed_settings(program: Program) -> dict[str, object]:
 
 def _missing_volume(current: Program, new: Program, plan: NodePlan) -> str | None:
     current_container, new_container = getattr(current, "runs", None), getattr(new, "runs", None)
-    if not isinstance(current_container, Container) or not isinstance(new_container, Container):
+    if not is_container(current_container) or not is_container(new_container):
         return None
+    from cutheal.harness.programs.containers import private_volumes  # noqa: PLC0415 - optional part
+
     kept = private_volumes(new_container, plan)
     for identity, volume in private_volumes(current_container, plan).items():
         if identity not in kept:

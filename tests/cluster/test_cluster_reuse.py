@@ -8,7 +8,7 @@ import pytest
 from cutheal import Command, ForeignProgram
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.reuse import search_reuse
-from cutheal.harness.cluster.reuse.search_reuse import ReuseMode
+from cutheal.harness.cluster.reuse.modes import ReuseMode
 from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waiting.waits import NodeDied

@@ -8,7 +8,7 @@ import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProgramError, Unsupported
 from cutheal.harness.cluster.reuse import search_reuse
-from cutheal.harness.cluster.reuse.search_reuse import ReuseMode
+from cutheal.harness.cluster.reuse.modes import ReuseMode
 from cutheal.harness.cluster.spec import spec_of_system
 from tests.cluster.conftest import session
 from tests.programs.never_ready import match_timeout

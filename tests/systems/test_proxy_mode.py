@@ -23,7 +23,7 @@ from cutheal import (
     Unsupported,
     Wsgi,
 )
-from cutheal.harness.cluster import proxy_fallback
+from cutheal.harness.network.namespaces.hosts import unavailable
 from cutheal.systems import Etcd, MySQL, Postgres, Redis
 from cutheal.systems.ready_made import free_port
 from tests.systems.test_in_a_cluster import Files
@@ -61,7 +61,7 @@ def cluster(cluster_factory_module):
 
 @pytest.fixture
 def without_namespaces(monkeypatch):
-    monkeypatch.setattr(proxy_fallback, "namespace_problem", lambda: PROBLEM)
+    monkeypatch.setattr(unavailable, "namespace_problem", lambda: PROBLEM)
 
 
 def test_a_system_takes_the_mode_of_the_application_beside_it(cluster):

@@ -10,11 +10,11 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from cutheal.harness.cli.commands.output import ExitCode, add_json
-from cutheal.harness.cli.loopback import exempt_loopback_from_proxy
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.http.client import ApiError, Unreachable
+from cutheal.harness.http.loopback import exempt_loopback_from_proxy
 from cutheal.harness.machine.containers.engine import NoContainers
 from cutheal.harness.machine.logs.log_tail import lack_of_files
 from cutheal.harness.machine.processes import LauncherDied, LaunchRefused, ProcessDied

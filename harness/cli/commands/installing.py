@@ -21,7 +21,7 @@ from typing import Any
 
 from cutheal.errors import CuthealError
 from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
-from cutheal.harness.cli.loopback import exempt_loopback_from_proxy
+from cutheal.harness.http.loopback import exempt_loopback_from_proxy
 from cutheal.harness.machine.builds import ABORT_SIGNALS
 
 READ_TIMEOUT_S = 30.0

@@ -11,8 +11,7 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from cutheal.harness.programs.containers import Container
-from cutheal.harness.programs.forms import Command
+from cutheal.harness.programs.forms import Command, is_container
 from cutheal.harness.programs.protocol import Program
 
 _INTERPRETER = re.compile(r"(?:ba|da)?sh|python[\d.]*|node|ruby|perl|java|env")
@@ -112,7 +111,7 @@ def _runs_same_software(voter: Voter, other: Voter) -> bool:
 def _software(program: Program) -> Hashable:
     """Return what a program runs, without its settings."""
     runs = getattr(program, "runs", program)
-    if isinstance(runs, Container):
+    if is_container(runs):
         return tuple(runs.build) or runs.image
     if isinstance(runs, Command) and _INTERPRETER.fullmatch(runs.name):
         scripts = [Path(argument).name for argument in runs.argv[1:] if not argument.startswith("-")]

@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
-from cutheal.clock import monotonic
 from cutheal.harness.cluster.nemesis.applied_faults import applied_schedule
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS, Nemesis
 from cutheal.harness.cluster.nemesis.rolling_upgrade import plan_upgrades
@@ -31,11 +30,11 @@ __tracebackhide__ = True  # pytest shows an error at the test's own line, unless
 class NemesisFactory:
     """The object behind `cluster.nemesis`. Calling it creates a block in which random faults are injected."""
 
-    def __init__(self, cluster: ClusterParts, seed: int) -> None:
+    def __init__(self, cluster: ClusterParts, seed: int, cluster_started: float) -> None:
         self._cluster = cluster
         self._seed = seed
         self._leader_finder = cluster.leaders
-        self._cluster_started = monotonic()
+        self._cluster_started = cluster_started
 
     def __call__(  # noqa: PLR0913 - all are keywords
         self,

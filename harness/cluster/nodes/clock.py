@@ -8,13 +8,16 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from threading import Lock
+from typing import TYPE_CHECKING
 
 from cutheal.harness.faults.active import ActiveFault, ClockFault, FaultCallback
 from cutheal.harness.machine.clocks import skew
-from cutheal.harness.machine.clocks.dilation import ClusterTime
 from cutheal.harness.machine.processes import Process, ProcessDied
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs.protocol import Unsupported
+
+if TYPE_CHECKING:
+    from cutheal.harness.machine.clocks.dilation import ClusterTime
 
 APPLY_WITHIN_REAL_S = 5.0
 """A clock cannot be patched while a thread is reading it. A read takes under a microsecond, so we retry."""
@@ -44,7 +47,7 @@ class NodeClock:
     node: str
     on_fault: FaultCallback
     disk_at_full_speed: Callable[[], AbstractContextManager[None]]
-    cluster_time: ClusterTime | None
+    cluster_time: "ClusterTime | None"
 
     def __post_init__(self) -> None:
         self._faults: list[tuple[ClockFault, int]] = []

@@ -1,19 +1,15 @@
 """The faults of one node: those of its processes, its clock, its disk and its power."""
 
 import signal
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import check_ports_closed, server_of
-from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.faults.active import ClockFault
 from cutheal.harness.faults.cause import caused_by
 from cutheal.harness.faults.parameters import require_integer
-from cutheal.harness.machine.containers.engine import find_engine
-from cutheal.harness.machine.disks.disk_control import LostPower
-from cutheal.harness.machine.disks.mount import can_attach_for
 from cutheal.harness.machine.processes import Exit
 from cutheal.harness.machine.processes.freeze import freeze
 from cutheal.harness.machine.processes.process import ProcessState
@@ -22,6 +18,10 @@ from cutheal.harness.network.forwarding.packet_drop import why_unavailable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.protocol import Capability, Unsupported
 from cutheal.harness.programs.upgrade import NewProgram, new_program_of
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.nodes.disk import NodeDisk
+    from cutheal.harness.machine.disks.disk_control import LostPower
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -156,11 +156,14 @@ class NodeFaults:
         with self._restarts.held():
             return node.clock.add_skew(node.process, wrong)
 
-    def disk(self) -> NodeDisk:
+    def disk(self) -> "NodeDisk":
         """Return the node's disk, for the caller to inject faults."""
         node = self._node
         self._check_not_removed()
         if node.disk is None:
+            from cutheal.harness.machine.containers.engine import find_engine  # noqa: PLC0415 - optional part
+            from cutheal.harness.machine.disks.mount import can_attach_for  # noqa: PLC0415 - optional part
+
             if protocol.names_of_container(node.program) and not can_attach_for(find_engine()):
                 raise Unsupported(
                     "mounting a disk for a container needs root or rootless Podman; "
@@ -172,7 +175,7 @@ class NodeFaults:
         node.disturbed = True  # We cannot see what the caller does with it.
         return node.disk
 
-    def lose_power(self, seed: int | None = None) -> LostPower:
+    def lose_power(self, seed: int | None = None) -> "LostPower":
         """Stop the node instantly, and discard every write that it made since the file's last sync."""
         node = self._node
         self.check_power(seed)

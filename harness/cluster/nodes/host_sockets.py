@@ -20,11 +20,12 @@ from contextvars import ContextVar
 from functools import cache
 from traceback import walk_stack
 from types import FunctionType, ModuleType
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 from weakref import WeakSet, WeakValueDictionary
 
-from cutheal.harness.network.namespaces.hosts.bypass import EnterBlock
-from cutheal.harness.network.namespaces.hosts.hosts import Hosts
+if TYPE_CHECKING:
+    from cutheal.harness.network.namespaces.hosts.bypass import EnterBlock
+    from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 
 T = TypeVar("T")
 
@@ -47,9 +48,9 @@ API_HOLDERS: WeakSet[ApiHolder] = WeakSet()
 
 
 class _Entered(NamedTuple):
-    hosts: Hosts
+    hosts: "Hosts"
     name: str
-    visit: EnterBlock
+    visit: "EnterBlock"
 
 
 class _ThreadState(threading.local):
@@ -60,11 +61,11 @@ _THREAD = _ThreadState()
 _IS_OBSERVING: ContextVar[bool] = ContextVar("is_observing", default=False)
 _PLACED_SOCKETS: WeakSet[socket.socket] = WeakSet()
 """The sockets that are already in the right namespace."""
-_ENTERED_NETWORKS: WeakValueDictionary[int, Hosts] = WeakValueDictionary()
+_ENTERED_NETWORKS: "WeakValueDictionary[int, Hosts]" = WeakValueDictionary()
 """The networks in which some thread has entered a host."""
 
 
-def enter_host(hosts: Hosts, name: str) -> AbstractContextManager[object]:
+def enter_host(hosts: "Hosts", name: str) -> AbstractContextManager[object]:
     """Make this thread connect from a host at once, and return a context manager that undoes that."""
     _patch_sockets()
     restore = ExitStack()
@@ -154,7 +155,7 @@ def _move_socket(entered: _Entered, own: socket.socket, to: Any) -> bool:
     return True
 
 
-def place_socket(hosts: Hosts, name: str, own: socket.socket) -> None:
+def place_socket(hosts: "Hosts", name: str, own: socket.socket) -> None:
     """Swap the descriptor of an unconnected socket for one that was created inside a host."""
     descriptor = hosts.socket(name, own.family, own.type, own.proto)
     timeout = own.gettimeout()

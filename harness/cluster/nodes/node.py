@@ -7,14 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from cutheal._compat.node import NodeAliases
 from cutheal.clock import monotonic_ns
-from cutheal.harness.cluster.nodes.disk import NodeDisk
 from cutheal.harness.cluster.nodes.faults import NodeFaults
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
 from cutheal.harness.faults.active import ClockFault
 from cutheal.harness.http.client import HttpClient
-from cutheal.harness.machine.disks.disk_control import LostPower
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import Exit, Process
 from cutheal.harness.machine.processes.process import ProcessState
@@ -25,6 +23,9 @@ from cutheal.harness.programs.upgrade import NewProgram
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from cutheal.harness.cluster.nodes.disk import NodeDisk
+    from cutheal.harness.machine.disks.disk_control import LostPower
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -330,7 +331,7 @@ class Node(NodecoreNodeMembers, NodeAliases):
         return self.injector.skew_clock(wrong)
 
     @property
-    def disk(self) -> NodeDisk:
+    def disk(self) -> "NodeDisk":
         """The simulated disk that holds `data_dir`, with methods that inject disk faults.
 
         Example:
@@ -343,11 +344,11 @@ class Node(NodecoreNodeMembers, NodeAliases):
         return self.injector.disk()
 
     @disk.setter
-    def disk(self, disk: NodeDisk) -> None:
+    def disk(self, disk: "NodeDisk") -> None:
         self.state.disk = disk
         disk.is_down = lambda: self.condition not in UP
 
-    def lose_power(self, seed: int | None = None) -> LostPower:
+    def lose_power(self, seed: int | None = None) -> "LostPower":
         """Stop the node instantly, and discard every write that it made since the file's last sync.
 
         In namespace mode the node sends no FIN or RST, and its host stays silent until `restart`.

@@ -5,7 +5,6 @@ compaction. A bundle records the age of its cluster, so that a replay can age a 
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -46,19 +45,6 @@ class ClusterAge(Struct, frozen=True, kw_only=True):
 def age_or_none(earlier: tuple[EarlierRun, ...], speed: float) -> ClusterAge | None:
     """Return the age of a cluster, or None if it is new and runs at the speed that its test asks for."""
     return ClusterAge(earlier=earlier, speed=speed) if earlier or speed != 1 else None
-
-
-@dataclass(slots=True)
-class Aging:
-    """The age that this process is reproducing, if any. A process runs one test at a time.
-
-    A worker of `fixtures.replays` sets it for a run, and the cluster pool then ages the cluster to match.
-    """
-
-    age_to_reproduce: ClusterAge | None = None
-
-
-AGING = Aging()
 
 
 def with_optional_triggers(schedules: Iterable[Schedule]) -> tuple[Schedule, ...]:

@@ -11,18 +11,21 @@ a replay first *ages* a new cluster, by repeating the runs that came before the 
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
-from cutheal.harness.cluster.reuse.age import AGING
+from cutheal.harness.cluster.reuse.modes import AGING, ReuseMode
 from cutheal.harness.cluster.reuse.reset import ClusterReset
-from cutheal.harness.cluster.reuse.search_reuse import ReuseMode, SearchReuse
 from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice, speed_in_search
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.machine.cpus.slots import Slots
 from cutheal.harness.programs.protocol import View, resets_quickly
+
+if TYPE_CHECKING:
+    from cutheal.harness.cluster.reuse.search_reuse import SearchReuse
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -30,7 +33,7 @@ class PooledCluster:
     """Everything about a cluster that outlives the `Cluster` object of one test."""
 
     deployment: Deployment
-    reset: ClusterReset | SearchReuse
+    reset: "ClusterReset | SearchReuse"
     mode: RunMode
     keys: CheckedKeys
     release: ExitStack
@@ -62,10 +65,12 @@ class ClusterPool:
 
     def choose_reset(
         self, deployment: Deployment, views: Mapping[str, View], boot_real_s: float, keys: CheckedKeys
-    ) -> ClusterReset | SearchReuse:
+    ) -> "ClusterReset | SearchReuse":
         """Return the strategy that will prepare a newly started cluster for the next test."""
         if not self._accepts_unreset_cluster or resets_quickly(deployment.spec.program):
             return ClusterReset(deployment, views, keys)
+        from cutheal.harness.cluster.reuse.search_reuse import SearchReuse  # noqa: PLC0415 - optional part
+
         return SearchReuse(deployment, boot_real_s, keys)
 
     def search_speed(self, spec: ClusterSpec, time_scale: float) -> SpeedChoice:
@@ -107,7 +112,7 @@ class ClusterPool:
                 cluster.check_alive()  # The test's last request may have crashed a node.
                 return obstacle
             self.end()
-            mode = replace(pooled.mode, reused=isinstance(pooled.reset, SearchReuse))
+            mode = replace(pooled.mode, reused=not isinstance(pooled.reset, ClusterReset))
             # Moving the callbacks to a new stack turns `close` on the old `Cluster` object into a no-op.
             self._idle = replace(pooled, mode=mode, release=pooled.release.pop_all())
             return None
@@ -119,7 +124,7 @@ class ClusterPool:
             return None
         matches = pooled.deployment.spec == spec and pooled.deployment.speed == speed
         matches = matches and pooled.deployment.suits(environment)
-        is_acceptable = self._accepts_unreset_cluster or not isinstance(pooled.reset, SearchReuse)
+        is_acceptable = self._accepts_unreset_cluster or isinstance(pooled.reset, ClusterReset)
         if not matches or not is_acceptable or pooled.reset.health_problem():
             self.end()
             return None

@@ -3,7 +3,6 @@
 Such a cluster differs from a new one, so the runs that it has been through are recorded as its age.
 """
 
-from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
@@ -14,12 +13,12 @@ from cutheal.harness.cluster.nodes.data_directory import copy_directory
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.reuse.age import (
-    AGING,
     ClusterAge,
     EarlierRun,
     age_or_none,
     with_optional_triggers,
 )
+from cutheal.harness.cluster.reuse.modes import AGING, ReuseMode
 from cutheal.harness.cluster.start_order import OrderedStart
 from cutheal.harness.cluster.usage import CheckedKeys
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied, Waits
@@ -51,17 +50,6 @@ _REUSE_ERRORS = (
     WaitTimeout,
 )
 """After any of these errors, the cluster's state is unknown, so it is replaced."""
-
-
-class ReuseMode(Enum):
-    """How the cluster of one test may be prepared for the next."""
-
-    RESET = auto()
-    """Reset it to the state of a new cluster, if its program supports that."""
-    RESTORE_DATA = auto()
-    """Restart each node on the data that it had when the cluster first became ready."""
-    KEEP_DATA = auto()
-    """Keep it running with its data, as long as it is healthy."""
 
 
 _EARLIER_RUNS: WeakKeyDictionary[Deployment, list[EarlierRun]] = WeakKeyDictionary()

@@ -4,7 +4,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cutheal.harness.cluster.spec import ClusterSpec
-from cutheal.harness.machine.clocks.dilation import dilation_problem
 from cutheal.harness.programs.protocol import names_of_container, shortest_timeout_s, uses_netns
 from cutheal.harness.programs.system import program_of
 
@@ -68,4 +67,6 @@ def _obstacle(spec: ClusterSpec, time_scale: float) -> str | None:
         return "only programs with netns=True can be accelerated"
     if any(names_of_container(program_of(spec.program, name)) for name in spec.names):
         return "containers are accelerated only if the test sets speed="
+    from cutheal.harness.machine.clocks.dilation import dilation_problem  # noqa: PLC0415 - optional part
+
     return dilation_problem() or None

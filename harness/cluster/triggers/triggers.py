@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Callable, Collection
-from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from itertools import product
@@ -179,11 +178,11 @@ class Trigger:
 
 
 class Triggers:
-    """Creates the triggers of one test, and ends those that it leaves behind."""
+    """Creates the triggers of one test."""
 
     def __init__(self, cluster: ClusterParts) -> None:
         self._cluster = cluster
-        self._armed: list[ArmedFault] = []
+        self._armed = cluster.armed_faults
 
     def on_log(
         self,
@@ -244,18 +243,6 @@ class Triggers:
             watch = structs.replace(watch, targets_of_any_host=tuple(targets))
         open_watch = partial(MessageWatch, switch, watch, message, partial(_is_down, cluster))
         return Trigger(cluster, self._armed, event, None if target is None else targets[0], open_watch)
-
-    def end_all(self, *, requires_events: bool) -> None:
-        """Disarm what the test has left waiting for an event, and optionally raise if that never came."""
-        all_armed = self._armed.copy()
-        self._armed.clear()
-        with ExitStack() as steps:
-            for armed in all_armed:
-                if requires_events:
-                    steps.callback(armed.require_started)
-                steps.callback(armed.disarm)
-            for cut in self._cluster.faults.selective_cuts() if requires_events else ():
-                steps.callback(cut.heal)
 
 
 def _is_down(cluster: ClusterParts, name: str) -> bool:

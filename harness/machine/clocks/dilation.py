@@ -19,6 +19,7 @@ from typing import Self
 
 from msgspec import Struct
 
+from cutheal.clock import SPEED_MAX as SPEED_MAX  # noqa: PLC0414 - the doctor imports it from here
 from cutheal.clock import Pace
 from cutheal.harness.machine.clocks.skew import CannotSetClock, ClockShift, memory_access_error
 from cutheal.harness.machine.clocks.yama import ptrace_advice, traceable_by_descendants
@@ -33,9 +34,6 @@ SHIM_IN_CONTAINER = "/.timeshim"
 
 SHIM_NOT_PERMITTED = "timeshim: this machine does not permit"
 """How the shim's error begins when ptrace or seccomp is forbidden, for example by a container engine."""
-
-SPEED_MAX = 20
-"""Above this speed, ordinary scheduling delays look like a stalled clock to Redis Sentinel."""
 
 _SHIM_TIMEOUT_S = 60.0
 

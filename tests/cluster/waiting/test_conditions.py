@@ -9,7 +9,6 @@ from cutheal import ConditionNotMet
 from cutheal.coroutines import WrongLoop
 from cutheal.harness.cluster.systems.formation import NotYet
 from cutheal.harness.cluster.waiting import observation
-from cutheal.harness.cluster.waiting import waits as waits_module
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits.interruption import CallBlocked
 from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
@@ -139,7 +138,9 @@ def test_unknown_roles_do_not_show_that_there_is_no_leader(waits):
 def advance(roster, monkeypatch):
     """The step that forms a whole system. It succeeds at the third attempt."""
     advance = Mock(side_effect=[NotYet("no member"), NotYet("no leader"), roster.node("s2")])
-    monkeypatch.setattr(waits_module, "Formation", lambda *_: Mock(advance=advance))
+    monkeypatch.setattr(
+        "cutheal.harness.cluster.systems.formation.Formation", lambda *_: Mock(advance=advance)
+    )
     roster.systems[PART.key] = PART
     return advance
 

@@ -102,8 +102,7 @@ def test_disks_work_with_rootless_podman(podman_user):
 
 @pytest.mark.usefixtures("several_users")
 def test_power_loss_is_refused_if_the_engine_cannot_see_the_disk(cluster_factory, redis_image, monkeypatch):
-    for module in ("deployment", "nodes.faults"):
-        monkeypatch.setattr(f"cutheal.harness.cluster.{module}.can_attach_for", lambda _: False)
+    monkeypatch.setattr("cutheal.harness.machine.disks.mount.can_attach_for", lambda _: False)
     cluster = cluster_factory(program=store(redis_image, "always"), nodes=1, disk=True)
     with pytest.raises(Unsupported, match="root"):
         cluster.lose_power()
