@@ -4,6 +4,8 @@ import ast
 from importlib import import_module
 from pathlib import Path
 
+from cutheal.harness.machine.platforms import why_unsupported
+
 
 class StubExports:
     """The names that a package's stub imports, each with a line like `from .module import Name as Name`."""
@@ -23,7 +25,9 @@ class StubExports:
         return sorted(self._modules)
 
     def load(self, name: str) -> object:
-        """Import and return an exported object. Raises AttributeError."""
+        """Import and return an exported object. Raises AttributeError, or ImportError on Windows."""
         if name not in self._modules:
             raise AttributeError(f"module {self._package!r} has no attribute {name!r}")
+        if problem := why_unsupported():
+            raise ImportError(problem, name=self._package)
         return getattr(import_module(self._modules[name], self._package), name)

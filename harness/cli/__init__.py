@@ -16,6 +16,7 @@ from cutheal.harness.cli.commands.output import (
     print_diagnostic,
     stdout_has_reader,
 )
+from cutheal.harness.machine.platforms import why_unsupported
 
 USER_COMMANDS = (
     "demo",
@@ -53,6 +54,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     A reader that closes stdout early, as `head` does, ends the command without an error message.
     """
+    if problem := why_unsupported():
+        sys.stderr.write(f"{problem}\n")
+        return ExitCode.DIED
     try:
         return _run(sys.argv[1:] if argv is None else argv, is_own_process=argv is None)
     except DependencyTooOld as error:
