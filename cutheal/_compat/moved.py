@@ -1,7 +1,7 @@
 """Tables that map the import paths and names of earlier releases to today's.
 
-When you move a module or rename something that a release offered, add a row here. A row applies to
-everything below its path, and the longest matching row wins.
+Add a row when you move or rename something that the manual of a release has named. Other modules need none.
+A row applies to everything below its path, and the longest matching row wins.
 """
 
 # ruff: noqa: E501 - each row stays on one line
