@@ -1,11 +1,11 @@
 """The sockets on which one link accepts connections, and the faults that act on connecting."""
 
 import socket
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
 from cutheal.harness.machine.event_loop import EventLoop, Listener
+from cutheal.harness.machine.sockets.port_holders import hold_port
 from cutheal.harness.network.forwarding.packet_drop import dropped_packets, set_dropping
 from cutheal.harness.network.forwarding.relay import SocketAddress, family_of
 
@@ -40,9 +40,9 @@ class Listeners:
             OSError: the address is in use, or does not exist on this machine.
         """
         if not isinstance(address, str):
-            # A bound socket that does not listen keeps the port from being given away during `refuse`.
-            self._reservations.append(_bound(address))
-            address = self._reservations[-1].getsockname()[:2]
+            port, holder = hold_port(*address)  # The port must not be given away during `refuse`.
+            self._reservations.append(holder)
+            address = (address[0], port)
         if not self._is_refusing:
             self._listen(address)
         self._addresses.append(address)
@@ -102,8 +102,6 @@ def _bound(address: SocketAddress) -> socket.socket:
     sock = socket.socket(family_of(address))
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if sys.platform == "darwin" and not isinstance(address, str):
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)  # BSD needs it to bind twice
         sock.bind(address)
     except OSError:
         sock.close()

@@ -1,9 +1,4 @@
-"""Reserves loopback ports from before a node starts until its cluster is gone.
-
-A reservation is a socket that is bound with SO_REUSEADDR and never listens. The kernel then assigns the port
-to no other program, but a node or proxy that also sets SO_REUSEADDR (as waitress and Go do) can listen on it,
-and can do so again after a kill -9.
-"""
+"""Reserves loopback ports from before a node starts until its cluster is gone."""
 
 import errno
 import os
@@ -14,6 +9,7 @@ from contextlib import AbstractContextManager, ExitStack
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes.process_errors import ProcessesSurvived
+from cutheal.harness.machine.sockets.port_holders import bind_reusable, hold_port
 
 HOST = "127.0.0.1"
 ADDRESS_ATTEMPTS = 20
@@ -142,11 +138,10 @@ def _explain_unavailable(port: int, error: OSError) -> str:
 
 
 def _bind_ephemeral_port() -> tuple[str, socket.socket]:
-    """Bind to a port that the kernel chooses. Python sockets are close-on-exec, so no node inherits it."""
+    """Hold any free port. Python sockets are close-on-exec, so no node inherits it."""
     with ExitStack() as rejected:  # These stay bound for now, so that the kernel chooses other ports.
         while True:
-            holder = bind_reusable(socket.socket(), (HOST, 0))
-            port = holder.getsockname()[1]
+            port, holder = hold_port(HOST)
             if not _is_used_for_udp(port):
                 return f"{HOST}:{port}", holder
             rejected.enter_context(holder)
@@ -160,20 +155,3 @@ def _is_used_for_udp(port: int) -> bool:
     except OSError as error:
         return error.errno == errno.EADDRINUSE
     return False
-
-
-def bind_reusable(sock: socket.socket, address: tuple[str, int], backlog: int = 0) -> socket.socket:
-    """Bind `sock` with SO_REUSEADDR, make it listen if `backlog` is not 0, and return it.
-
-    Raises:
-        OSError: Binding or listening failed. The socket has been closed.
-    """
-    try:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind(address)
-        if backlog:
-            sock.listen(backlog)
-    except OSError:
-        sock.close()
-        raise
-    return sock

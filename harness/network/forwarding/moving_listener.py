@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection
 
 from cutheal.harness.machine.control_channel import BACKLOG
 from cutheal.harness.machine.event_loop import EventLoop, Listener
-from cutheal.harness.machine.sockets.ports import bind_reusable
+from cutheal.harness.machine.sockets.port_holders import bind_reusable
 from cutheal.harness.machine.sockets.sockets import SocketAddress, SocketTable
 from cutheal.harness.network.forwarding.packet_drop import set_dropping
 

@@ -9,7 +9,7 @@ from time import monotonic
 
 from cutheal.harness.machine.control_channel import BACKLOG
 from cutheal.harness.machine.event_loop import EventLoop, Listener
-from cutheal.harness.machine.sockets import ports
+from cutheal.harness.machine.sockets import port_holders, ports
 from cutheal.harness.machine.sockets.sockets import ANY, SocketAddress
 from cutheal.harness.network.forwarding.client_records import AcceptedClient, RecentClients
 from cutheal.harness.network.forwarding.packet_drop import set_dropping
@@ -105,7 +105,9 @@ class ForwardedHost:
         self, new_socket: SocketFactory, address: SocketAddress, on_accept: Callable[[socket.socket], None]
     ) -> Listener:
         """Closing the listener leaves its connections open."""
-        listener = ports.bind_reusable(new_socket(socket.AF_INET, socket.SOCK_STREAM, 0), address, BACKLOG)
+        listener = port_holders.bind_reusable(
+            new_socket(socket.AF_INET, socket.SOCK_STREAM, 0), address, BACKLOG
+        )
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # accepted sockets inherit it
         return Listener(self.loop, listener, lambda client, _: on_accept(client))
 
@@ -117,7 +119,7 @@ class ForwardedHost:
         on_data: OnData = ignore_data,
     ) -> None:
         with suppress(OSError):  # the host is gone
-            upstream = new_socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0)
+            upstream = new_socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0)  # type: ignore[attr-defined, unused-ignore]
             upstream.bind((ports.HOST, 0))  # many servers trust only clients from localhost
             connection: TcpForwarder = TcpForwarder(
                 self.loop, client, upstream, on_data, lambda: self._open.discard(connection)

@@ -12,7 +12,7 @@ from random import Random
 
 from cutheal.harness.faults.node_links import address_text
 from cutheal.harness.machine.event_loop import WRITE, EventLoop, Listener
-from cutheal.harness.machine.sockets.ports import bind_reusable
+from cutheal.harness.machine.sockets.port_holders import bind_reusable
 from cutheal.harness.network.proxies.embedded import ApiRefused
 from cutheal.harness.network.proxies.embedded.addresses import (
     BadAddress,
