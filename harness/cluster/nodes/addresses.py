@@ -44,7 +44,7 @@ def check_cut(node: NodeState, cut: str, *, concerns: bool) -> None:
         return
     if not node.plan.doors:
         raise Unsupported(
-            f"{cut}: {node.name} has no proxy at its advertised address, which needs Linux; "
+            f"{cut}: {node.name} has no proxy at its advertised address, as this kernel hides sockets; "
             "make all nodes connect to {peers} or {links[NAME]}",
             Capability.DIAL_MAP,
         )

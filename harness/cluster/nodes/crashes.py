@@ -200,8 +200,9 @@ class NodeCrashes:
         def logged_bytes() -> int:
             return node.log.mark().offset_bytes - start_bytes
 
-        is_watched = linux.LINUX and protocol.watches_server(node.program)
-        return ServerWatch(node.process, node.local_plan.port, command, logged_bytes) if is_watched else None
+        if not protocol.watches_server(node.program):
+            return None
+        return ServerWatch(node.process, node.local_plan.port, command, logged_bytes)
 
     def _is_unstopped(self) -> bool:
         node = self._node

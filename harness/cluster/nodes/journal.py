@@ -1,9 +1,7 @@
 """What a node of the user's own program has done unnoticed: the files that it uses, and its dead threads."""
 
 import os
-import stat
 from collections import Counter, defaultdict
-from contextlib import suppress
 from pathlib import Path
 
 from cutheal.excerpt import excerpt
@@ -37,11 +35,8 @@ class NodeJournal:
 
     def note_open_files(self, pid: int) -> None:
         """Take in the files that a process in any language has open now."""
-        for number, target in linux.descriptors(pid):
-            if target.startswith("/"):
-                with suppress(OSError):  # It has just been closed.
-                    if os.lstat(f"/proc/{pid}/fd/{number}").st_mode & stat.S_IWUSR:
-                        self.files[hooks.LOG if number <= _STDERR else hooks.WRITE].add(target)
+        for number, path in linux.writable_files(pid):
+            self.files[hooks.LOG if number <= _STDERR else hooks.WRITE].add(path)
 
     def on_log_truncated(self, mark: Mark) -> None:
         """Continue where the log now ends."""

@@ -152,10 +152,10 @@ class ServerWatch:
 
     def _find_server(self, processes: Sequence[ProcessStatus]) -> bool:
         """Remember which processes hold the port, and return whether it is open."""
-        inodes = listening_inodes(processes[0].pid, self._port)
+        by_pid = {status.pid: status for status in processes}
+        inodes = listening_inodes(list(by_pid), self._port)
         if not inodes:
             return False
-        by_pid = {status.pid: status for status in processes}
         # If no holder is visible, the server may be any process that this user cannot inspect.
         holders = holders_of(inodes, by_pid) or list(by_pid)
         self._server = [by_pid[pid] for pid in holders]

@@ -71,7 +71,7 @@ class StarvationMonitor:
 
     def start(self) -> None:
         """Start or restart the thread. Under virtual time, no process is ever late."""
-        if self._thread is None and not is_virtual():
+        if self._thread is None and linux.LINUX and not is_virtual():
             self._last = take_reading({})
             self._stopping.clear()
             self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)

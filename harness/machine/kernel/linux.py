@@ -1,8 +1,8 @@
 """Thin wrappers around Linux interfaces: prctl, /proc, inotify, timerfd and personality.
 
-On other systems, a function falls back to psutil or reports that it can do nothing, unless it is marked as
+On macOS, a function gets its answer from `macos.py` or reports that it can do nothing, unless it is marked as
 Linux only. On Linux, /proc is read directly, because importing psutil would add 39 ms to every launcher. This
-module imports nothing from cutheal, so that any child process can load it cheaply.
+module imports little else, so that any child process can load it cheaply.
 """
 
 import ctypes
@@ -15,12 +15,12 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from stat import S_IWUSR
 
-T = TypeVar("T")
+from cutheal.harness.machine.kernel import macos
 
 LINUX = sys.platform == "linux"
 
@@ -34,8 +34,8 @@ _IN_MODIFY = 2
 _TIMER_ABSTIME = 1
 _TCP_LISTEN = "0A"
 _TRACER_PID = re.compile(r"^TracerPid:\s*([1-9]\d*)$", re.MULTILINE)
-_STATE_LETTERS = {"stopped": "T", "zombie": "Z", "dead": "X"}
-"""Maps psutil's process states to the letters in /proc."""
+_OPEN_MAX = 10_240
+"""The most open files that every release of macOS allows. Its hard limit is usually infinite."""
 
 UNSEEN = "a process that cannot be seen from here"
 
@@ -45,9 +45,10 @@ _HAS_CHILDREN_FILE = LINUX and Path("/proc/thread-self/children").exists()
 
 def raise_open_file_limit() -> None:
     """Raise the soft limit on open files to the hard limit. Each proxied connection needs two descriptors."""
-    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with suppress(ValueError, OSError):  # macOS enforces an additional, lower limit.
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = max(soft_limit, _OPEN_MAX) if hard_limit == resource.RLIM_INFINITY else hard_limit
+    with suppress(ValueError, OSError):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard_limit))
 
 
 def arm_parent_death(signal_number: int = signal.SIGKILL) -> bool:
@@ -69,6 +70,14 @@ def arm_parent_death(signal_number: int = signal.SIGKILL) -> bool:
 def become_subreaper() -> None:
     """Adopt orphaned descendants (PR_SET_CHILD_SUBREAPER), so that they can be killed too."""
     _prctl(_PR_SET_CHILD_SUBREAPER, 1)
+
+
+def become_root_of_tree(directory: Path) -> None:
+    """Keep orphans among this process's descendants. On macOS, that needs a file in a temporary directory."""
+    if LINUX:
+        become_subreaper()
+    else:
+        macos.mark_as_root(directory)
 
 
 def set_process_name(name: str) -> None:
@@ -144,7 +153,7 @@ def thread_states(pid: int) -> tuple[str, ...]:
     The result is empty if the process is gone, and ("?",) if `hidepid` hides another user's process.
     """
     if not LINUX:
-        return _by_psutil(pid, lambda process: (_STATE_LETTERS.get(process.status(), "S"),), ())
+        return macos.query(pid, lambda process: (macos.state_of(process),), ())
     try:
         threads = list(Path(f"/proc/{pid}/task").iterdir())
     except (FileNotFoundError, ProcessLookupError):
@@ -171,10 +180,7 @@ def listens(pid: int, host: str, port: int) -> bool:
     takes 0.2 s after thousands of connections have been closed.
     """
     if not LINUX:
-        sockets: list[Any] = _by_psutil(pid, lambda process: process.net_connections("tcp4"), [])
-        return any(
-            connection.status == "LISTEN" and connection.laddr == (host, port) for connection in sockets
-        )
+        return any((sock.status, sock.local) == ("LISTEN", (host, port)) for sock in macos.open_sockets(pid))
     address = f"{int.from_bytes(socket.inet_aton(host), sys.byteorder):08X}:{port:04X}"
     with Path("/proc/net/tcp").open(encoding="ascii") as table:
         next(table)
@@ -189,12 +195,16 @@ def listens(pid: int, host: str, port: int) -> bool:
 
 def listener(port: int) -> str:
     """Describe the process that listens on this port, for an error message."""
-    import psutil  # noqa: PLC0415 - takes 39 ms, and only error messages need it
+    if LINUX:
+        import psutil  # noqa: PLC0415 - takes 39 ms, and only error messages need it
 
-    for connection in psutil.net_connections("tcp"):
-        if connection.pid and (connection.status, *connection.laddr[1:]) == (psutil.CONN_LISTEN, port):
-            return f"{command_line(connection.pid)} (pid {connection.pid})"
-    return UNSEEN
+        sockets = ((found.pid, found.status, found.laddr[1:]) for found in psutil.net_connections("tcp"))
+    else:  # Only root may list all connections at once.
+        sockets = (
+            (pid, sock.status, sock.local[1:]) for pid in all_pids() for sock in macos.open_sockets(pid)
+        )
+    pid = next((pid for pid, *state in sockets if pid and state == ["LISTEN", (port,)]), None)
+    return f"{command_line(pid)} (pid {pid})" if pid else UNSEEN
 
 
 def started_ticks(pid: int) -> int | None:
@@ -208,7 +218,9 @@ def started_ticks(pid: int) -> int | None:
 
 
 def pid_namespace_id() -> str:
-    """Return an identifier of this boot and PID namespace, within which pids are comparable. Linux only."""
+    """Return an identifier of this boot and PID namespace, within which pids are comparable."""
+    if not LINUX:
+        return socket.gethostname()
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     return f"{boot}/{Path('/proc/self/ns/pid').stat().st_ino}"
 
@@ -216,7 +228,7 @@ def pid_namespace_id() -> str:
 def children(pid: int) -> tuple[int, ...]:
     """Return the pids of the children of a process, adopted orphans and zombies included."""
     if not _HAS_CHILDREN_FILE:
-        return _by_psutil(pid, lambda process: tuple(child.pid for child in process.children()), ())
+        return macos.query(pid, lambda process: tuple(child.pid for child in process.children()), ())
     found: list[int] = []
     threads = f"/proc/{pid}/task"
     with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # It has exited or is hidden.
@@ -231,6 +243,8 @@ def children(pid: int) -> tuple[int, ...]:
 
 def with_descendants(roots: Collection[int]) -> list[int]:
     """Return these processes and all of their descendants, parents before their children."""
+    if not LINUX:
+        return macos.with_descendants(roots)
     found = list(roots)
     for pid in found:  # This is a breadth-first search: the list grows during the loop.
         found += [child for child in children(pid) if child not in found]
@@ -239,6 +253,8 @@ def with_descendants(roots: Collection[int]) -> list[int]:
 
 def all_pids() -> list[int]:
     """Return all pids, highest first, because a client that has just connected is usually a new process."""
+    if not LINUX:
+        return macos.own_pids()
     return sorted((int(name) for name in os.listdir("/proc") if name.isdigit()), reverse=True)  # noqa: PTH208
 
 
@@ -256,7 +272,7 @@ def socket_name(inode: int) -> str:
 
 
 def open_fd_directory(pid: int) -> int:
-    """Open /proc/PID/fd. The descriptor keeps referring to this process even if its pid is reused."""
+    """Open /proc/PID/fd, which keeps referring to this process even if its pid is reused. Raises OSError."""
     return os.open(f"/proc/{pid}/fd", os.O_RDONLY | os.O_DIRECTORY)
 
 
@@ -269,7 +285,13 @@ def descriptor_target(directory: int, descriptor: int | str) -> str:
 
 
 def descriptors(pid: int) -> Iterator[tuple[int, str]]:
-    """Yield each open descriptor with its target, highest first, because new ones are usually wanted."""
+    """Yield each open descriptor with its target, highest first, because new ones are usually wanted.
+
+    On macOS, only TCP and UDP sockets are included.
+    """
+    if not LINUX:
+        yield from ((sock.descriptor, socket_name(sock.inode)) for sock in macos.open_sockets(pid))
+        return
     with suppress(OSError):
         directory = open_fd_directory(pid)
         try:
@@ -280,19 +302,20 @@ def descriptors(pid: int) -> Iterator[tuple[int, str]]:
             os.close(directory)
 
 
+def writable_files(pid: int) -> Iterator[tuple[int, str]]:
+    """Yield the descriptor and path of each file that is open for writing. macOS includes the others too."""
+    if not LINUX:
+        yield from macos.open_files(pid)
+        return
+    for number, target in descriptors(pid):
+        with suppress(OSError):  # It has just been closed.
+            if target.startswith("/") and os.lstat(f"/proc/{pid}/fd/{number}").st_mode & S_IWUSR:
+                yield number, target
+
+
 def command_line(pid: int) -> str:
     """Return the command line of a process, its name if it has none, or "" if it is gone."""
-    return _by_psutil(pid, lambda process: " ".join(process.cmdline()) or process.name(), "")
-
-
-def _by_psutil(pid: int, query: Callable[[Any], T], default: T) -> T:
-    """Apply `query` to a `psutil.Process`, or return `default` if the process is gone or hidden."""
-    import psutil  # noqa: PLC0415 - takes 39 ms, which launchers on Linux avoid
-
-    try:
-        return query(psutil.Process(pid))
-    except psutil.Error:
-        return default
+    return macos.query(pid, lambda process: " ".join(process.cmdline()) or process.name(), "")
 
 
 def writes_in(directories: Iterable[Path]) -> int | None:

@@ -96,6 +96,7 @@ def _set_up_and_run(spec: ChildSpec, prepare: Callable[[], None]) -> int:
     if not spec.launch.inherit_env:
         os.environ.clear()
     os.environ.update(spec.launch.env)
+    linux.become_root_of_tree(spec.start.directory)
     if spec.launch.namespaces is not None:
         init = enter_host(spec.launch.namespaces, partial(_report_started, spec))
         os.close(spec.started_fd)
@@ -177,10 +178,7 @@ def _run_entry(spec: ChildSpec) -> int:
 
 def _bind_to_launcher(spec: ChildSpec) -> None:
     """Arrange to die with the launcher. A supervisor is woken instead, to kill its tree first."""
-    if spec.start.portable:
-        return
     linux.arm_parent_death(signal.SIGKILL if spec.signal_pipe_fd is None else signal.SIGCONT)
-    linux.become_subreaper()
     if os.getppid() != spec.launcher_pid:
         os._exit(1)
 

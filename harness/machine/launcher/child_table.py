@@ -55,6 +55,8 @@ class ChildTable:
         self._start = start
         self._children: dict[int, _Child] = {}
         self._exits: list[tuple[int, Exit]] = []
+        self._ended_roots: list[int] = []
+        """The pids of the children in `_exits`."""
         self.started_fd, self._started_write_fd = os.pipe()
         """Becomes readable when a child has finished its setup."""
         os.set_blocking(self.started_fd, False)
@@ -79,7 +81,7 @@ class ChildTable:
         )
         try:
             log_begin = os.fstat(log_fd).st_size
-            may_fork = not self._start.portable and not coverage_is_active() and linux.thread_count() == 1
+            may_fork = linux.LINUX and not coverage_is_active() and linux.thread_count() == 1
             pid = os.fork() if may_fork else _spawn_interpreter(spec, log_fd)
             if pid == 0:
                 run_forked(spec, log_fd)
@@ -116,7 +118,9 @@ class ChildTable:
                 os.write(signal_pipe_fd, bytes([signal_number]))
         elif signal_number == process_tree.TERMINATE_MAIN:
             os.kill(root_pid, signal.SIGTERM)
-        elif signal_number in process_tree.TREE_SIGNALS and signal_number != signal.SIGKILL:
+        elif signal_number in process_tree.TREE_SIGNALS and (
+            signal_number != signal.SIGKILL or not linux.LINUX
+        ):
             process_tree.signal_all(signal_number, lambda: [root_pid, *process_tree.descendants(root_pid)])
         else:  # After SIGKILL its descendants are reparented to us, and `reap` kills them.
             os.kill(root_pid, signal_number)
@@ -125,16 +129,26 @@ class ChildTable:
     def reap(self) -> list[tuple[int, Exit]]:
         """Return the request number and exit of each finished child, once none of its descendants is left.
 
-        An orphan is reparented to the launcher only when its node is dead, so it is killed. Its SIGCHLD then
-        triggers another call, which returns the exits that were held back.
+        What a dead node has left is killed. A later call returns the exits that were held back meanwhile.
         """
         self._reap()
-        orphans = [pid for pid in linux.children(os.getpid()) if pid not in self._children]
-        if orphans:
+        if orphans := self._orphans():
             process_tree.send(signal.SIGKILL, orphans)
             return []
         exits, self._exits = self._exits, []
+        self._ended_roots.clear()
         return exits
+
+    @property
+    def awaits_orphans(self) -> bool:
+        """Whether `reap` has held back an exit."""
+        return bool(self._exits)
+
+    def _orphans(self) -> list[int]:
+        """Return the processes of dead nodes. Only Linux reparents them to the launcher."""
+        if linux.LINUX:
+            return [pid for pid in linux.children(os.getpid()) if pid not in self._children]
+        return [pid for root in self._ended_roots for pid in process_tree.descendants(root)]
 
     def _root_of(self, number: int) -> int | None:
         return next((pid for pid, child in self._children.items() if child.number == number), None)
@@ -146,6 +160,7 @@ class ChildTable:
                     if child.signal_pipe_fd is not None:
                         os.close(child.signal_pipe_fd)
                     self._exits.append((child.number, _exit_of(child, wait_status)))
+                    self._ended_roots.append(pid)
 
     def end(self, within_real_s: float) -> tuple[str, ...]:
         """Kill and reap all descendants. Return the survivors, each as "name (pid N)"."""
@@ -160,10 +175,10 @@ class ChildTable:
         """Kill everything but the supervisors, which are woken and exit by themselves. Return the remaining
         pids.
         """
-        process_tree.send(signal.SIGKILL, self._living())
+        process_tree.send(signal.SIGKILL, [*self._living(), *self._orphans()])
         process_tree.send(signal.SIGCONT, self._supervisors())
         self._reap()
-        return [*self._children, *linux.children(os.getpid())]
+        return [*self._children, *self._orphans()]
 
     def _living(self) -> list[int]:
         supervisors = self._supervisors()
@@ -177,8 +192,8 @@ class ChildTable:
 
 
 def _spawn_interpreter(spec: ChildSpec, log_fd: int) -> int:
-    """Start the child as a new interpreter: under a debugger that has threads, for coverage, or outside
-    Linux.
+    """Start the child as a new interpreter: under a debugger that has threads, for coverage, or on
+    macOS, whose system libraries do not survive a fork.
 
     This avoids `subprocess`, which could reap the child before the launcher does.
     """

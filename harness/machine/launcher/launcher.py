@@ -30,6 +30,9 @@ KILL_TIMEOUT_REAL_S = 3.0
 OWNER_EXIT_TIMEOUT_REAL_S = 0.2
 _CHUNK_BYTES = 64 * 1024
 
+_ORPHANS_POLL_REAL_MS = 10
+"""On macOS, an orphan is not the launcher's child, so no SIGCHLD tells that it has exited."""
+
 
 class _ParentGone(Exception):
     """The pytest process exited without sending `Close`."""
@@ -122,8 +125,10 @@ class _Server:
             poll.register(descriptor, select.POLLIN)
         self._channel.send(launcher_protocol.LauncherReady(number=start_number))
         while not self._closed:
-            for descriptor, _ in poll.poll():
+            for descriptor, _ in poll.poll(_ORPHANS_POLL_REAL_MS if self._children.awaits_orphans else None):
                 self._handle(descriptor)
+            if self._children.awaits_orphans:
+                self._report_deaths()
 
     def _handle(self, descriptor: int) -> None:
         if descriptor == self._children.started_fd:
@@ -193,8 +198,7 @@ def _initialize(start: LauncherStart) -> None:
     faulthandler.register(signal.SIGUSR1)
     sys.path[:] = dict.fromkeys([*start.sys_path, *sys.path])
     linux.set_process_name("cutheal")
-    if not start.portable:
-        linux.become_subreaper()
+    linux.become_subreaper()
 
 
 def _preload(launch: Launch) -> None:

@@ -79,12 +79,9 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
             launcher.spawn(Launch(name="s1", log_path=directory / "s1.log", argv=("true",)))
     """
 
-    def __init__(
-        self, directory: Path, popen: "subprocess.Popen[bytes]", channel: socket.socket, *, portable: bool
-    ) -> None:
+    def __init__(self, directory: Path, popen: "subprocess.Popen[bytes]", channel: socket.socket) -> None:
         """Use `Launcher.start`."""
         self.directory = directory
-        self._portable = portable
         self.pid = popen.pid
         self._popen = popen
         self._channel = channel
@@ -105,7 +102,6 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         *,
         spawned_path: Path | None = None,
         shared: RunDirectory | None = None,
-        portable: bool = False,
     ) -> Self:
         """Start a launcher and wait until it is ready.
 
@@ -116,7 +112,6 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
                 `directory`.
             shared: The directory of the whole run. The launcher removes it too if both this process and the
                 directory's owner die, because a killed xdist controller cannot.
-            portable: Avoid all Linux-only features, as on other systems.
 
         Raises:
             LauncherDied: The launcher did not start.
@@ -128,17 +123,15 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
                 "start the launcher from the main thread: it dies with the thread that starts it. "
                 "If this is a worker of pytest-xdist, run `pip install 'pytest-xdist>=3.6'`"
             )
-        portable = portable or not linux.LINUX
         ours, theirs = socket.socketpair()
         with theirs:
-            launcher = cls(directory, _execute(theirs.fileno()), ours, portable=portable)
+            launcher = cls(directory, _execute(theirs.fileno()), ours)
         launcher._reader.start()
         start = launcher_protocol.LauncherStart(
             number=next(launcher._numbers),
             directory=directory,
             spawned_path=spawned_path or directory / SPAWNED_FILE,
             sys_path=tuple(sys.path),
-            portable=portable,
             shared=shared,
         )
         try:
@@ -278,8 +271,9 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
             self._death = LauncherDied(self._describe_exit(), self._process_labels())
             abandoned = set(self._pending.values())
             self._pending.clear()
-        if self._portable:  # Without PR_SET_PDEATHSIG, the children have outlived the launcher.
-            process_tree.send(signal.SIGKILL, [process.pid for process in list(self._processes.values())])
+        if not linux.LINUX:  # Without PR_SET_PDEATHSIG, the children have outlived the launcher.
+            roots = [process.root_pid for process in list(self._processes.values())]
+            process_tree.send(signal.SIGKILL, linux.with_descendants(roots))
         for pending in abandoned:
             pending.end()
 

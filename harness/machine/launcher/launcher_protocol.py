@@ -35,7 +35,6 @@ class LauncherStart(LauncherMessage, frozen=True, kw_only=True):
     directory: Path
     spawned_path: Path
     sys_path: tuple[str, ...]
-    portable: bool
     shared: RunDirectory | None
 
 

@@ -1,7 +1,8 @@
 """The supervisor of an external command: a subreaper that tracks, signals and kills all of its descendants.
 
 Start scripts, `npm start` and pre-forking servers have children, and daemons detach from their parents. With
-PR_SET_CHILD_SUBREAPER, the kernel reparents all such orphans to the supervisor, as it does for tini.
+PR_SET_CHILD_SUBREAPER, the kernel reparents all such orphans to the supervisor, as it does for tini. On
+macOS, the supervisor can only watch such a daemon, and does not learn its exit status.
 
 The supervisor exits after the last descendant, with the command's own status, so its exit proves that nothing
 is left. If the launcher dies, the supervisor kills the tree. If the supervisor dies, the launcher does.
@@ -43,6 +44,9 @@ CANNOT_EXECUTE = 127
 _KILL_RETRY_REAL_MS = 20
 """How often survivors are killed again. An exit wakes the supervisor immediately."""
 
+_DAEMON_POLL_REAL_MS = 50
+"""How often daemons that are not its children are looked at."""
+
 _GIVE_UP_REAL_S = 10.0
 """Once the launcher is gone, the supervisor waits only this long for processes that survive SIGKILL."""
 
@@ -77,6 +81,8 @@ class Supervisor:
         self._gives_up_at = math.inf
         self._command_status: int | None = None
         self._last_status = 0
+        self._daemons: list[int] = []
+        """On macOS, the descendants that were left when the last child had exited."""
         self.pid = start()
 
     def run(self) -> int:
@@ -84,7 +90,7 @@ class Supervisor:
         poll = select.poll()
         poll.register(self._signal_pipe_fd, select.POLLIN)
         poll.register(self._wakeup_fd, select.POLLIN)
-        while self._reap() and time.monotonic() < self._gives_up_at:
+        while (self._reap() or self._find_daemons()) and time.monotonic() < self._gives_up_at:
             if self._ends_with_main and self._command_status is not None:
                 self._end_unless_daemonized()
             if self._is_killing:
@@ -93,7 +99,7 @@ class Supervisor:
                 due = set(topmost(without_tracers(self._descendants()))) - self._terminated
                 send(signal.SIGTERM, due)
                 self._terminated |= due
-            for descriptor, _ in poll.poll(_KILL_RETRY_REAL_MS if self._is_killing else None):
+            for descriptor, _ in poll.poll(self._poll_timeout_ms()):
                 if descriptor == self._wakeup_fd:
                     os.read(self._wakeup_fd, 4096)
                 elif signal_numbers := os.read(self._signal_pipe_fd, 4096):
@@ -106,6 +112,25 @@ class Supervisor:
         if self._main_status is not None:
             return self._main_status
         return self._command_status or self._last_status
+
+    def _poll_timeout_ms(self) -> int | None:
+        if self._is_killing:
+            return _KILL_RETRY_REAL_MS
+        return _DAEMON_POLL_REAL_MS if self._daemons else None
+
+    def _find_daemons(self) -> bool:
+        """Return whether descendants are left although no child is."""
+        if linux.LINUX:
+            return False
+        if self._daemons and self._is_killing and self._may_leave_daemon:
+            self._last_status = signal.SIGKILL  # This is the wait status of a killed process.
+        earlier = self._daemons
+        self._daemons = list(filter(linux.is_running, earlier)) or self._descendants()
+        if earlier and not self._daemons and not self._was_signaled:
+            sys.stderr.write("cutheal: the daemon has exited, and macOS does not report with which status\n")
+        if self._stopping_mains and self._stopping_mains.isdisjoint(self._daemons):
+            self._main_status, self._is_killing = self._main_status or 0, True
+        return bool(self._daemons)
 
     def _descendants(self) -> list[int]:
         return descendants(os.getpid())
@@ -188,7 +213,13 @@ def execute(argv: tuple[str, ...], user: str | None = None) -> int:
     """
     credentials = popen_arguments(user) if user else {}
     try:
-        command = subprocess.Popen(argv, process_group=0, preexec_fn=linux.arm_parent_death, **credentials)  # noqa: PLW1509 - single-threaded
+        command = subprocess.Popen(
+            argv,
+            process_group=0,
+            preexec_fn=linux.arm_parent_death,  # noqa: PLW1509 - single-threaded
+            close_fds=linux.LINUX,  # On macOS, an inherited file marks the descendants.
+            **credentials,
+        )
     except OSError as error:
         is_closed = user and isinstance(error, PermissionError)
         hint = f" for the user {user}" if is_closed else _shebang_hint(argv[0])

@@ -8,11 +8,11 @@ import ctypes
 import errno
 import socket
 import struct
-import sys
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
+from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets import sock_diag
 from cutheal.harness.machine.sockets.socket_state import INET_DIAG_INFO, subscribe_to_destroyed_sockets
 from cutheal.harness.machine.sockets.sockets import CONNECTED, LISTENING
@@ -43,7 +43,7 @@ class Usage(NamedTuple):
 
 def hide_from_watches(sock: socket.socket) -> None:
     """Mark one of cutheal's own sockets, so that no watch counts it."""
-    if sys.platform == "linux":
+    if linux.LINUX:
         with suppress(OSError):  # Such a kernel has no watches either.
             sock.setsockopt(socket.SOL_SOCKET, _SO_MAX_PACING_RATE, _HIDDEN_RATE)
 

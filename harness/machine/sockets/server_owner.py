@@ -47,7 +47,7 @@ class Server(Struct, frozen=True):
 
 
 def server_at(address: SocketAddress, pids: Sequence[int]) -> Server | None:
-    """Return the owner of the server at an address, or None if nothing listens or the system is not Linux."""
+    """Return the owner of the server at an address, or None if no socket is seen to listen there."""
     sockets = listening_sockets(address)
     if not sockets:
         return None

@@ -22,7 +22,7 @@ def short_socket_path(path: str | Path) -> Iterator[str]:
     if not linux.LINUX:
         yield str(path)
         return
-    directory_fd = os.open(Path(path).parent, os.O_PATH)
+    directory_fd = os.open(Path(path).parent, os.O_PATH)  # type: ignore[attr-defined, unused-ignore]
     try:
         yield f"/proc/{os.getpid()}/fd/{directory_fd}/{Path(path).name}"
     finally:

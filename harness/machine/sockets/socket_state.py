@@ -8,6 +8,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets import sock_diag
 
 INET_DIAG_INFO = 2
@@ -17,6 +18,11 @@ DESTROY_GROUPS = 0b101
 TCP_FIN_WAIT1, TCP_CLOSE_WAIT, TCP_LAST_ACK, TCP_LISTEN, TCP_CLOSING = 4, 8, 9, 10, 11
 
 _TCP_INFO = struct.Struct("=120xQQII")
+_OPTION_TCP_INFO, _OPTION_TCP_QUICKACK = 11, 12
+
+_OPTION_TCP_CONNECTION_INFO = 0x106
+_TCP_CONNECTION_INFO = struct.Struct("=88xQ")
+"""The field `tcpi_rxbytes` of macOS's `struct tcp_connection_info`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +42,7 @@ class TcpCounters:
     @classmethod
     def of(cls, sock: socket.socket) -> "TcpCounters":
         """Return the counters of one of this process's sockets."""
-        return cls.parse(sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size))
+        return cls.parse(sock.getsockopt(socket.IPPROTO_TCP, _OPTION_TCP_INFO, _TCP_INFO.size))
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +67,23 @@ class DestroyedSocket:
     remote_port: int
     has_remote_address: bool
     counters: TcpCounters
+
+
+def received_bytes_of(sock: socket.socket) -> int | None:
+    """Return how many bytes a TCP socket has received, or None if it is closed or the kernel does not say."""
+    try:
+        if linux.LINUX:
+            return TcpCounters.of(sock).bytes_received
+        info = sock.getsockopt(socket.IPPROTO_TCP, _OPTION_TCP_CONNECTION_INFO, _TCP_CONNECTION_INFO.size)
+        return int(_TCP_CONNECTION_INFO.unpack(info)[0])
+    except (OSError, struct.error):
+        return None
+
+
+def acknowledge_now(sock: socket.socket) -> None:
+    """Send the delayed ACK of a TCP socket. macOS cannot."""
+    if linux.LINUX:
+        sock.setsockopt(socket.IPPROTO_TCP, _OPTION_TCP_QUICKACK, 1)
 
 
 def find_socket(family: int, local: tuple[str, int], remote: tuple[str, int]) -> SocketState | None:

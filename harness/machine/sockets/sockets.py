@@ -1,10 +1,11 @@
 """Lists this machine's TCP and UDP sockets through the sock_diag netlink interface, as `ss` does.
 
-This needs Linux but no privileges. sock_diag maps a connection's addresses to an inode, and
+This needs no privileges. sock_diag maps a connection's addresses to an inode, and
 `linux.socket_owner` maps the inode to a process.
 
 A kernel built without the TCP or UDP diag module reports that no socket exists. Each table therefore first
-looks up a socket of its own, and falls back to the slower /proc/net files if that fails.
+looks up a socket of its own, and falls back to the slower /proc/net files if that fails. macOS has
+neither, so there each of this user's processes is asked for its sockets.
 """
 
 import os
@@ -18,7 +19,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.kernel import linux, macos
 from cutheal.harness.machine.sockets import sock_diag
 from cutheal.harness.machine.sockets.socket_state import INET_DIAG_INFO
 
@@ -41,6 +42,10 @@ _DATA_AGES_MS = struct.Struct("=44xI4xI")
 """The fields `last_data_sent` and `last_data_recv` of `struct tcp_info`."""
 
 _PROC_FILES = {socket.IPPROTO_TCP: ("tcp", "tcp6"), socket.IPPROTO_UDP: ("udp", "udp6")}
+
+_STATES_OF_PSUTIL = {"LISTEN": LISTENING, "ESTABLISHED": ESTABLISHED, "SYN_SENT": CONNECTING, "CLOSE": 1 << 7}
+_CLOSING = 1 << 11
+"""Stands for all other states of psutil, which `CONNECTED` includes."""
 
 
 class Socket(Struct, frozen=True):
@@ -78,9 +83,9 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def __init__(
         self, diag_protocols: Collection[int] = tuple(_PROC_FILES), kernel: socket.socket | None = None
     ) -> None:
-        self._netlink = kernel or sock_diag.open_netlink()
-        self._diag_protocols: Collection[int] = diag_protocols
-        if kernel is not None:
+        self._netlink = kernel or (sock_diag.open_netlink() if linux.LINUX else socket.socket())
+        self._diag_protocols: Collection[int] = diag_protocols if linux.LINUX else ()
+        if kernel is not None or not linux.LINUX:
             return
         self._diag_protocols = [protocol for protocol in diag_protocols if self._finds_own_socket(protocol)]
         unknown = [protocol for protocol in _PROC_FILES if protocol not in self._diag_protocols]
@@ -94,15 +99,18 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def inode(self, local: SocketAddress, remote: SocketAddress, protocol: int = socket.IPPROTO_TCP) -> int:
         """Return the inode of the socket with this local and remote address, or 0 if it no longer exists."""
         if protocol not in self._diag_protocols:
-            return _inode_from_proc(local, remote, protocol)
+            return _inode_without_diag(local, remote, protocol)
         if protocol == socket.IPPROTO_UDP:
             local, remote = remote, local  # For UDP, the kernel looks up the receiver of such a datagram.
         entry = sock_diag.look_up(self._netlink, socket.AF_INET, protocol, local, remote)
         return entry.inode if entry else 0
 
-    def connected(self, states: int = CONNECTED) -> list[Socket]:
-        """Return both ends of all TCP connections over IPv4, including those on IPv6 sockets."""
-        return list(self._dump(states))
+    def connected(self, states: int = CONNECTED, among: Iterable[int] | None = None) -> list[Socket]:
+        """Return both ends of all TCP connections over IPv4, including those on IPv6 sockets.
+
+        Sockets that none of the processes `among` holds are left out where that is faster.
+        """
+        return list(self._dump(states, among))
 
     def connecting(self) -> list[Socket]:
         """Return the TCP sockets whose SYN has got no response yet."""
@@ -119,9 +127,9 @@ class SocketTable(AbstractContextManager["SocketTable"]):
             if (ip := _ipv4(entry.remote_ip)) and (info := entry.attribute(INET_DIAG_INFO))
         ]
 
-    def listening(self, at: SocketAddress | None = None) -> list[Socket]:
+    def listening(self, at: SocketAddress | None = None, among: Iterable[int] | None = None) -> list[Socket]:
         """Return all listening TCP sockets, or only those that would accept a connection to `at`."""
-        found = self._dump(LISTENING)
+        found = self._dump(LISTENING, among)
         return [sock for sock in found if at is None or sock.local in (at, (ANY, at[1]))]
 
     def close(self) -> None:
@@ -140,10 +148,10 @@ class SocketTable(AbstractContextManager["SocketTable"]):
                 found = {self.inode(ours.getsockname(), ours.getsockname(), protocol)}
             return os.fstat(ours.fileno()).st_ino in found
 
-    def _dump(self, states: int) -> Iterator[Socket]:
+    def _dump(self, states: int, among: Iterable[int] | None = None) -> Iterator[Socket]:
         """Yield all TCP sockets in these states."""
         if socket.IPPROTO_TCP not in self._diag_protocols:
-            yield from _sockets_from_proc(socket.IPPROTO_TCP, states)
+            yield from _sockets_without_diag(socket.IPPROTO_TCP, states, among)
             return
         for entry in sock_diag.dump_tcp(self._netlink, states):
             local, remote = _ipv4(entry.local_ip), _ipv4(entry.remote_ip)
@@ -160,7 +168,7 @@ def inodes_of(pids: Iterable[int]) -> set[int]:
 
 
 def listening_addresses(pids: Iterable[int]) -> list[SocketAddress]:
-    """Return the addresses on which these processes listen. Outside Linux, the list is empty."""
+    """Return the addresses on which these processes listen."""
     sockets, ours = listening_sockets(), inodes_of(pids)
     return [sock.local for sock in sockets if sock.inode in ours]
 
@@ -174,17 +182,29 @@ def listening_sockets(at: SocketAddress | None = None) -> list[Socket]:
         return []
 
 
-def _inode_from_proc(local: SocketAddress, remote: SocketAddress, protocol: int) -> int:
-    """Look up an inode in /proc/net. A UDP sender may be unconnected, and may be bound to any address."""
+def _inode_without_diag(local: SocketAddress, remote: SocketAddress, protocol: int) -> int:
+    """Search for an inode. A UDP sender may be unconnected, and may be bound to any address."""
     candidates = [(local, remote)]
     if protocol == socket.IPPROTO_UDP:
         candidates += [(local, (ANY, 0)), ((ANY, local[1]), (ANY, 0))]
-    return next(
-        (sock.inode for sock in _sockets_from_proc(protocol) if (sock.local, sock.remote) in candidates), 0
+    sockets = _sockets_without_diag(protocol)
+    return next((sock.inode for sock in sockets if (sock.local, sock.remote) in candidates), 0)
+
+
+def _sockets_without_diag(
+    protocol: int, states: int = ~0, among: Iterable[int] | None = None
+) -> Iterator[Socket]:
+    if linux.LINUX:
+        return _sockets_from_proc(protocol, states)
+    return (
+        Socket(sock.local, sock.remote, sock.inode, os.getuid())
+        for pid in (linux.all_pids() if among is None else among)
+        for sock in macos.open_sockets(pid)
+        if sock.protocol == protocol and states & _STATES_OF_PSUTIL.get(sock.status, _CLOSING)
     )
 
 
-def _sockets_from_proc(protocol: int, states: int = ~0) -> Iterator[Socket]:
+def _sockets_from_proc(protocol: int, states: int) -> Iterator[Socket]:
     """Yield every socket in /proc/net that has an IPv4 address and one of these states."""
     for name in _PROC_FILES[protocol]:
         with suppress(FileNotFoundError), Path("/proc/net", name).open(encoding="ascii") as table:

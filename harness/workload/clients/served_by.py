@@ -6,7 +6,6 @@ received. A library that connects from C code, or from threads of its own, is no
 """
 
 import socket
-import struct
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -16,9 +15,7 @@ from functools import cache
 from typing import Any
 from weakref import ref
 
-_TCP_INFO = getattr(socket, "TCP_INFO", None) if sys.platform == "linux" else None
-_BYTES_RECEIVED = struct.Struct("=128xQ")
-"""The field `tcpi_bytes_received` of Linux's `struct tcp_info`."""
+from cutheal.harness.machine.sockets.socket_state import received_bytes_of
 
 
 @dataclass(slots=True)
@@ -73,7 +70,8 @@ class ServingNodeTracker:
         node = None
         still_open = []
         for connection in self._connections:
-            received_bytes = _received_bytes(connection.socket())
+            sock = connection.socket()
+            received_bytes = received_bytes_of(sock) if sock else None
             if received_bytes is None:
                 continue
             if received_bytes > connection.received_bytes:
@@ -95,14 +93,3 @@ def _install_audit_hook() -> None:
 def _on_audit_event(event: str, arguments: tuple[Any, ...]) -> None:
     if event == "socket.connect" and (tracker := _CURRENT.get()) is not None:
         tracker.on_connect(*arguments)
-
-
-def _received_bytes(connection: socket.socket | None) -> int | None:
-    """Return how many bytes a TCP socket has received, or None if it is closed or the kernel does not say."""
-    if connection is None or _TCP_INFO is None:
-        return None
-    try:
-        tcp_info = connection.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _BYTES_RECEIVED.size)
-        return int(_BYTES_RECEIVED.unpack(tcp_info)[0])
-    except (OSError, struct.error):
-        return None

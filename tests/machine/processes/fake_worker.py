@@ -1,8 +1,7 @@
 """Imitates a pytest worker for the tests to kill: `fake_worker.py DIRECTORY PID_LIST OWNER_PID [OPTION...]`.
 
 It starts a launcher and three nodes, pauses one, prints "up" and waits. DIRECTORY is inside the run
-directory, which OWNER_PID owns. The option `portable` avoids Linux-only features, and `storm` spawns and
-kills nodes forever instead of waiting.
+directory, which OWNER_PID owns. With the option `storm`, it spawns and kills nodes forever instead.
 """
 
 import signal
@@ -20,7 +19,6 @@ def main(directory: Path, spawned_path: Path, owner_pid: int, *options: str) -> 
         directory,
         spawned_path=spawned_path,
         shared=RunDirectory(path=directory.parent, owner_pid=owner_pid),
-        portable="portable" in options,
     )
     nodes = launcher.spawn_all([_node(directory, f"s{index}") for index in range(1, 4)])
     nodes[1].pause()

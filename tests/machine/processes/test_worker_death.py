@@ -95,19 +95,18 @@ def _wait_until_nothing_remains(worker: Worker, canary: Canary) -> None:
     )
 
 
-@pytest.mark.parametrize("option", ["linux", "portable"])
 @pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGTERM])
-def test_nothing_outlives_a_worker(start, canary, option, end):
+def test_nothing_outlives_a_worker(start, canary, end):
     """The launcher, the paused node, the external command and the directory all disappear.
 
-    Even a stopped launcher cleans up, because the kernel wakes it when its worker dies.
+    Even a stopped launcher cleans up, because Linux wakes it when its worker dies.
     """
-    worker = start(option)
+    worker = start()
     launcher_pid = worker.wait_until_up()
     assert len(worker.spawned()) == 6, "launcher, three nodes, a command and its supervisor"
     assert all(linux.is_running(pid) for pid in worker.spawned())
     assert str(worker.directory / "launcher.log") in worker.leftovers()
-    if option == "linux":
+    if linux.LINUX:
         os.kill(launcher_pid, signal.SIGSTOP)
         wait_for("the launcher to stop", lambda: linux.is_stopped(launcher_pid), bool, TIMEOUT_REAL_S)
     worker.process.send_signal(end)

@@ -38,10 +38,10 @@ RootPids = Callable[[], Mapping[str, list[int]]]
 
 
 def can_identify_clients() -> bool:
-    """Return whether the kernel reports the owners of sockets, which only Linux does."""
+    """Return whether the kernel reports the owners of sockets. Some sandboxes do not."""
     try:
         SocketTable().close()
-    except (AttributeError, OSError):  # other systems have no AF_NETLINK
+    except OSError:
         return False
     return True
 

@@ -1,4 +1,4 @@
-"""Detects direct connections between endpoints that are cut off from each other, by polling sock_diag.
+"""Detects direct connections between endpoints that are cut off from each other, by polling their sockets.
 
 A connection is reported only if both of its sockets belong to such endpoints. Connections through links, and
 those of observers, always have another process at one end. A connection that opens and closes between two
@@ -38,6 +38,8 @@ class BypassDetector:
         self._root_pids: Mapping[str, Sequence[int]] = {}
         self._owners: Mapping[int, str] = {}
         """The endpoint that held each socket, by inode, at the last poll."""
+        self._pids: list[int] = []
+        """The processes of all endpoints at the last poll."""
         self._checked: set[Socket] = set()
         self._bypasses: dict[Socket, Bypass] = {}
 
@@ -58,7 +60,7 @@ class BypassDetector:
         self._owners = self._find_owners()
         if self._owners.keys() <= previous_owners.keys():
             return
-        sockets = self._table.connected()
+        sockets = self._table.connected(among=self._pids)
         self._checked.intersection_update(sockets)
         unchecked = [sock for sock in sockets if sock not in self._checked]
         if unchecked:
@@ -71,16 +73,14 @@ class BypassDetector:
         return bypasses
 
     def _find_owners(self) -> dict[int, str]:
-        return {
-            inode: name
-            for name, pids in self._root_pids.items()
-            for inode in inodes_of(with_descendants(pids))
-        }
+        trees = {name: with_descendants(pids) for name, pids in self._root_pids.items()}
+        self._pids = [pid for tree in trees.values() for pid in tree]
+        return {inode: name for name, tree in trees.items() for inode in inodes_of(tree)}
 
     def _check(self, unchecked: Sequence[Socket], all_sockets: Collection[Socket]) -> None:
         by_addresses = {(sock.local, sock.remote): sock for sock in all_sockets}
         owners = {**self._owners, **self._find_owners()}  # sockets may have come or gone during the listing
-        listening_ports = {sock.local[1] for sock in self._table.listening()}
+        listening_ports = {sock.local[1] for sock in self._table.listening(among=self._pids)}
         for sock in unchecked:
             peer = by_addresses.get((sock.remote, sock.local))
             if peer is None or not (sock.inode and peer.inode):

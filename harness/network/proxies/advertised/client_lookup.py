@@ -1,4 +1,4 @@
-"""Finds the endpoint that owns a local socket: sock_diag gives the inode, and /proc gives its process.
+"""Finds the endpoint that owns a local socket: its addresses give the inode, and that gives its process.
 
 A client is attributed to an endpoint only if one of that endpoint's processes holds the socket, and counts as
 external only if some other process does. In all other cases it is unidentified.
@@ -135,7 +135,7 @@ class ClientLookup:
         return self._remember(OtherClient.EXTERNAL, pid, descriptor, inode)
 
     def _remember(self, name: str, pid: int, descriptor: int, inode: int) -> str:
-        with suppress(OSError):  # the process has exited
+        with suppress(OSError):  # the process has exited, or this is macOS
             fd_directory = linux.open_fd_directory(pid)
             if linux.descriptor_target(fd_directory, descriptor) == linux.socket_name(inode):
                 self._recent.appendleft(_RecentClient(name, pid, fd_directory, descriptor))
