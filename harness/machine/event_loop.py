@@ -41,6 +41,8 @@ POLLING_CPU_SHARE_MAX = 0.03
 VIRTUAL_POLL_INTERVAL_S = 0.1
 """The polling interval in deterministic runs, where a poll takes no time but does wake other programs."""
 
+ERROR_POLL_INTERVAL_S = 0.02
+
 ACCEPT_BURST_S = 0.01
 """How long a listener accepts before it yields. Identifying a client can take a second on a busy machine."""
 
@@ -74,7 +76,7 @@ class EventLoop:
     def __init__(self) -> None:
         self.chunk = memoryview(bytearray(CHUNK_BYTES))
         """A shared receive buffer. Its content is valid only until the current callback returns."""
-        self._poller = select.epoll() if HAS_EPOLL else select.poll()
+        self._poller = select.epoll() if HAS_EPOLL else select.poll()  # type: ignore[attr-defined, unused-ignore]
         self._watches: dict[int, _Watch] = {}
         self._timers: list[_Timer] = []
         self._sequence_numbers = count()
@@ -95,6 +97,21 @@ class EventLoop:
         else:
             self._poller.register(descriptor, events)
         self._watches[descriptor] = (events, on_ready)
+        if events == select.POLLERR and not HAS_EPOLL and isinstance(file, socket.socket):
+            self._look_for_error(file, self._watches[descriptor])
+
+    def _look_for_error(self, sock: socket.socket, watch: _Watch) -> None:
+        """On macOS, poll() reports nothing about a socket that is watched for errors alone."""
+
+        def look() -> None:
+            if self._watches.get(sock.fileno()) is not watch:
+                return
+            if sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                watch[1](select.POLLERR)
+            else:
+                self._look_for_error(sock, watch)
+
+        self.call_at(self.now() + ERROR_POLL_INTERVAL_S, look)
 
     def forget(self, file: "HasFileno") -> None:
         """Stop watching a file, if it is watched. Call this before you close the file."""
@@ -198,6 +215,7 @@ class Listener:
                     self._loop.forget(self.socket)
                     self._loop.call_at(self._loop.now() + ACCEPT_RETRY_S, self._watch)
                 return
+            client.setblocking(True)  # On macOS, it has inherited the listener's mode.
             _call_logging_errors(self._on_accept, client, address)
 
 

@@ -9,11 +9,16 @@ import fcntl
 import select
 import socket
 import struct
-import sys
 import termios
 from contextlib import suppress
 
-from cutheal.harness.machine.sockets.socket_state import SocketState, TcpCounters, find_socket
+from cutheal.harness.machine.platforms import why_linux_is_needed
+from cutheal.harness.machine.sockets.socket_state import (
+    SocketState,
+    TcpCounters,
+    acknowledge_now,
+    find_socket,
+)
 
 IP_MINTTL = 21
 IPV6_MINHOPCOUNT = 73
@@ -42,8 +47,8 @@ def dropped_packets(sock: socket.socket) -> int:
 
 def why_unavailable() -> str | None:
     """Try to drop a packet on a real connection. Return None if that works, and otherwise the reason."""
-    if sys.platform != "linux":
-        return "IP_MINTTL needs Linux"
+    if problem := why_linux_is_needed("dropping packets"):
+        return problem
     try:
         with (
             socket.create_server(("127.0.0.1", 0)) as listener,
@@ -113,7 +118,7 @@ class PacketSilence(Silence):
         with suppress(OSError):  # it is still connecting, or has been reset
             self._peer_address = sock.getpeername()[:2]
         # Send a delayed ACK now, or data from before the cut would look as if it had been dropped.
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        acknowledge_now(sock)
         set_dropping(sock, is_dropping=True)
         self._is_peer_local = self._find_peer() is not None
         self._drops_at_start = dropped_packets(sock)

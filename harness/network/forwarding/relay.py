@@ -7,13 +7,13 @@ receiver that stops reading eventually blocks the sender.
 import errno
 import select
 import socket
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from random import Random
 
 from cutheal.harness.machine.event_loop import READ, WRITE, EventLoop
+from cutheal.harness.machine.sockets.socket_state import acknowledge_now
 from cutheal.harness.network.forwarding.closing import reset
 from cutheal.harness.network.forwarding.pipe import End, Pipe
 
@@ -54,8 +54,8 @@ class Side:
 
     def acknowledge_now(self) -> None:
         """Send a delayed ACK, for which Nagle's algorithm may be holding back the peer's next bytes."""
-        if sys.platform == "linux" and self.socket.family != socket.AF_UNIX:
-            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+        if self.socket.family != socket.AF_UNIX:
+            acknowledge_now(self.socket)
 
 
 class Relay:

@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 
 from cutheal.harness.machine.event_loop import READ, RESET_ON_CLOSE, WRITE, EventLoop
 
@@ -37,8 +38,8 @@ class WatchedSocket:
 
     def apply_go_defaults(self) -> None:
         """Enable TCP_NODELAY and keep-alive, as Go does for every connection."""
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        self._set_option(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._set_option(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
     def receive(self, bytes_max: int) -> bytes | None:
         """Return the received bytes, b"" after an EOF or an error, or None if nothing has arrived."""
@@ -60,7 +61,7 @@ class WatchedSocket:
 
     def reset_on_close(self) -> None:
         """Make `close` send an RST. This cannot be undone."""
-        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
+        self._set_option(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
 
     def close(self) -> None:
         """Close the socket if it is open. The peer sees a FIN, or an RST if there is unread data."""
@@ -78,3 +79,7 @@ class WatchedSocket:
             self.on_writable()
         if mask & READ and self._mask & READ:
             self.on_readable()
+
+    def _set_option(self, level: int, option: int, value: int | bytes) -> None:
+        with suppress(OSError):  # macOS refuses options on a socket that has been reset.
+            self.socket.setsockopt(level, option, value)
