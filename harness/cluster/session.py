@@ -6,8 +6,8 @@ the network, starts the nodes, and waits until they are ready and their links ar
 A cluster runs in one of two kinds of time. In namespace mode with a `speed`, the nodes' clocks are dilated by
 that factor. Otherwise the clocks are real, and `time_scale` shortens the durations that a test names.
 
-A launcher or proxy backend that has died is replaced before the next cluster starts. Nothing outlives the
-process that created the session, because the launcher cleans up when that process exits.
+A launcher or proxy backend that has died is replaced before the next cluster starts. The launcher cleans up
+when the process that created the session exits.
 """
 
 import os

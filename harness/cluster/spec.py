@@ -8,6 +8,7 @@ from typing import Any
 
 from cutheal._compat.spec import accepts_profile_and_cp
 from cutheal.clock import SPEED_MAX
+from cutheal.harness.cluster.linux_features import require_linux_if_needed
 from cutheal.harness.cluster.proxy_fallback import fall_back_to_proxies
 from cutheal.harness.nodecore_program.program import CALLS_PER_PAIR_S, Nodecore
 from cutheal.harness.programs.distributed import DistributedSystem
@@ -83,6 +84,7 @@ class ClusterSpec:
         self._check_time()
         if self.disk not in (True, False):
             raise BadSpec(f"disk: expected True or False, got {self.disk!r}")
+        require_linux_if_needed([self.program], has_disks=self.disk)
 
     def _check_count(self, argument: str, count: object, *, minimum: int) -> None:
         maximum = NETNS_NODES_MAX if uses_netns(self.program) else NODES_MAX
@@ -171,6 +173,7 @@ def spec_of_system(nodes: Mapping[str, Program | DistributedSystem], **keywords:
         raise BadSpec("program cannot be combined with nodes={...}, which names the program of each node")
     if keywords.get("speed") is None:
         keywords.setdefault("time_scale", 1.0)
+    require_linux_if_needed(nodes.values(), has_disks=False)
     system = System(nodes, fall_back_to_proxies(nodes, keywords.get("speed")))
     return ClusterSpec(nodes=len(system.programs), program=system, **keywords)
 

@@ -20,6 +20,7 @@ from typing import Any
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.machine.containers.engine import NoContainers, run_captured
+from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.programs.compose_project import Project
 from cutheal.harness.programs.compose_service import containers_of
 from cutheal.harness.programs.external import ScaledTimeProgram
@@ -184,6 +185,8 @@ def find_tool() -> tuple[str, ...]:
     Raises:
         NoContainers: None is installed, or it is too old.
     """
+    if problem := why_linux_is_needed("a Compose file"):
+        raise NoContainers(problem, is_installed=False)
     outdated = []
     for command in TOOLS:
         if not shutil.which(command[0]):

@@ -18,7 +18,7 @@ from cutheal.harness.faults.roles import OTHERS, roles_of
 from cutheal.harness.faults.schedule import Schedule, SchedulePlan
 from cutheal.harness.faults.scheduled import ScheduledFault
 from cutheal.harness.faults.topology import EndpointOrName
-from cutheal.harness.machine.clocks.skew import CAN_SET_CLOCKS
+from cutheal.harness.machine.clocks.skew import WHY_NO_SKEW
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.programs.system import program_of
@@ -230,8 +230,8 @@ class NemesisFactory:
         if not issubclass(fault_type, NodeFault):
             self._require_of_cluster(kind, call)
             return []
-        if fault_type is SetClock and not CAN_SET_CLOCKS:
-            raise Unsupported("clock skew requires Linux on x86-64", call=call)
+        if fault_type is SetClock and WHY_NO_SKEW:
+            raise Unsupported(WHY_NO_SKEW, call=call)
         errors: dict[str, Unsupported] = {}
         nodes = [node for node in self._cluster.nodes if not targets or node.name in targets]
         for node in nodes:

@@ -6,7 +6,6 @@ overview. This module builds its command line, and skews the clock of a process 
 """
 
 import os
-import platform
 import struct
 import subprocess
 import sys
@@ -19,12 +18,12 @@ from typing import Self
 
 from msgspec import Struct
 
-from cutheal.clock import SPEED_MAX as SPEED_MAX  # noqa: PLC0414 - the doctor imports it from here
-from cutheal.clock import Pace
+from cutheal.clock import SPEED_MAX, Pace
 from cutheal.harness.machine.clocks.skew import CannotSetClock, ClockShift, memory_access_error
 from cutheal.harness.machine.clocks.yama import ptrace_advice, traceable_by_descendants
 from cutheal.harness.machine.containers.engine import run_captured
 from cutheal.harness.machine.launcher.child_setup import run_entry
+from cutheal.harness.machine.platforms import why_linux_on_x86_is_needed
 from cutheal.harness.machine.processes.process_tree import tracers_of
 
 SHIM = Path(__file__).with_name("timeshim")
@@ -153,8 +152,8 @@ def run_dilated(argv: Sequence[str]) -> int:
 @cache
 def dilation_problem() -> str | None:
     """Return why time dilation does not work on this machine, or None if it works."""
-    if not sys.platform.startswith("linux") or platform.machine() != "x86_64":
-        return f"time dilation needs Linux on x86-64, but this is {platform.system()} on {platform.machine()}"
+    if problem := why_linux_on_x86_is_needed("time dilation"):
+        return problem
     # Without arguments the shim exits at once, which makes it a test program that is always available.
     error = _run_shim([ClusterTime.start(SPEED_MAX).shim_config, str(SHIM)])
     return None if error is None else f"{error}; {ptrace_advice()}"

@@ -9,9 +9,7 @@ the rest of its life, and where only descendants may be traced, as on Ubuntu, it
 """
 
 import os
-import platform
 import struct
-import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -19,8 +17,10 @@ from msgspec import Struct
 
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.clocks.yama import ptrace_advice
+from cutheal.harness.machine.platforms import why_linux_on_x86_is_needed
 
-CAN_SET_CLOCKS = sys.platform.startswith("linux") and platform.machine() == "x86_64"
+WHY_NO_SKEW = why_linux_on_x86_is_needed("clock skew")
+CAN_SET_CLOCKS = WHY_NO_SKEW is None
 
 MACHINE_CODE = bytes.fromhex(
     # clock_gettime(edi: clock, rsi: result): make the system call, and return unless it is the wall clock.
@@ -100,9 +100,8 @@ def set_clock(pid: int, shift: ClockShift) -> bool:
     Raises:
         CannotSetClock: The vDSO has an unexpected layout, or the memory of the process cannot be written.
     """
-    if not CAN_SET_CLOCKS:
-        machine = f"{platform.system()} on {platform.machine()}"
-        raise CannotSetClock(f"clock skew needs Linux on x86-64, but this is {machine}")
+    if WHY_NO_SKEW:
+        raise CannotSetClock(WHY_NO_SKEW)
     try:
         start, end = _vdso_range(pid)
         memory_fd = os.open(f"/proc/{pid}/mem", os.O_RDWR | os.O_CLOEXEC)

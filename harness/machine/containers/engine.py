@@ -21,6 +21,7 @@ from typing import Any
 from msgspec import Struct
 
 from cutheal.errors import CuthealError
+from cutheal.harness.machine.platforms import why_linux_is_needed
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -274,6 +275,8 @@ def find_engine() -> Engine:
     Raises:
         NoContainers: No engine responds.
     """
+    if problem := why_linux_is_needed("a container"):
+        raise NoContainers(problem, is_installed=False)
     selected = os.environ.get(ENGINE_VARIABLE)
     names = [selected] if selected else ENGINES
     problems = []

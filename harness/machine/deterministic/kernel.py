@@ -23,6 +23,7 @@ from msgspec import Struct, json
 
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.platforms import why_linux_on_x86_is_needed
 
 INSTALL_COMMAND = "cutheal deterministic install"
 VARIABLE = "CUTHEAL_EXACT_KERNEL"
@@ -130,10 +131,7 @@ def find_kernel() -> Path:
 
 def platform_problem() -> str | None:
     """Return why this platform cannot do deterministic runs, or None if it can."""
-    host = os.uname()
-    if linux.LINUX and host.machine == "x86_64":
-        return None
-    return f"deterministic runs need Linux on x86-64, but this is {host.sysname} on {host.machine}"
+    return why_linux_on_x86_is_needed("a deterministic run")
 
 
 def run(
@@ -193,7 +191,7 @@ def pinned_to_one_cpu() -> Iterator[None]:
     The kernel and its processes switch at every system call. If each switch has to wake another CPU, a run
     takes more than twice as long.
     """
-    allowed = os.sched_getaffinity(0)
+    allowed = os.sched_getaffinity(0)  # type: ignore[attr-defined, unused-ignore]
     slots = ((rank, cpu) for rank in count() for cpu in sorted(allowed))
     # An abstract socket serves as the lock, because its name is released however this process ends.
     with socket.socket(socket.AF_UNIX) as claim:
@@ -204,12 +202,12 @@ def pinned_to_one_cpu() -> Iterator[None]:
                 if error.errno != errno.EADDRINUSE:
                     raise
             else:
-                os.sched_setaffinity(0, {cpu})
+                os.sched_setaffinity(0, {cpu})  # type: ignore[attr-defined, unused-ignore]
                 break
         try:
             yield
         finally:
-            os.sched_setaffinity(0, allowed)
+            os.sched_setaffinity(0, allowed)  # type: ignore[attr-defined, unused-ignore]
 
 
 def _wait_for_exit(process: subprocess.Popen[bytes], is_wanted: Callable[[], bool]) -> None:

@@ -13,6 +13,7 @@ from typing import NoReturn
 from cutheal._compat.members import with_released_members
 from cutheal.harness.faults.node_links import Channel, Link, socket_address
 from cutheal.harness.faults.topology import Edge
+from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.machine.processes import Launch, Process
 from cutheal.harness.machine.processes.process import KILL_TIMEOUT_REAL_S, stop_processes
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
@@ -95,7 +96,7 @@ class LinkNetwork(Links):
     def follow(self, roots: RootPids, check_cut: Callable[[str, Collection[str]], object]) -> None:
         """Start watching for connections that bypass a cut."""
         if self._system_nodes and not self._monitors_bypasses:
-            raise Unsupported(f"{self._program.name} needs Linux, which tells who has opened a connection")
+            raise Unsupported(f"{self._program.name} needs a kernel that tells which process has a socket")
         if protocol.advertises_proxy(self._program) or self._system_nodes:
             self.check_cut = check_cut
         if self._monitors_bypasses:
@@ -181,6 +182,8 @@ class LinkNetwork(Links):
 
     def require_hosts(self, call: str) -> NoReturn:
         """Raise `Unsupported`, because there are no network namespaces."""
+        if problem := why_linux_is_needed(call):
+            raise Unsupported(problem)
         remedy = namespace_problem_of(self._program) or "pass netns=True to the program"
         raise Unsupported(f"{call} needs network namespaces: {remedy}")
 

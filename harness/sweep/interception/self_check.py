@@ -6,6 +6,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
+from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
 from cutheal.harness.sweep.interception.interceptor import Interceptor
 
@@ -27,8 +28,8 @@ def check_interception() -> None:
     Raises:
         InterceptionUnavailable: They cannot, for the reason in the message.
     """
-    if sys.platform != "linux":
-        raise InterceptionUnavailable(f"the sweep needs Linux, and this is {sys.platform}; use a container")
+    if problem := why_linux_is_needed("the sweep"):
+        raise InterceptionUnavailable(problem)
     try:
         with Interceptor() as interceptor:
             cause = _find_problem(interceptor)

@@ -25,6 +25,7 @@ from cutheal.harness.cli.commands.bench.plugin_overhead import plain_environment
 from cutheal.harness.cli.commands.output import print_diagnostic
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 
@@ -81,8 +82,8 @@ class _Sweep(NamedTuple):
 
 def sweep(run: BenchRun) -> None:
     """Measure whole sweeps of a web application, and the costs of the proxy."""
-    if not linux.LINUX:
-        print_diagnostic("bench sweep is skipped: it needs Linux")
+    if problem := why_linux_is_needed("the sweep"):
+        print_diagnostic(f"bench sweep is skipped: {problem}")
         return
     _measure_application(run)
     _measure_proxy(run)

@@ -11,8 +11,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
+from cutheal.clock import SPEED_MAX
 from cutheal.harness.machine.clocks import skew
-from cutheal.harness.machine.clocks.dilation import REAL_TIME, SPEED_MAX, ClusterTime, dilation_problem
+from cutheal.harness.machine.clocks.dilation import REAL_TIME, ClusterTime, dilation_problem
 from cutheal.harness.machine.kernel import linux, namespaces
 from cutheal.harness.machine.waits.waiting import wait_for
 

@@ -3,6 +3,8 @@
 from enum import StrEnum
 from typing import NamedTuple
 
+from cutheal.harness.machine.platforms import why_linux_is_needed
+
 
 class FindingState(StrEnum):
     """The severity of a finding."""
@@ -31,6 +33,15 @@ class MachineFinding(NamedTuple):
 def warning(name: str, seen: str, advice: str) -> MachineFinding:
     """Return a finding that does not prevent clusters from running."""
     return MachineFinding(name, seen, FindingState.WARNING, advice)
+
+
+def needs_linux(name: str) -> MachineFinding | None:
+    """Return the finding for a feature of Linux on another system."""
+    problem = why_linux_is_needed("this feature")
+    if problem is None:
+        return None
+    seen, _, advice = problem.partition("; ")
+    return warning(name, seen, advice)
 
 
 class Thresholds(NamedTuple):

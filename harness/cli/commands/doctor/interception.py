@@ -1,7 +1,6 @@
 """Checks that `pytest --cutheal-sweep` can intercept connections."""
 
-from cutheal.harness.cli.commands.doctor.finding import MachineFinding, warning
-from cutheal.harness.machine.kernel import linux
+from cutheal.harness.cli.commands.doctor.finding import MachineFinding, needs_linux, warning
 from cutheal.harness.sweep.interception.errors import InterceptionUnavailable
 from cutheal.harness.sweep.interception.self_check import check_interception
 
@@ -10,8 +9,8 @@ NAME = "sweeps"
 
 def check_sweeps() -> MachineFinding:
     """Intercept a request of a child process, as a sweep does when it starts."""
-    if not linux.LINUX:
-        return MachineFinding(NAME, "available only on Linux")
+    if finding := needs_linux(NAME):
+        return finding
     try:
         check_interception()
     except InterceptionUnavailable as error:

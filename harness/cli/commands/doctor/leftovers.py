@@ -11,6 +11,8 @@ from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFin
 from cutheal.harness.machine.processes import run_directories
 
 LAUNCHER = "cutheal.harness.machine.launcher.launcher"
+SPAWNED_CHILD = "cutheal.harness.machine.launcher.child_setup"
+"""What a launcher runs where it cannot fork, as on macOS."""
 
 
 def run_checks() -> list[MachineFinding]:
@@ -42,7 +44,7 @@ def check_directories(in_use: int, dead: Sequence[Path], unknown: Sequence[Path]
 
 
 def check_processes(dead: Sequence[Path]) -> MachineFinding:
-    """Report orphaned launchers, and processes whose command line names the directory of a dead run."""
+    """Report orphaned launchers and nodes, and processes that name the directory of a dead run."""
     name = "leftover processes"
     leftovers = [process for process in psutil.process_iter(["name"]) if _is_leftover(process, dead)]
     if not leftovers:
@@ -60,16 +62,18 @@ def _is_leftover(process: psutil.Process, dead: Iterable[Path]) -> bool:
         argv = process.cmdline()
         if LAUNCHER in argv:
             original_parent = argv[-1]  # A launcher's last argument is the pid of its pytest process.
-            return original_parent != str(process.ppid()) and not _is_forked(process)
+            return original_parent != str(process.ppid()) and not _has_own_parent(process)
+        if SPAWNED_CHILD in argv:
+            return not _has_own_parent(process)
         return any(str(directory) in argument for directory in dead for argument in argv)
     except psutil.Error:  # The process has just exited, or is hidden from this user.
         return False
 
 
-def _is_forked(process: psutil.Process) -> bool:
-    """Return whether the process was forked by a launcher, whose command line it then inherits."""
+def _has_own_parent(process: psutil.Process) -> bool:
+    """Return whether its parent is a launcher or the child of one. A fork inherits their command line."""
     parent = process.parent()
-    return parent is not None and LAUNCHER in parent.cmdline()
+    return parent is not None and not {LAUNCHER, SPAWNED_CHILD}.isdisjoint(parent.cmdline())
 
 
 def _join_paths(paths: Iterable[Path]) -> str:

@@ -2,13 +2,15 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from cutheal.harness.cli.commands.doctor.finding import MachineFinding, warning
+from cutheal.harness.cli.commands.doctor.finding import MachineFinding, needs_linux, warning
 from cutheal.harness.programs.distributed import NotInstalled
 from cutheal.harness.programs.protocol import ProgramError
 
 
 def run_checks(*, has_namespaces: bool) -> list[MachineFinding]:
     """Return a finding for each system. Few projects need all, so one that is missing is no warning."""
+    if finding := needs_linux("ready-made systems"):
+        return [finding]
     from cutheal.systems import BY_NAME  # noqa: PLC0415 - other commands do not need it
 
     def check(name: str) -> MachineFinding:

@@ -10,7 +10,7 @@ import psutil
 
 from cutheal.dependencies import OLDEST, find_problem
 from cutheal.harness.cli.commands.doctor import clock_probes
-from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding, warning
+from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding, needs_linux, warning
 from cutheal.harness.machine.containers.engine import ENGINE_VARIABLE, Engine, NoContainers, find_engine
 from cutheal.harness.machine.deterministic.boot_check import boot_problem
 from cutheal.harness.machine.deterministic.kernel import NoKernel, find_kernel
@@ -36,8 +36,8 @@ def run_checks() -> list[MachineFinding]:
         *check_package_versions(),
         check_parent_death_signal(),
         *check_namespace_features(),
-        check_deterministic_kernel(),
-        check_containers(),
+        needs_linux("deterministic runs") or check_deterministic_kernel(),
+        needs_linux(CONTAINERS) or check_containers(),
     ]
 
 
@@ -110,19 +110,19 @@ def check_parent_death_signal() -> MachineFinding:
     try:
         if linux.arm_parent_death(0):
             return MachineFinding(name, "the kernel kills all nodes when pytest exits or is killed")
-        why = "only Linux has PR_SET_PDEATHSIG"
     except OSError as refused:
         why = f"PR_SET_PDEATHSIG is refused: {refused.strerror}"
-    state = FindingState.PROBLEM if linux.LINUX else FindingState.WARNING
-    advice = "after a `kill -9` of pytest, run `cutheal doctor` to find leftover processes"
-    return MachineFinding(name, f"the kernel does not kill nodes when pytest dies: {why}", state, advice)
+        advice = "after a `kill -9` of pytest, run `cutheal doctor` to find leftover processes"
+        seen = f"the kernel does not kill nodes when pytest dies: {why}"
+        return MachineFinding(name, seen, FindingState.PROBLEM, advice)
+    return MachineFinding(name, "the launcher kills all nodes when pytest exits, unless it is killed too")
 
 
 def check_namespace_features() -> list[MachineFinding]:
     """Try network namespaces, simulated disks, time dilation and clock skew, each in a child process."""
-    if not linux.LINUX:
-        names = ("network namespaces", "disks", "time dilation", "clock skew")
-        return [MachineFinding(name, "available only on Linux") for name in names]
+    names = ("network namespaces", "disks", "time dilation", "clock skew")
+    if unavailable := list(filter(None, map(needs_linux, names))):
+        return unavailable
     namespace_diagnosis = diagnose_namespaces()
     skew_problem = clock_probes.proxy_mode_skew_problem()
     if skew_problem is None and namespace_diagnosis is None:

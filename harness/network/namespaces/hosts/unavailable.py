@@ -7,6 +7,7 @@ from pathlib import Path
 
 import cutheal
 from cutheal.errors import CuthealError
+from cutheal.harness.machine.platforms import why_linux_is_needed
 
 TRIAL_MODULE = "cutheal.harness.network.namespaces.hosts.trial"
 
@@ -27,8 +28,8 @@ class NamespacesUnavailable(CuthealError):
 @cache
 def namespace_problem() -> str | None:
     """Return the step of making a host that fails, with the remedy, or None if none does."""
-    if sys.platform != "linux":
-        return "they exist only on Linux; use a dev container"
+    if problem := why_linux_is_needed("namespace mode"):
+        return problem
     # The test's process has threads and libraries that a fork would disturb.
     packages = str(Path(cutheal.__file__).parents[1])
     code = f"import sys; sys.path.append({packages!r}); import {TRIAL_MODULE} as trial; trial.main()"
