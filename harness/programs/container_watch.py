@@ -62,7 +62,7 @@ class ContainerWatch:
         self._other_stages: dict[str, ContainerStage] = {}
 
         cluster_directory = self._stage_path.parent
-        netlink = socket_on(cluster_directory, launch.host, socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG)
+        netlink = socket_on(cluster_directory, launch.host, socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG)  # type: ignore[attr-defined, unused-ignore]
         self._sockets = SocketTable(kernel=socket.socket(fileno=netlink))
 
     def run(self) -> None:

@@ -151,7 +151,7 @@ class KernelBuild:
     def _compile(self) -> Path:
         self._progress.begin("compiling the kernel")
         self._steps.run(["make", "olddefconfig"], self._tree)
-        self._steps.run(["make", "vmlinux", f"-j{len(os.sched_getaffinity(0))}"], self._tree)
+        self._steps.run(["make", "vmlinux", f"-j{len(os.sched_getaffinity(0))}"], self._tree)  # type: ignore[attr-defined, unused-ignore]
         return self._tree / "vmlinux"
 
     def _discard_tree(self) -> None:

@@ -129,7 +129,7 @@ def _activity_of_tree(root_pid: int) -> dict[int, Activity]:
         io_bytes = 0
         # The counters of a process that changed its user, as apt's downloader does, are not readable.
         with suppress(psutil.Error, AttributeError):
-            counters = process.io_counters()
+            counters = process.io_counters()  # type: ignore[attr-defined, unused-ignore]
             io_bytes = counters.read_chars + counters.write_chars
         with suppress(psutil.Error):
             cpu = process.cpu_times()

@@ -103,7 +103,7 @@ def open_directories_below(mount_points: Collection[str], needed: Collection[str
         for directory in needed
         if any(Path(directory).is_relative_to(mount_point) for mount_point in mount_points)
     ]
-    return {directory: os.open(directory, os.O_PATH) for directory in sorted(hidden)}
+    return {directory: os.open(directory, os.O_PATH) for directory in sorted(hidden)}  # type: ignore[attr-defined, unused-ignore]
 
 
 def mount_empty(mount_points: Collection[str], opened: Mapping[str, int]) -> None:

@@ -148,7 +148,7 @@ class FuseOperations:
 
     def _tmpfile(self, request: Request) -> bytes:
         _, mode = fuse.CREATE_IN.unpack_from(request.body)
-        fd = os.open(self._path(request), os.O_RDWR | os.O_TMPFILE, stat.S_IMODE(mode))
+        fd = os.open(self._path(request), os.O_RDWR | os.O_TMPFILE, stat.S_IMODE(mode))  # type: ignore[attr-defined, unused-ignore]
         node_id = self._inodes.add_created(fd)
         self._owners.set_for_new_file(node_id, request.uid, request.gid)
         return self._entry_reply(node_id) + fuse.OPEN_REPLY
@@ -210,22 +210,22 @@ class FuseOperations:
         name, _, value = bytes(request.body[fuse.SETXATTR_IN.size :]).partition(b"\0")
         if name == _CAPABILITY_XATTR:
             raise _os_error(errno.EOPNOTSUPP)
-        os.setxattr(self._path(request), name, value[:size], flags)
+        os.setxattr(self._path(request), name, value[:size], flags)  # type: ignore[attr-defined, unused-ignore]
         self._inodes.mark_metadata_changed(request.node_id)
 
     def _getxattr(self, request: Request) -> bytes:
         name = request.body[fuse.GETXATTR_IN.size : -1].tobytes()
         if name == _CAPABILITY_XATTR:
             raise _os_error(errno.ENODATA)
-        return _xattr_reply(request, os.getxattr(self._path(request), name))
+        return _xattr_reply(request, os.getxattr(self._path(request), name))  # type: ignore[attr-defined, unused-ignore]
 
     def _listxattr(self, request: Request) -> bytes:
-        names = os.listxattr(self._path(request))
+        names = os.listxattr(self._path(request))  # type: ignore[attr-defined, unused-ignore]
         return _xattr_reply(request, b"".join(os.fsencode(name) + b"\0" for name in names))
 
     def _removexattr(self, request: Request) -> None:
         (name,) = request.names()
-        os.removexattr(self._path(request), name)
+        os.removexattr(self._path(request), name)  # type: ignore[attr-defined, unused-ignore]
         self._inodes.mark_metadata_changed(request.node_id)
 
     def _statfs(self, request: Request) -> bytes:

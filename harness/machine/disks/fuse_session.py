@@ -114,5 +114,5 @@ def _needs_device_io(request: Request) -> bool:
     """Whether a request would wait for a real drive. Most writes only go to the page cache."""
     if request.opcode == Opcode.WRITE:
         _, _, open_flags = fuse.WRITE_IN.unpack_from(request.body)
-        return bool(open_flags & (os.O_DIRECT | os.O_DSYNC))
+        return bool(open_flags & (os.O_DIRECT | os.O_DSYNC))  # type: ignore[attr-defined, unused-ignore]
     return request.opcode in (Opcode.READ, Opcode.FSYNC, Opcode.FSYNCDIR)

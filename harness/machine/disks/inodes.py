@@ -73,7 +73,7 @@ class InodeTable:
         self.owners: dict[int, tuple[int, int]] = {}
         """The uid and gid to report for files that an unprivileged server could not really `chown`."""
         for node_id, path in ((ROOT, backing), (TRASH, trash)):
-            fd = os.open(path, os.O_PATH | os.O_DIRECTORY)
+            fd = os.open(path, os.O_PATH | os.O_DIRECTORY)  # type: ignore[attr-defined, unused-ignore]
             self._special_ids[os.fstat(fd).st_ino] = node_id
             self._register(node_id, fd, stat.S_IFDIR)
             self.acquire(node_id)
@@ -164,7 +164,7 @@ class InodeTable:
                 self._close_if_reopenable(node_id)
 
     def _open_entry(self, parent: int, name: str) -> int:
-        return os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=self[parent].fd)
+        return os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=self[parent].fd)  # type: ignore[attr-defined, unused-ignore]
 
     def _add(self, fd: int) -> int:
         status = os.fstat(fd)

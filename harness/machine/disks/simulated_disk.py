@@ -81,7 +81,7 @@ class SimulatedDisk:
         written = content.write(data, offset)
         if open_flags & os.O_DSYNC:  # O_SYNC includes this bit
             self.sync(node_id, only_data=open_flags & os.O_SYNC != os.O_SYNC)
-        elif open_flags & os.O_DIRECT:
+        elif open_flags & os.O_DIRECT:  # type: ignore[attr-defined, unused-ignore]
             content.model.write_back_range(offset, written)
         return written
 

@@ -103,7 +103,7 @@ def _set_up_host(home: NamespaceSpec) -> None:
 
 def _mount_private_directories(home: NamespaceSpec) -> None:
     """Cover directories such as /run, and then bring back what the process needs from below them."""
-    visible_fds = {path: os.open(path, os.O_PATH) for path in home.visible if Path(path).is_dir()}
+    visible_fds = {path: os.open(path, os.O_PATH) for path in home.visible if Path(path).is_dir()}  # type: ignore[attr-defined, unused-ignore]
     for target, source in home.private_directories:
         if source:
             namespaces.mount(source, target, flags=namespaces.MS_BIND)

@@ -164,7 +164,7 @@ def _assign_to_lo(address: str) -> None:
     """Put an address in 127.0.0.0/8 on `lo`, and route the rest of its /24 through `eth0`."""
     with (
         _step(f"assign the address {address} to lo"),
-        socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink,
+        socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink,  # type: ignore[attr-defined, unused-ignore]
     ):
         # With a shorter prefix, the kernel would take the whole subnet for local.
         request = _IFADDRMSG.pack(socket.AF_INET, 32, 0, _RT_SCOPE_UNIVERSE, socket.if_nametoindex("lo"))

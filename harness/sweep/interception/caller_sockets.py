@@ -120,9 +120,9 @@ class SuppliedSockets:
         if not is_proxyable or not shares_our_network(call.thread_id):
             call.proceed()
             return
-        ours = syscall("socket", family, kind | socket.SOCK_CLOEXEC, protocol)
+        ours = syscall("socket", family, kind | socket.SOCK_CLOEXEC, protocol)  # type: ignore[attr-defined, unused-ignore]
         try:
-            theirs = call.finish_with_descriptor(ours, is_close_on_exec=bool(kind & socket.SOCK_CLOEXEC))
+            theirs = call.finish_with_descriptor(ours, is_close_on_exec=bool(kind & socket.SOCK_CLOEXEC))  # type: ignore[attr-defined, unused-ignore]
         except OSError:
             os.close(ours)
             raise

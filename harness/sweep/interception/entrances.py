@@ -38,7 +38,7 @@ class Entrances:
         while True:
             accepted, peer = listener.accept()
             if listener.family == socket.AF_UNIX:
-                credentials = accepted.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+                credentials = accepted.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)  # type: ignore[attr-defined, unused-ignore]
                 is_ours = _UCRED.unpack(credentials)[0] == os.getpid()
             else:
                 is_ours = peer[:2] == caller_socket.getsockname()[:2]

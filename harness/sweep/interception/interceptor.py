@@ -84,7 +84,7 @@ class Interceptor:
             raise InterceptionUnavailable(f"cannot intercept connections: {cause}") from None
         listener = self._listener.fileno()
         seccomp.prefer_same_cpu(listener)
-        self._doorbell = io.FileIO(os.eventfd(0))
+        self._doorbell = io.FileIO(os.eventfd(0))  # type: ignore[attr-defined, unused-ignore]
         self._loop.watch(self._listener, READ, lambda _events: self.proxy.answer_next_call(listener))
         self._loop.watch(self._doorbell, READ, self._run_jobs)
         self._thread = Thread(target=self._loop.run, name="cutheal-sweep-proxy", daemon=True)
@@ -208,14 +208,14 @@ class Interceptor:
     def _post(self, job: Callable[[], None]) -> None:
         """Run a function in the proxy's thread, without waiting for it."""
         self._jobs.put(job)
-        os.eventfd_write(self._doorbell.fileno(), 1)
+        os.eventfd_write(self._doorbell.fileno(), 1)  # type: ignore[attr-defined, unused-ignore]
 
     def _install_filter(self) -> int:
         seccomp.give_up_new_privileges()
         return seccomp.install_filter(self.proxy.rules, defers_signals=True)
 
     def _run_jobs(self, _events: int) -> None:
-        os.eventfd_read(self._doorbell.fileno())
+        os.eventfd_read(self._doorbell.fileno())  # type: ignore[attr-defined, unused-ignore]
         while not self._jobs.empty():
             self._jobs.get()()
 

@@ -70,7 +70,7 @@ class Proxy:
             CallFilter("sendto", 3, journal_format.ANNOUNCED_FLAG, 0): self._on_unannounced_send,
             CallFilter("connect"): self._on_connect,
             CallFilter("getpeername"): self._on_getpeername,
-            CallFilter("getsockopt", 2, _ALL_BITS, socket.SO_PEERCRED): self._on_getsockopt,
+            CallFilter("getsockopt", 2, _ALL_BITS, socket.SO_PEERCRED): self._on_getsockopt,  # type: ignore[attr-defined, unused-ignore]
             CallFilter("setsockopt", 1, _ALL_BITS, socket.SOL_SOCKET): self._on_setsockopt,
             **self._sockets.handlers(),
         }

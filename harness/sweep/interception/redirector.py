@@ -88,7 +88,7 @@ class Redirector:
         self._on_redirected = on_redirected
         self._entrances = Entrances()
         with socket.socket(socket.AF_UNIX) as sample:  # The name differs between kernel versions.
-            self._stream_protocols = (b"TCP", os.getxattr(sample.fileno(), _PROTOCOL_ATTRIBUTE))
+            self._stream_protocols = (b"TCP", os.getxattr(sample.fileno(), _PROTOCOL_ATTRIBUTE))  # type: ignore[attr-defined, unused-ignore]
         self._connecting: dict[socket.socket, _Attempt] = {}
         self.servers: dict[str, ServerRecord] = {}
 
@@ -97,7 +97,7 @@ class Redirector:
         thread_id, descriptor = call.thread_id, call.int_argument(0)
         size_bytes = min(call.int_argument(2), _SOCKADDR_BYTES_MAX)
         destination = parse_sockaddr(read_memory(thread_id, call.arguments[1], size_bytes))
-        protocol = os.getxattr(f"/proc/{thread_id}/fd/{descriptor}", _PROTOCOL_ATTRIBUTE)
+        protocol = os.getxattr(f"/proc/{thread_id}/fd/{descriptor}", _PROTOCOL_ATTRIBUTE)  # type: ignore[attr-defined, unused-ignore]
         if destination is None or not protocol.startswith(self._stream_protocols):
             call.proceed()
             return
@@ -193,7 +193,7 @@ class Redirector:
                 options=options,
                 client=client,
                 server=server,
-                server_credentials=server.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED_BYTES),
+                server_credentials=server.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED_BYTES),  # type: ignore[attr-defined, unused-ignore]
                 was_interrupted=was_interrupted,
             )
         )
@@ -221,7 +221,7 @@ class Redirector:
         # With this flag, the constructor leaves the blocking mode, which the owner shares, alone, even if a
         # default timeout is set.
         descriptor = self._sockets.borrow(pid, call.int_argument(0), inode)
-        sock = _socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=descriptor)
+        sock = _socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=descriptor)  # type: ignore[attr-defined, unused-ignore]
         try:
             yield cast("socket.socket", sock)
         finally:
@@ -229,12 +229,12 @@ class Redirector:
 
 
 def _is_unconnected_stream(sock: socket.socket, destination: Destination) -> bool:
-    family = sock.getsockopt(socket.SOL_SOCKET, socket.SO_DOMAIN)
+    family = sock.getsockopt(socket.SOL_SOCKET, socket.SO_DOMAIN)  # type: ignore[attr-defined, unused-ignore]
     kind = sock.getsockopt(socket.SOL_SOCKET, socket.SO_TYPE)
     if (family, kind) != (destination.family, socket.SOCK_STREAM):
         return False
     if isinstance(destination, TcpDestination):
-        return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _TCP_CLOSE
+        return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _TCP_CLOSE  # type: ignore[attr-defined, unused-ignore]
     with suppress(OSError):
         sock.getpeername()
         return False
@@ -245,7 +245,7 @@ def _connect(server: socket.socket, destination: Destination, thread_id: int) ->
     if isinstance(destination, TcpDestination) or destination.path.startswith(b"\0"):
         syscall("connect", server.fileno(), destination.sockaddr, len(destination.sockaddr))
         return
-    socket_file = os.open(_path_from_here(destination, thread_id), os.O_PATH)
+    socket_file = os.open(_path_from_here(destination, thread_id), os.O_PATH)  # type: ignore[attr-defined, unused-ignore]
     try:
         server.connect(f"/proc/self/fd/{socket_file}")  # The full path may exceed the limit of 107 bytes.
     finally:

@@ -35,7 +35,7 @@ class DescriptorPassingSocket(socket.socket):
         """Receive bytes, and keep the descriptors that come with them."""
         space = socket.CMSG_SPACE(_DESCRIPTORS_MAX * array("i").itemsize)
         target = memoryview(buffer)[: nbytes or None]
-        size_bytes, messages, _, _ = self.recvmsg_into([target], space, flags | socket.MSG_CMSG_CLOEXEC)
+        size_bytes, messages, _, _ = self.recvmsg_into([target], space, flags | socket.MSG_CMSG_CLOEXEC)  # type: ignore[attr-defined, unused-ignore]
         for _, kind, content in messages:
             if kind == socket.SCM_RIGHTS:
                 self._incoming.append(_Attachment(self._received_bytes, array("i", content)))

@@ -396,6 +396,6 @@ def _kill_on_close(read_fd: int, pid: int, *, with_group: bool) -> None:
 
     A parent-death signal would not do, because it fires when the thread that started the process ends.
     """
-    fcntl.fcntl(read_fd, fcntl.F_SETSIG, signal.SIGKILL)
+    fcntl.fcntl(read_fd, fcntl.F_SETSIG, signal.SIGKILL)  # type: ignore[attr-defined, unused-ignore]
     fcntl.fcntl(read_fd, fcntl.F_SETOWN, -pid if with_group else pid)
     fcntl.fcntl(read_fd, fcntl.F_SETFL, os.O_ASYNC)

@@ -100,7 +100,7 @@ def _running_pytest(
     ) as process:
         try:
             if on_one_cpu and hasattr(os, "sched_setaffinity"):  # macOS cannot pin a process
-                os.sched_setaffinity(process.pid, {min(os.sched_getaffinity(0))})
+                os.sched_setaffinity(process.pid, {min(os.sched_getaffinity(0))})  # type: ignore[attr-defined, unused-ignore]
             yield process
         finally:
             process.kill()

@@ -24,7 +24,7 @@ def main(argv: Sequence[str]) -> int:
     tun_fd = _load_module(tun_device_path).make_interface(addresses, loopback_on)
     with socket.socket(socket.AF_UNIX) as forwarder:
         forwarder.connect(socket_path)
-        sock_diag = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
+        sock_diag = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)  # type: ignore[attr-defined, unused-ignore]
         description = json.dumps({"host": host, "addresses": addresses}).encode()
         socket.send_fds(forwarder, [description], [tun_fd, sock_diag.fileno()])
         while request := forwarder.recv(64):

@@ -379,7 +379,7 @@ class Hosts:
         rto_min_real_ms = round(LINUX_RTO_MIN_MS / self.time.speed)
         for name in names:
             with (
-                socket.socket(fileno=self.socket(name, socket.AF_NETLINK, socket.SOCK_RAW, 0)) as netlink,
+                socket.socket(fileno=self.socket(name, socket.AF_NETLINK, socket.SOCK_RAW, 0)) as netlink,  # type: ignore[attr-defined, unused-ignore]
                 socket.socket(fileno=self.socket(name, socket.AF_INET, socket.SOCK_DGRAM, 0)) as inet,
                 suppress(OSError),  # the namespace may belong to a daemon, and then keeps the default
             ):
