@@ -103,6 +103,7 @@ SUITES = {
     ),
     "servers": Suite(["examples", "tests/systems"]),
     "sweeps": Suite(["tests/sweep"]),
+    "macos": Suite(["tests/macos"]),  # `python -m tests.macos` runs it, and repeats tests of other suites.
 }
 
 

@@ -69,6 +69,7 @@ def test_a_check_without_a_write_or_without_a_final_read_is_inconclusive(cluster
         pass
 
 
+@pytest.mark.needs_linux
 def test_a_crash_at_the_very_last_read_fails_the_block(cluster):
     def on_read(node, key, values):
         if (node, key) == ("s3", KEYS[-1]):

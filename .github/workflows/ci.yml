@@ -57,3 +57,22 @@ jobs:
           --volume /tmp --volume "$GITHUB_WORKSPACE:/checkout:ro"
           python:${{ matrix.python }}-bookworm
           sh -c 'cp -R /checkout /cutheal-ci && cd /cutheal-ci && exec bash .ci/run ${{ matrix.arguments }}'
+
+  macos:
+    name: The core on macOS
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+
+      - name: Install cutheal and Toxiproxy
+        run: tests/run --version
+
+      - name: Run the tests that .ci/run simulates
+        run: .venv/bin/python -m tests.macos

@@ -39,6 +39,7 @@ def test_each_of_several_crashes_of_one_node_is_reported(cluster):
     assert_reported_once(cluster, "s1")
 
 
+@pytest.mark.needs_linux
 def test_a_kill_right_after_a_fatal_signal_does_not_hide_it(cluster):
     """A real-time signal has no handler, so the process is doomed as soon as it is sent."""
     cluster["s1"].process.signal(signal.SIGRTMIN)

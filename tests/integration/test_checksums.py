@@ -1,4 +1,4 @@
-"""The document's own verification, by checksums, while the nodes disagree about the owners (R13, R14).
+"""Verification by checksums, as Nacos does it, while the nodes disagree about the owners (R13, R14).
 
 A checksum has no version, so a node that trusts the wrong sender erases data. The heal would repair most of
 that damage, so these tests look during the cut.

@@ -39,6 +39,7 @@ def test_a_close_behind_a_lost_reply_is_lost_too(ends):
         assert_silent(client)
 
 
+@pytest.mark.needs_linux
 def test_a_request_is_lost_exactly_if_it_is_sent_inside_the_block(ends):
     for _ in range(30):
         client, server = ends.pair()

@@ -35,7 +35,7 @@ def _short_idle_time(monkeypatch):
 
 @pytest.fixture
 def start(cluster_factory):
-    def start_script(script, *, speed=None, netns=True, **options):
+    def start_script(script, *, speed=None, netns=linux.LINUX, **options):
         program = ExternalProgram(Command(["sh", "-c", script], netns=netns, **options), boot_real_s=WITHIN_S)
         return cluster_factory(nodes=1, program=program, speed=speed)
 
@@ -74,6 +74,7 @@ def test_a_script_that_exits_at_once_leaves_only_its_own_processes_in_the_node(c
         node.restart()
 
 
+@pytest.mark.needs_linux
 def test_a_dead_server_is_noticed_in_accelerated_time(start):
     cluster = start(LEAVES_PROCESSES["a helper outlives the script"], speed=2)
     end_server(cluster, "/exit")

@@ -16,6 +16,10 @@ from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits.waiting import wait_for
 
 SERVER = shlex.join([sys.executable, str(Path(__file__).parent / "pid_server.py")])
+SETSID = shlex.join(
+    [sys.executable, "-Sc", "import os, sys; os.setsid(); os.execv(sys.argv[1], sys.argv[1:])"]
+)
+"""macOS has no such command."""
 SOON_REAL_S = 60.0
 
 
@@ -27,8 +31,8 @@ SCRIPTS = {
     "executed": f"exec {SERVER} {{port}}",
     "a child": f"{SERVER} {{port}}; true",
     "in the background": f"{SERVER} {{port}} & wait",
-    "in a session of its own": f"setsid {SERVER} {{port}} & wait",
-    "a daemon whose starter has ended": f"(setsid {SERVER} {{port}} &)",
+    "in a session of its own": f"{SETSID} {SERVER} {{port}} & wait",
+    "a daemon whose starter has ended": f"({SETSID} {SERVER} {{port}} &)",
     "below three shells": below_a_shell(below_a_shell(f"{SERVER} {{port}}")),
 }
 
@@ -103,7 +107,10 @@ def test_a_daemonized_node_crashes_only_when_the_daemon_dies(start):
     assert node.lifecycle.crashes.take() is None
     os.kill(server_of(node), signal.SIGSEGV)
     node_exit = wait_for("its death", node.crashed, bool, SOON_REAL_S)
-    assert node_exit.signal == signal.SIGSEGV
+    if linux.LINUX:
+        assert node_exit.signal == signal.SIGSEGV
+    else:
+        assert "macOS" in node_exit.last_lines[-1]
     node.restart()
 
 

@@ -85,7 +85,7 @@ def report(argv):
         json.dumps(
             {
                 "argv": sys.argv,
-                "descriptors": sorted(int(entry.name) for entry in Path("/proc/self/fd").iterdir())[:-1],
+                "descriptors": sorted(int(entry.name) for entry in Path("/dev/fd").iterdir())[:-1],
                 "default_signals": all(signal.getsignal(number) == signal.SIG_DFL for number in numbers),
                 "interrupt": signal.getsignal(signal.SIGINT) is signal.default_int_handler,
                 "stdin": sys.stdin.read(),

@@ -50,10 +50,9 @@ def start(tmp_path):
         launcher.close()
 
 
-@pytest.fixture(params=[False, True], ids=["linux", "portable"])
-def launcher(request, start):
-    """A launcher that uses Linux-only features, and one that does not."""
-    return start(portable=request.param)
+@pytest.fixture
+def launcher(start):
+    return start()
 
 
 def _spawn(launcher, program, *argv, name="s1", preload=()):
@@ -165,6 +164,7 @@ def test_a_launcher_that_cannot_start_reports_its_log(tmp_path):
     assert "missing/list.txt" in caught.value.how
 
 
+@pytest.mark.needs_linux
 def test_a_launcher_with_a_second_thread_starts_nodes_as_new_interpreters(start, tmp_path, monkeypatch):
     """A fork would inherit that thread's locks without the thread, and could deadlock."""
     (tmp_path / "busy.py").write_text(
@@ -196,6 +196,7 @@ def test_a_node_uses_the_module_path_of_the_test(start, tmp_path, monkeypatch):
     assert node.log.lines() == ["own"]
 
 
+@pytest.mark.needs_linux
 def test_preloaded_modules_are_imported_once_in_the_launcher(start, tmp_path, monkeypatch):
     text = "import os, random\nPID = os.getpid()\ndef main(argv): print(PID, random.getrandbits(128))\n"
     (tmp_path / "slow_import.py").write_text(text)

@@ -55,6 +55,7 @@ def test_a_node_with_an_unwritable_log_exits_with_its_own_status(spawn):
     assert spawn("write_to_a_full_disk").wait(TIMEOUT_REAL_S).status == 0
 
 
+@pytest.mark.needs_linux
 def test_a_node_is_listed_under_its_name_and_reports_the_signal_that_killed_it(spawn, launcher):
     node = spawn("idle", "a", "b")
     assert node.log.wait_for("idle", within_real_s=TIMEOUT_REAL_S) == "idle a b"
@@ -72,6 +73,7 @@ def test_a_node_is_listed_under_its_name_and_reports_the_signal_that_killed_it(s
     assert str(node.wait(TIMEOUT_REAL_S)) == f"s1 (pid {node.pid}) was killed by SIGTERM"
 
 
+@pytest.mark.needs_linux
 def test_a_forked_node_inherits_no_descriptors_or_handlers(spawn, launcher):
     node = spawn("report", "--port", "1", env=(("COLOR", "green"),))
     assert node.wait(TIMEOUT_REAL_S).status == 0
@@ -89,10 +91,11 @@ def test_a_forked_node_inherits_no_descriptors_or_handlers(spawn, launcher):
 
 
 def test_any_command_can_be_executed(spawn):
-    code = "import os; print(sorted(os.listdir('/proc/self/fd'))[:-1], os.environ['COLOR'])"
+    code = "import os; print(sorted(os.listdir('/dev/fd'))[:-1], os.environ['COLOR'])"
     command = spawn(None, sys.executable, "-c", code, name="tool", env=(("COLOR", "red"),))
     assert command.wait(TIMEOUT_REAL_S).status == 0
-    assert command.log.lines() == ["['0', '1', '2'] red"]
+    inherited = ["0", "1", "2"] if linux.LINUX else ["0", "1", "2", "3"]  # One marks the process tree.
+    assert command.log.lines() == [f"{inherited} red"]
 
 
 def test_a_node_that_dies_while_starting_is_reported_at_once_with_its_last_lines(spawn):
@@ -123,6 +126,7 @@ def test_an_exit_status_means_what_it_means_in_a_shell(spawn, program, argv, sta
     assert exit_info.last_lines[-1:] == ((last_line,) if last_line else ())
 
 
+@pytest.mark.needs_linux
 def test_a_paused_node_is_stopped_in_every_thread_until_it_is_resumed(spawn):
     node = spawn("threaded")
     node.log.wait_for("threads 4", within_real_s=TIMEOUT_REAL_S)
@@ -179,6 +183,7 @@ def test_a_crash_is_reported_without_a_request(spawn):
     assert any("Fatal Python error: Segmentation fault" in line for line in exit_info.last_lines)
 
 
+@pytest.mark.needs_linux
 def test_concurrent_spawns_and_kills_leak_no_descriptor_or_zombie(launcher, tmp_path):
     def resource_usage():
         pids = launcher.pid, os.getpid()
@@ -210,4 +215,4 @@ def test_listens_is_true_only_for_the_listening_process() -> None:
         assert linux.listens(os.getpid(), *address)
         assert not linux.listens(child.pid, *address)
     assert not linux.listens(os.getpid(), *address)
-    assert not linux.listens(-1, *address)
+    assert not linux.listens(2**22, *address)

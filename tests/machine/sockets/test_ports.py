@@ -14,6 +14,7 @@ import pytest
 
 import cutheal.harness.machine.sockets.ports
 from cutheal.harness.faults.node_links import socket_address
+from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 from cutheal.harness.machine.sockets.ports import PortTaken, Reservations
 from tests.messages import in_order
 
@@ -30,6 +31,7 @@ with Reservations() as ports:
 
 @pytest.fixture
 def ports():
+    raise_open_file_limit()
     with Reservations() as reservations:
         yield reservations
 
@@ -60,6 +62,7 @@ def test_a_reserved_port_can_be_listened_on_repeatedly(ports):
     assert not assigned & reserved, "the local end of a connection sits on a port that a node will want"
 
 
+@pytest.mark.needs_linux
 def test_binding_a_reserved_port_without_reuseaddr_fails(ports):
 
     (address,) = ports.reserve(1)
@@ -85,6 +88,7 @@ def test_processes_that_reserve_at_once_never_share_a_port():
     assert len(set(assigned)) == len(assigned)
 
 
+@pytest.mark.needs_linux
 def test_a_taken_port_is_reported_with_its_process(ports):
     with socket.create_server(("0.0.0.0", 0)) as database:
         port = database.getsockname()[1]
@@ -93,6 +97,7 @@ def test_a_taken_port_is_reported_with_its_process(ports):
     assert len(ports.reserve(3, port)) == 3
 
 
+@pytest.mark.needs_linux
 def test_running_out_of_descriptors_raises_emfile(ports):
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (len(list(Path("/dev/fd").iterdir())), hard))
@@ -118,7 +123,7 @@ def test_release_frees_only_the_given_addresses(ports):
 def test_a_child_process_inherits_no_reservation(ports):
     """A node that kept the sockets would keep the ports after the cluster is gone."""
     ports.reserve(3)
-    listing = "import os; print(len(os.listdir('/proc/self/fd')))"
+    listing = "import os; print(len(os.listdir('/dev/fd')))"
     with_reservations = subprocess.check_output([sys.executable, "-c", listing], close_fds=False)
     ports.close()
     without = subprocess.check_output([sys.executable, "-c", listing], close_fds=False)

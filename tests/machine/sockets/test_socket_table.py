@@ -8,6 +8,8 @@ import pytest
 
 from cutheal.harness.machine.sockets.sockets import SocketTable
 
+pytestmark = pytest.mark.needs_linux
+
 DIAG_PROTOCOLS: dict[str, Collection[int]] = {
     "sock_diag": (socket.IPPROTO_TCP, socket.IPPROTO_UDP),
     "sock_diag for TCP only": [socket.IPPROTO_TCP],

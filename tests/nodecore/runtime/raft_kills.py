@@ -11,7 +11,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.kernel import linux, macos
 from cutheal.nodecore.raft import file_system
 
 
@@ -71,6 +71,7 @@ def killed_at_each_line(original: Path, action: Callable[[Path], object]) -> Ite
 def _close_leaked_descriptors(directory: Path) -> None:
     """Close the files of killed code, as the kernel would."""
     gc.collect(0)
-    for descriptor, target in linux.descriptors(os.getpid()):
+    open_files = linux.descriptors if linux.LINUX else macos.open_files
+    for descriptor, target in open_files(os.getpid()):
         if target.startswith(str(directory)):
             os.close(descriptor)

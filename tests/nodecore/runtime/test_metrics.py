@@ -18,6 +18,7 @@ def samples(response: WsgiResponse) -> dict[tuple[str, tuple[str, ...]], float]:
 
 
 @pytest.mark.endpoint("GET /metrics")
+@pytest.mark.needs_linux
 def test_metrics_count_requests_and_measure_the_store(client: WsgiClient) -> None:
     """Rejected requests count under their route, and an unknown path has empty route labels."""
     client("POST", INSTANCE, A1)

@@ -20,6 +20,7 @@ from tests.nodecore.runtime.scripted import ScriptedCore, config
 STANDALONE_FLAGS = ("--client-port", "0", "--log-level", "debug")
 
 
+@pytest.mark.needs_linux
 def test_standalone_node_serves_both_ports_and_dumps_stacks(tmp_path: Path) -> None:
     """It must not import the CP layer, because cryptography takes a tenth of a second to load."""
     with node_process(tmp_path, *STANDALONE_FLAGS) as node:

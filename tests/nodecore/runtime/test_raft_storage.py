@@ -218,6 +218,7 @@ def test_journal_stays_usable_when_compaction_leaves_it_empty(data_dir: Path) ->
 
 
 @pytest.mark.parametrize(("code", "has_space"), [(errno.ENOSPC, False), (errno.EOPNOTSUPP, True)])
+@pytest.mark.needs_linux
 def test_failed_reservation_refuses_commands_only_on_a_full_disk(
     data_dir: Path, monkeypatch: pytest.MonkeyPatch, code: int, has_space: bool
 ) -> None:

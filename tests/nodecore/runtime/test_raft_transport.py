@@ -146,10 +146,11 @@ def test_flood_of_unfinished_handshakes_displaces_only_the_oldest_of_them(member
         nonce = established.handshake()
         established.send_term(nonce, 1000)
         wait_for_term(member, 1000)
-        stalled = [stack.enter_context(connect(member)) for _ in range(MAX_UNIDENTIFIED_CONNECTIONS + 10)]
-        for peer in stalled:
-            peer.send(NONCE)
-            assert peer.receive() is not None
+        stalled = []
+        for _ in range(MAX_UNIDENTIFIED_CONNECTIONS + 10):
+            stalled.append(stack.enter_context(connect(member)))
+            stalled[-1].send(NONCE)
+            assert stalled[-1].receive() is not None
         assert [peer.receive() for peer in stalled[:10]] == [None] * 10
         established.send_term(nonce, 2000)
         wait_for_term(member, 2000)

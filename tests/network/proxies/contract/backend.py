@@ -7,9 +7,10 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from http.client import HTTPResponse
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote
+
+import psutil
 
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.http.wire import http_request
@@ -192,7 +193,7 @@ class Server:
         return connection
 
     def open_files(self) -> int:
-        return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
+        return psutil.Process(self.process.pid).num_fds()
 
     def wait_until(self, name: str, holds: Callable[[], bool]) -> None:
         try:

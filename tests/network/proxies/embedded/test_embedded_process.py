@@ -115,6 +115,7 @@ def test_the_seed_determines_which_connections_a_toxic_affects(tmp_path: Path, s
     assert 0 < sum(first) < len(first)
 
 
+@pytest.mark.needs_linux
 def test_the_backend_recovers_from_running_out_of_descriptors(tmp_path: Path, stack: ExitStack) -> None:
     server = stack.enter_context(embedded(tmp_path, open_files=60))
     listening = listener(stack)
@@ -136,6 +137,7 @@ def test_the_backend_recovers_from_running_out_of_descriptors(tmp_path: Path, st
     assert says(lack_of_files(tmp_path), "embedded", "`ulimit -n`")
 
 
+@pytest.mark.needs_linux
 def test_the_backend_does_not_spin_while_out_of_descriptors(tmp_path: Path, stack: ExitStack) -> None:
     server = stack.enter_context(embedded(tmp_path, open_files=40))
     with ExitStack() as clients:
@@ -186,6 +188,7 @@ def test_a_toxic_with_data_for_a_dead_receiver_can_be_removed(
     assert server.log.read_text() == ""
 
 
+@pytest.mark.needs_linux
 def test_the_soft_limit_on_open_files_is_raised_to_the_hard_limit(server: LinkServerProcess) -> None:
     """Go does this too. The usual soft limit of 1024 would allow only 500 connections."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
