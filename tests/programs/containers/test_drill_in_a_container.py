@@ -1,16 +1,15 @@
-"""The README's drill gives the same results in a container with Docker's defaults as outside."""
+"""The guide's first drill gives the same results in a container with Docker's defaults as outside."""
 
 import re
 import subprocess
 import sys
 import sysconfig
-from textwrap import indent
 from zipfile import ZipFile
 
 import pytest
 
 from tests.fixtures.warm_pytest import DISABLED_PLUGINS
-from tests.pages import ROOT, examples
+from tests.pages import DOCS, ROOT, examples
 from tests.programs.containers import images
 
 pytestmark = pytest.mark.takes_long
@@ -27,8 +26,8 @@ def without_numbers(text):
 
 
 def test_an_ordinary_user_gets_the_same_verdicts_from_the_wheel(engine, tmp_path):
-    careless, fix = examples(ROOT / "README.md", "py")
-    careful = re.sub(r"    options = .*\n", indent(fix, "    "), careless)
+    careful = (ROOT / "examples" / "test_redis_drill.py").read_text()
+    careless = careful.replace(", retry=retry", "")
     project, installed = tmp_path / "project", tmp_path / "installed"
     project.mkdir()
     (project / "test_careful.py").write_text(careful)
@@ -57,7 +56,7 @@ def test_an_ordinary_user_gets_the_same_verdicts_from_the_wheel(engine, tmp_path
         ("careless", "switchover", "not recovered")
     ]
     assert "1 failed, 9 passed" in inside
-    _partition_failure, failure = examples(ROOT / "README.md", "text")
+    failure = examples(DOCS / "guides" / "failover.md", "text")[0]
     assert [
         line for line in without_numbers(failure).splitlines() if line not in without_numbers(outside)
     ] == []
