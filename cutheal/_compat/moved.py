@@ -838,7 +838,7 @@ MOVED_SINCE_0_9 = {
 }
 
 MOVED_SINCE_0_10 = {
-    "harness.cli.loopback": "harness.http.loopback",
+    "harness.cli.loopback": "harness.machine.loopback",
     "harness.network.namespaces.address_fallback": "harness.network.namespaces.switch.address_fallback",
     "harness.network.namespaces.address_translation": "harness.network.namespaces.switch.address_translation",
     "harness.network.namespaces.bypass": "harness.network.namespaces.hosts.bypass",

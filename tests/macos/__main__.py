@@ -51,7 +51,7 @@ OPEN_FILES = 256
 """The usual soft limit: NOFILE in XNU's bsd/sys/param.h."""
 
 TEMPORARY_DIRECTORY_BYTES = 48
-"""The length of /var/folders/xx/XXXXXXXXXXXXXXXXXXXXXXXXXXXXXX/T, which confstr(3) returns."""
+"""The length of a directory below /var/folders, as confstr(3) returns it."""
 
 
 def create_environment(directory: Path) -> Path:

@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 
-from cutheal.harness.http.loopback import exempt_loopback_from_proxy
+from cutheal.harness.machine.loopback import exempt_loopback_from_proxy
 from cutheal.harness.machine.sockets import port_holders
 from cutheal.harness.machine.sockets.ports import NoPortsLeft, Reservations
 

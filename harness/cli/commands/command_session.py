@@ -14,9 +14,9 @@ from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.http.client import ApiError, Unreachable
-from cutheal.harness.http.loopback import exempt_loopback_from_proxy
 from cutheal.harness.machine.containers.engine import NoContainers
 from cutheal.harness.machine.logs.log_tail import lack_of_files
+from cutheal.harness.machine.loopback import exempt_loopback_from_proxy
 from cutheal.harness.machine.processes import LauncherDied, LaunchRefused, ProcessDied
 from cutheal.harness.machine.sockets.ports import NoPortsLeft
 from cutheal.harness.machine.waits.waiting import WaitTimeout

@@ -21,8 +21,8 @@ from typing import Any
 
 from cutheal.errors import CuthealError
 from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
-from cutheal.harness.http.loopback import exempt_loopback_from_proxy
 from cutheal.harness.machine.builds import ABORT_SIGNALS
+from cutheal.harness.machine.loopback import exempt_loopback_from_proxy
 
 READ_TIMEOUT_S = 30.0
 """The timeout of each read. A download as a whole has no deadline."""
