@@ -86,9 +86,8 @@ def mark_as_root(directory: Path) -> None:
     """
     os.setsid()
     os.environ[ROOT_VARIABLE] = str(os.getpid())
-    os.set_inheritable(
-        os.open(directory / f"{_ROOT_FILE_PREFIX}{os.getpid()}", os.O_RDONLY | os.O_CREAT), True
-    )
+    mark = os.open(directory / f"{_ROOT_FILE_PREFIX}{os.getpid()}", os.O_RDONLY | os.O_CREAT, 0o600)
+    os.set_inheritable(mark, True)
 
 
 def with_descendants(roots: Collection[int]) -> list[int]:
@@ -99,7 +98,9 @@ def with_descendants(roots: Collection[int]) -> list[int]:
     younger = {pid: entry for pid, entry in entries.items() if entry.started_at >= oldest}
     children = defaultdict(list)
     for pid, entry in reversed(younger.items()):
-        children[entry.parent if entry.parent in younger else _marked_root(entry.process)].append(pid)
+        parent = younger.get(entry.parent)
+        has_parent = parent is not None and parent.started_at <= entry.started_at  # Else its pid was reused.
+        children[entry.parent if has_parent else _marked_root(entry.process)].append(pid)
     found = list(roots)
     for pid in found:  # This is a breadth-first search: the list grows during the loop.
         found += [child for child in children[pid] if child not in found]
@@ -144,10 +145,11 @@ class _Entry(NamedTuple):
     started_at: float
     parent: int
     process: "Process"
+    is_own: bool
 
 
 class _ProcessTable:
-    """Lists this user's processes. Examining hundreds takes 40 ms, so it examines only the new ones."""
+    """Lists this user's processes. Examining hundreds is slow, so it examines only the new ones."""
 
     def __init__(self) -> None:
         self._last_scan: tuple[float, dict[int, _Entry | None]] = (0.0, {})
@@ -160,18 +162,19 @@ class _ProcessTable:
         scanned_at, known = self._last_scan
         if now - scanned_at > _PID_REUSE_MIN_S:
             known = {}
-        entries = {pid: known[pid] if pid in known else query(pid, _examine, None) for pid in psutil.pids()}
+        entries = {pid: known.get(pid) or query(pid, _examine, None) for pid in psutil.pids()}
         self._last_scan = (now, entries)
-        return sorted(filter(None, entries.values()), key=attrgetter("started_at"), reverse=True)
+        own = [entry for entry in entries.values() if entry and entry.is_own]
+        return sorted(own, key=attrgetter("started_at"), reverse=True)
 
 
 _PROCESSES = _ProcessTable()
 
 
-def _examine(process: "Process") -> _Entry | None:
+def _examine(process: "Process") -> _Entry:
     with process.oneshot():
         is_own = os.getuid() in (0, process.uids().real)
-        return _Entry(process.create_time(), process.ppid(), process) if is_own else None
+        return _Entry(process.create_time(), process.ppid(), process, is_own)
 
 
 def _marked_root(process: "Process") -> int | None:

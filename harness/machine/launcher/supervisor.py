@@ -125,7 +125,8 @@ class Supervisor:
         if self._daemons and self._is_killing and self._may_leave_daemon:
             self._last_status = signal.SIGKILL  # This is the wait status of a killed process.
         earlier = self._daemons
-        self._daemons = list(filter(linux.is_running, earlier)) or self._descendants()
+        # A scan misses a daemon that forks again and exits meanwhile. The next one finds its child.
+        self._daemons = list(filter(linux.is_running, earlier)) or self._descendants() or self._descendants()
         if earlier and not self._daemons and not self._was_signaled:
             sys.stderr.write("cutheal: the daemon has exited, and macOS does not report with which status\n")
         if self._stopping_mains and self._stopping_mains.isdisjoint(self._daemons):
