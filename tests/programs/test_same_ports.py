@@ -47,9 +47,9 @@ def test_nodes_with_the_same_port_can_be_partitioned(cluster_factory):
 
 
 def test_a_cut_of_advertised_addresses_is_refused_without_netlink(cluster_factory, monkeypatch):
-    """On macOS, callers cannot be identified, so nodes advertise their real addresses."""
+    """In such a sandbox, callers cannot be identified, so nodes advertise their real addresses."""
     monkeypatch.delattr(socket, "AF_NETLINK")
     cluster = cluster_factory(nodes=2, program=ExternalProgram(Command([*SERVER, "{advertise}"])))
     s1, s2 = cluster.nodes
-    with pytest.raises(Unsupported, match="Linux"):
+    with pytest.raises(Unsupported, match="advertised address"):
         cluster.partition([s1], [s2])
