@@ -16,7 +16,7 @@ uncached_check = self_check.check_interception.__wrapped__
 
 def test_other_system_is_refused(monkeypatch):
     monkeypatch.setattr(sys, "platform", "darwin")
-    with pytest.raises(InterceptionUnavailable, match="darwin"):
+    with pytest.raises(InterceptionUnavailable, match="macOS"):
         uncached_check()
 
 
