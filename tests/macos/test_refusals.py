@@ -46,6 +46,26 @@ def test_a_cluster_that_needs_linux_is_refused(cluster_factory, name):
     assert is_refusal(str(error.value))
 
 
+def test_a_mark_that_needs_linux_fails_only_its_own_test(pytester):
+    pytester.makepyfile("""
+        import pytest
+        from cutheal import Command, ExternalProgram
+
+        def test_before(cluster): pass
+
+        @pytest.mark.cluster(disk=True)
+        def test_disk(cluster): pass
+
+        @pytest.mark.cluster(program=ExternalProgram(Command(["true"], netns=True)))
+        def test_namespaces(cluster): pass
+
+        def test_after(cluster): pass
+    """)
+    result = pytester.runpytest_subprocess("-q")
+    result.assert_outcomes(passed=2, errors=2)
+    assert any(map(is_refusal, result.outlines))
+
+
 def test_a_compose_file_is_refused(cluster_factory, tmp_path):
     (tmp_path / "compose.yaml").write_text("services: {web: {image: nginx}}")
     with pytest.raises(NoContainers) as error:
