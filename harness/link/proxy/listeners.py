@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cutheal.harness.machine.event_loop import EventLoop, Listener
-from cutheal.harness.machine.sockets.port_holders import hold_port
+from cutheal.harness.machine.sockets.port_holders import bind_reusable, hold_port
 from cutheal.harness.network.forwarding.packet_drop import dropped_packets, set_dropping
 from cutheal.harness.network.forwarding.relay import SocketAddress, family_of
 
@@ -81,7 +81,7 @@ class Listeners:
     def _listen(self, address: SocketAddress) -> None:
         if isinstance(address, str):
             Path(address).unlink(missing_ok=True)
-        sock = _bound(address)
+        sock = bind_reusable(socket.socket(family_of(address)), address)
         if self._is_dropping and self._can_drop_packets and sock.family != socket.AF_UNIX:
             set_dropping(sock, is_dropping=True)
         sock.listen(BACKLOG)
@@ -96,14 +96,3 @@ class Listeners:
         for listener in self._listening.values():
             listener.close()
         self._listening.clear()
-
-
-def _bound(address: SocketAddress) -> socket.socket:
-    sock = socket.socket(family_of(address))
-    try:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind(address)
-    except OSError:
-        sock.close()
-        raise
-    return sock

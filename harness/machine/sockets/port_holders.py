@@ -50,7 +50,7 @@ def hold_port(host: str, port: int = 0) -> tuple[int, socket.socket]:
     raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
 
 
-def bind_reusable(sock: socket.socket, address: tuple[str, int], backlog: int = 0) -> socket.socket:
+def bind_reusable(sock: socket.socket, address: tuple[str, int] | str, backlog: int = 0) -> socket.socket:
     """Bind `sock` with SO_REUSEADDR, make it listen if `backlog` is not 0, and return it.
 
     Raises:
