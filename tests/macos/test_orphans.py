@@ -10,6 +10,7 @@ from cutheal.harness.cli.commands.doctor import leftovers
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import Launch
+from cutheal.harness.machine.processes.process_errors import ProcessDied
 from cutheal.harness.machine.waits.waiting import wait_for
 
 TIMEOUT_REAL_S = 60
@@ -61,6 +62,15 @@ def test_a_node_exits_when_its_daemon_dies(launcher):
     node, daemon = start_daemon(launcher, "file")
     os.kill(daemon, signal.SIGKILL)
     assert node.wait(TIMEOUT_REAL_S).name == "s1"
+
+
+def test_the_crash_of_a_daemon_is_not_called_a_success(launcher):
+    node, daemon = start_daemon(launcher, "file")
+    node.pause()
+    os.kill(daemon, signal.SIGKILL)
+    message = str(ProcessDied(node.wait(TIMEOUT_REAL_S)))
+    assert "macOS" in message
+    assert "success" not in message
 
 
 def test_doctor_finds_a_node_that_has_outlived_its_launcher(launcher, monkeypatch):

@@ -124,11 +124,9 @@ class Supervisor:
             return False
         if self._daemons and self._is_killing and self._may_leave_daemon:
             self._last_status = signal.SIGKILL  # This is the wait status of a killed process.
-        earlier = self._daemons
+        running = list(filter(linux.is_running, self._daemons))
         # A scan misses a daemon that forks again and exits meanwhile. The next one finds its child.
-        self._daemons = list(filter(linux.is_running, earlier)) or self._descendants() or self._descendants()
-        if earlier and not self._daemons and not self._was_signaled:
-            sys.stderr.write("cutheal: the daemon has exited, and macOS does not report with which status\n")
+        self._daemons = running or self._descendants() or self._descendants()
         if self._stopping_mains and self._stopping_mains.isdisjoint(self._daemons):
             self._main_status, self._is_killing = self._main_status or 0, True
         return bool(self._daemons)

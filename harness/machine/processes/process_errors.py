@@ -3,6 +3,7 @@
 import re
 
 from cutheal.errors import CuthealError
+from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.processes.launch_spec import Exit
 
 _ENGINE_USAGE_HINT = re.compile(r"\s*$|Run 'docker run --help'|See 'docker run --help'")
@@ -45,6 +46,11 @@ def _advice(exit_info: Exit) -> list[str]:
         return [
             exit_info.without_server,
             'if it may go on without a server, say so with Command([...], sometimes_closed=[""])',
+        ]
+    if exit_info.status == 0 and not linux.LINUX:
+        return [
+            "a node must run until it is stopped, but no process of this one is left; if it ran as a daemon, "
+            "it may have crashed, because macOS does not report a daemon's exit status"
         ]
     if exit_info.status == 0:
         return ["a node must run until it is stopped, but this one exited successfully and left no process"]
