@@ -9,8 +9,9 @@ from cutheal import BadHistory, BadOperation
 from cutheal.harness.checkers.eventual import legal_values
 from cutheal.harness.checkers.eventual.checker import check_eventual
 from cutheal.harness.checkers.eventual.excuses import excuses_for
+from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.history import History
-from cutheal.harness.checkers.promises import Promises
+from cutheal.harness.checkers.promises import DataLoss, Promises
 from tests.checkers.histories import parse_history
 from tests.checkers.scripts import history_of
 
@@ -112,3 +113,11 @@ def test_a_key_with_too_many_changes_is_refused(monkeypatch):
     monkeypatch.setattr(legal_values, "MAX_CHANGES_PER_KEY", 2)
     with pytest.raises(BadOperation, match="limit of 2"):
         check_eventual(history_of("s1 write a; s1 write b; s1 write c; end c"))
+
+
+def test_the_story_of_a_new_key_begins_with_the_last_time_that_its_node_was_emptied():
+    history = history_of("kill s3; kill s3; kill s2; s3 write a; end - - a")
+    (write,) = narrate(history, history.operations)
+    losses = [DataLoss(fault.since_ns, *fault.facts.nodes) for fault in history.faults]
+    phrases = narrate(replace(history, losses=losses), history.operations)
+    assert phrases == ["s3 is killed", "s3 restarts empty", write]

@@ -25,8 +25,9 @@ def key_timeline(history: History, subhistory: Sequence[Operation]) -> list[Step
     """Return the steps from a key's first change to its last read. Reads without news share a step."""
     steps = [step for operation in subhistory for step in _steps_of_operation(operation)]
     since_ns, until_ns = subhistory[0].invoked_ns, subhistory[-1].invoked_ns
+    earlier_loss_ns = _last_loss_before(subhistory[0], history)
     for fault in history.faults:
-        if fault.until_ns is None or fault.until_ns > since_ns:
+        if fault.until_ns is None or fault.until_ns > since_ns or fault.since_ns == earlier_loss_ns:
             steps += [step for step in _steps_of_fault(fault, history) if step.time_ns < until_ns]
     merged: list[Step] = []
     for step in sorted(steps, key=lambda step: step.time_ns):
@@ -56,6 +57,12 @@ def narrate(history: History, subhistory: Sequence[Operation]) -> list[str]:
             verb = "shows" if len(step.shown) == 1 else "show"
             phrases.append(f"{join_words(sorted(step.shown))} {verb} {describe_value(values.pop())}")
     return phrases
+
+
+def _last_loss_before(operation: Operation, history: History) -> int | None:
+    """Return when the operation's node was last emptied. That can break even keys that it creates later."""
+    times_ns = [loss.time_ns for loss in history.losses if loss.node == operation.node]
+    return max((time_ns for time_ns in times_ns if time_ns < operation.invoked_ns), default=None)
 
 
 def _steps_of_operation(operation: Operation) -> Iterator[Step]:
