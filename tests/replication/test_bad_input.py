@@ -24,6 +24,7 @@ MISTAKES = {
     "no value.*read=": {"write": lambda *_: None, "within_s": 0.2},
     '{"value": "v1"}.*read=': {"read": lambda api, key: {"value": READ(api, key)}},
     "''.*None": {"read": lambda api, key: READ(api, key) or ""},
+    "read=.*None.*404": {"read": lambda api, key: api.get(f"/keys/{key}").json()},
     "delete=.*404": {"delete": lambda api, key: api.delete(f"/items/{key}")},
     "setup=.*404": {"setup": lambda api, _: api.put("/tables"), "within_s": 0.2},
 }

@@ -83,7 +83,8 @@ def _late_messages(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
         stage.play(second, c, b)
         if not stage.finish_stories():
             stage.setting.note(
-                f"some changes did not pass between {b.name} and {c.name} in time to be overtaken"
+                f"some changes did not pass between {b.name} and {c.name} in time to be overtaken; "
+                "raise for_s="
             )
 
 

@@ -17,6 +17,12 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 
 _ERROR_CHARS_MAX = 240
 
+_REMEDIES = {
+    "write": "check the route or write=",
+    "delete": "check the route or delete=",
+    "read": "check the route or read=, which has to return None for a missing key",
+}
+
 
 def set_up(setting: Setting, setup: Callable[..., object]) -> None:
     """Call the store's `setup` on the first node that takes it. The keys are not known yet."""
@@ -76,7 +82,7 @@ def _write_through_each_node(stage: Stage) -> dict[str, Case]:
         have_all_written()
     if not written:
         error = setting.replicas.errors[setting.writers[0]]
-        raise _mistake("no node takes a write without any fault; check the route or write=", error)
+        raise _mistake(f"no node takes a write without any fault; {_REMEDIES['write']}", error)
     if refusing:
         stage.do_all_take_writes = False
         setting.note(
@@ -110,7 +116,7 @@ def _insist(setting: Setting, node: str, call: Call) -> object:
         return kind is Kind.OK
 
     if not setting.happens(f"a {call.f} on {node}", succeeds, setting.for_real_s) and not succeeds():
-        raise _mistake(f"a {call.f} fails without any fault; check the route or {call.f}=", results[-1])
+        raise _mistake(f"a {call.f} fails without any fault; {_REMEDIES[call.f]}", results[-1])
     return results[-1]
 
 
