@@ -53,7 +53,7 @@ class Starvation(NamedTuple):
         return (
             f"{self.node} waited {self.waited_real_s * 1000:.0f} ms for a CPU within "
             f"{self.until - self.since:.1f} s, because other processes were using the machine; "
-            "run the test again on an idle machine before you look for a bug"
+            "if such a delay can explain the failure, run the test again on an idle machine"
         )
 
 
