@@ -110,7 +110,7 @@ def test_a_daemonized_node_crashes_only_when_the_daemon_dies(start):
     if linux.LINUX:
         assert node_exit.signal == signal.SIGSEGV
     else:
-        assert "macOS" in node_exit.last_lines[-1]
+        assert "macOS" in str(ProcessDied(node_exit))
     node.restart()
 
 
