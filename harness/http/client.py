@@ -7,7 +7,6 @@ harness itself uses.
 
 import json
 import re
-from collections import deque
 from collections.abc import Mapping
 from http import HTTPStatus
 from http.client import HTTPException
@@ -36,8 +35,8 @@ WHITESPACE_OR_CONTROL = re.compile(r"[\0- \x7f]")
 OUTCOME_HEADER = "X-Outcome"
 """Sent with an error: `definite` if the request had no effect, `indefinite` if it may have or may yet."""
 
-TIMEOUT_HINTS: deque[str] = deque(maxlen=1)
-"""Describes the latest call with a `timeout=` keyword, until the pytest plugin takes it for its summary."""
+KEYWORD_HINTS: dict[str, str] = {}
+"""Maps a keyword of `requests` to the latest call that put it into the URL, for pytest's summary."""
 
 _FOREIGN_ROUTE = re.compile(r"no such api:\w+:/(?!nacos|cutheal)")
 """Matches nodecore's response to a path that is nothing like one of its own."""
@@ -200,6 +199,8 @@ class HttpClient:
     def put(self, path: str, body: str | bytes = b"", **parameters: Any) -> "requests.Response":
         """Send a PUT request with `body`, `data=` or `json=`. Other keywords are query parameters.
 
+        A string as `json=` is a query parameter too.
+
         Example:
             node.api.put("/keys/color", "blue")
         """
@@ -207,6 +208,8 @@ class HttpClient:
 
     def post(self, path: str, body: str | bytes = b"", **parameters: Any) -> "requests.Response":
         """Send a POST request with `body`, `data=` or `json=`. Other keywords are query parameters.
+
+        A string as `json=` is a query parameter too.
 
         Example:
             node.api.post("/messages", json={"text": "hello"})
@@ -297,6 +300,12 @@ class HttpClient:
         """Send `data=` or `json=` as the body. If `json` is a string, it is a query parameter."""
         _note_timeout_keyword(method, path, parameters)
         body = body or parameters.pop("data", b"")
+        if not body and isinstance(parameters.get("json"), str):
+            KEYWORD_HINTS["json"] = (
+                f"{method} {path} had an empty body; to send a string as JSON, use "
+                f"node.api.{method.lower()}({path!r}, json.dumps(value), "
+                "headers={'Content-Type': 'application/json'})"
+            )
         if body or isinstance(parameters.get("json"), str | None):
             return self.call(method, path, parameters, body)
         body = json.dumps(parameters.pop("json"))
@@ -315,7 +324,7 @@ def _note_timeout_keyword(method: str, path: str, parameters: Mapping[str, Any])
     """Record a hint for `timeout=`, which is a query parameter here but a timeout in `requests`."""
     timeout = parameters.get("timeout")
     if isinstance(timeout, int | float | tuple):  # a string such as "30s" is meant for the server
-        TIMEOUT_HINTS.append(
+        KEYWORD_HINTS["timeout"] = (
             f"timeout={timeout!r} went into the URL of {method} {path}; to limit the wait, use "
             f"node.api.call({method!r}, {path!r}, {{}}, timeout_real_s={timeout!r})"
         )
