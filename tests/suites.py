@@ -74,7 +74,7 @@ SUITES = {
     "replication": Suite(
         ["tests/replication", *(f"examples/test_{name}.py" for name in ("alertmanager", "devpi", "pycrdt"))],
         pattern=FURTHER_SCENARIOS,
-        options="-n 4 --dist worksteal --links toxiproxy",
+        options="-n 4 --dist worksteal --links toxiproxy --cutheal-strict",
     ),
     "slow": Suite(["tests", "examples"], mark="slow"),
     "quick": Suite(

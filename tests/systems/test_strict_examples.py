@@ -20,10 +20,23 @@ IDLE_CUTS = (
 )
 """Released examples that strict mode rightly refuses. The suite `released` runs them as they were meant."""
 
+ONE_SCENARIO = "not reach_every_node or late_messages"
+"""The suite `replication` runs the other scenarios of each recipe in strict mode, and in parallel."""
+
 
 @pytest.mark.parametrize("name", sorted(path.name for path in ROOT.glob("examples/test_*.py")))
 def test_an_example_passes_in_strict_mode(name):
-    argv = [sys.executable, "-m", "pytest", "-m", "", "--cutheal-strict", f"examples/{name}"]
+    argv = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-m",
+        "",
+        "-k",
+        ONE_SCENARIO,
+        "--cutheal-strict",
+        f"examples/{name}",
+    ]
     env = {variable: value for variable, value in os.environ.items() if not variable.startswith("PYTEST_")}
     ran = subprocess.run(argv, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
     # pytest collects nothing from a file that skips itself for lack of a library.
