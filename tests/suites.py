@@ -27,8 +27,9 @@ WAITING_DRILLS = "-n 4 --dist worksteal --links embedded"
 
 START_AND_FAILOVER = r"as_soon_as_it_starts|in_a_failover_by_a_partition"
 DRILLS_OF_REDIS_AND_POSTGRES = r"::Test(Redis|Postgres)::\w+_in_a_drill"
-FURTHER_SCENARIOS = r"test_planted_bugs|_in_every_scenario|reach_every_node\[(?!late_messages)"
-"""Each recipe has one scenario in the suite `servers`."""
+USUAL_SCENARIO = "late_messages"
+"""Each recipe has this one scenario in the suite `servers`."""
+FURTHER_SCENARIOS = rf"test_planted_bugs|_in_every_scenario|reach_every_node\[(?!{USUAL_SCENARIO})"
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.fixtures.test_pages import MISSING, distinct_examples
-from tests.suites import ROOT
+from tests.suites import ROOT, USUAL_SCENARIO
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
 
@@ -20,7 +20,7 @@ IDLE_CUTS = (
 )
 """Released examples that strict mode rightly refuses. The suite `released` runs them as they were meant."""
 
-ONE_SCENARIO = "not reach_every_node or late_messages"
+ONE_SCENARIO = f"not reach_every_node or {USUAL_SCENARIO}"
 """The suite `replication` runs the other scenarios of each recipe in strict mode, and in parallel."""
 
 
