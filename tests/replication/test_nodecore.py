@@ -5,24 +5,20 @@ import pytest
 from cutheal import SCENARIOS, read_history
 from cutheal.harness.checkers.model_registry import check_history
 
-TWO_OWNERS = [
-    "partition",
-    "one_way",
-    "lost_replies",
-    "moving_partition",
-    "three_way_partition",
-    "backlog",
-    "unusual_data",
-]
+TWO_OWNERS = ["partition", "moving_partition", "three_way_partition", "backlog", "unusual_data"]
 """In these scenarios, two nodes certainly change one service without seeing each other."""
+
+LEAKY_CUTS = ["one_way", "lost_replies"]
+"""Lists still cross these cuts, so about one check in ten has nothing lost to find."""
 
 UNHURRIED = {"time_scale": 0.2}
 """A stall of the machine then makes no node seem dead, which would give a service two owners."""
 
 
-def assert_a_list_replaces_another(cluster, scenario):
-    with pytest.raises(AssertionError):
-        cluster.check_replication(scenario, for_s=20, within_s=60)
+def assert_a_list_replaces_another(cluster, scenario, attempts=1):
+    with pytest.raises(AssertionError):  # noqa: PT012
+        for _ in range(attempts):
+            cluster.check_replication(scenario, for_s=20, within_s=60)
     findings = check_history("eventual", read_history(cluster.histories[-1])).findings
     assert findings
     assert {finding.kind for finding in findings} <= {"lost", "resurrected"}
@@ -37,6 +33,13 @@ def test_the_default_cluster_needs_no_store_and_loses_changes_in_a_partition(clu
 @pytest.mark.parametrize("scenario", TWO_OWNERS)
 def test_documented_loses_changes_in_every_scenario_with_two_owners(cluster, scenario):
     assert_a_list_replaces_another(cluster, scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.cluster(**UNHURRIED)
+@pytest.mark.parametrize("scenario", LEAKY_CUTS)
+def test_documented_loses_changes_sooner_or_later_in_every_scenario_with_a_leaky_cut(cluster, scenario):
+    assert_a_list_replaces_another(cluster, scenario, attempts=5)
 
 
 @pytest.mark.slow
