@@ -1,6 +1,7 @@
 """What a replication check fails for, and what a pass admits that it has not staged."""
 
 import re
+import time
 
 import pytest
 
@@ -50,6 +51,41 @@ def test_deletes_have_to_survive_a_restart(cluster):
 def test_restarted_nodes_have_to_take_writes(cluster):
     with pytest.raises(AssertionError, match=r"restarted\n.*503"):
         cluster.check_replication("no_fault", KEYS, **BRIEFLY)
+
+
+@pytest.mark.parametrize(
+    ("kind", "story"),
+    [
+        pytest.param("lost", "create", marks=on_store(quirks.DropsWritesWhenAlone)),
+        pytest.param("resurrected", "delete", marks=on_store(quirks.DropsDeletesWhenAlone)),
+    ],
+)
+def test_a_node_that_takes_changes_only_late_in_a_fault_has_to_keep_them(cluster, kind, story):
+    with pytest.raises(AssertionError, match="s3"):
+        cluster.check_replication("partition", KEYS, for_s=1, within_s=3)
+    findings = conclusion_of(cluster).findings
+    assert (kind, story) in {(finding.kind, re.sub(r"-1-\d+", "", finding.key)) for finding in findings}
+
+
+@on_store(quirks.GoesOnAlone)
+def test_a_fault_outlasts_the_changes_that_a_node_takes_late(cluster):
+    write_times = []
+
+    def write(api, key, value):
+        WRITE(api, key, value)
+        write_times.append(time.monotonic())
+
+    cluster.check_replication("partition", KEYS, write=write, for_s=1.5)
+    healed_at = cluster.faults[0].ended
+    assert healed_at - max(at for at in write_times if at < healed_at) >= 0.5
+
+
+@on_store(quirks.GoesOnAlone)
+def test_a_node_that_takes_changes_late_gets_no_conflict_that_the_application_avoids(cluster):
+    result = cluster.check_replication("partition", KEYS, conflicts="avoid", for_s=1)
+    assert result.acknowledged < result.sent
+    keys = {operation.key for operation in read_history(cluster.histories[-1]).operations}
+    assert [key for key in keys if key.startswith("both-")] == []
 
 
 @on_store()

@@ -1,6 +1,6 @@
 """Sends the requests of stories to those nodes that take writes at present."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
@@ -8,12 +8,12 @@ from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.cluster.replication.setting import Setting
-from cutheal.harness.cluster.replication.stories import PROBE, Case
+from cutheal.harness.cluster.replication.stories import PROBE, Case, Story
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 ERRORS_IN_A_ROW = 3
-"""A node that has failed so many requests is sent no more until the faults change."""
+"""A node that has failed so many requests is sent no more until the end of the fault."""
 
 TIMEOUT_PER_FAULT = 1 / 3
 """Neither is a node that has taken this fraction of a fault's duration to fail one request."""
@@ -39,6 +39,8 @@ class Player:
         self._setting = setting
         self._error_counts: Counter[str] = Counter()
         self._sequels: list[_Sequel] = []
+        self._partners: dict[str, str] = {}
+        self._failed_cases: defaultdict[str, list[Case]] = defaultdict(list)
         self._began = monotonic()
         self.first_acknowledged_at: float | None = None
         """The CLOCK_MONOTONIC time of the first success since `begin_phase`."""
@@ -49,12 +51,15 @@ class Player:
         """Give every node a new chance, because a fault has begun or ended."""
         self._error_counts.clear()
         self._sequels.clear()
+        self._partners.clear()
+        self._failed_cases.clear()
         self._began = monotonic()
         self.first_acknowledged_at = self.last_error = None
 
     def play(self, cases: Sequence[Case], here: str, there: str) -> None:
         """Play stories through two nodes. Another node stands in for one that takes no writes."""
         setting = self._setting
+        self._partners |= {here: there, there: here}
         deadline = monotonic() + setting.within_real_s
         for played, case in enumerate(cases):
             if monotonic() > deadline:
@@ -63,12 +68,27 @@ class Player:
                 return
             story = case.story
             values = setting.cases.values(case, story.here)
+            has_stand_in = self._taker(here) != here
             if not self.send(here, case.key, values, reads_back=story.is_conflict):
+                if not has_stand_in:  # A retry through another node could cause a conflict.
+                    self._failed_cases[here].append(case)
                 continue
             if story.waits:
                 self._sequels.append(_Sequel(case, there, values[-1]))
             elif story.there:
                 self.send(there, case.key, setting.cases.values(case, story.there), reads_back=True)
+
+    def retry_failed_nodes(self, stories: Sequence[Story]) -> bool:
+        """Try each node again that was given up on, and return whether any takes writes by now.
+
+        Such a node repeats the stories that it has failed, and plays `stories` on new keys.
+        """
+        new_case = self._setting.cases.new
+        failed = [node for node in self._partners if self._error_counts[node] >= ERRORS_IN_A_ROW]
+        takers = [node for node in failed if self.probe(node, new_case(PROBE))]
+        for node in takers:
+            self.play([*self._failed_cases[node], *map(new_case, stories)], node, self._partners[node])
+        return bool(takers)
 
     def play_sequels(self) -> bool:
         """Finish each story whose second node shows its first part. Return whether none is left."""

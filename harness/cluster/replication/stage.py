@@ -48,6 +48,8 @@ class Stage:
         """False if some nodes refuse writes without a fault, as the followers of a leader may."""
         self.fault_periods: list[tuple[float, float]] = []
         """The CLOCK_MONOTONIC times between which stories were played under a fault."""
+        avoids_conflicts = setting.promises.conflicts == "avoid"
+        self._stories = [story for story in STORIES if not (avoids_conflicts and story.is_conflict)]
         self._retired: set[str] = set()
         self._started: list[Node] = []
 
@@ -64,9 +66,7 @@ class Stage:
 
     def prepare(self) -> tuple[list[Case], list[Case]]:
         """Return two batches with every story, on whose first values the nodes have agreed."""
-        avoids_conflicts = self.setting.promises.conflicts == "avoid"
-        stories = [story for story in STORIES if not (avoids_conflicts and story.is_conflict)]
-        first, second = (list(map(self.setting.cases.new, stories)) for _ in range(2))
+        first, second = (list(map(self.setting.cases.new, self._stories)) for _ in range(2))
         self._create(first + second)
         return first, second
 
@@ -144,9 +144,17 @@ class Stage:
             self.finish_stories()
             since = self.player.first_acknowledged_at or began
             self.setting.run_for(since + self.setting.for_real_s - monotonic())
+            self._play_late_stories()
             self.fault_periods.append((began, monotonic()))
             self.moment = Moment(f"after {situation} for {self.setting.format_duration(monotonic() - began)}")
         self.player.begin_phase()
+
+    def _play_late_stories(self) -> None:
+        """A node may take writes only once it has noticed a fault, which is how a split brain begins."""
+        # It is too late to agree on first values, or to wait for a change to arrive.
+        stories = [story for story in self._stories if story.is_new and not story.waits]
+        if self.player.retry_failed_nodes(stories):
+            self.run_for(1 / 3)  # Otherwise the fault could end before the node tries to pass them on.
 
     def finish_stories(self) -> bool:
         """Give the stories that wait for a change half of a fault's duration. Return whether all ended."""

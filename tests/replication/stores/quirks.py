@@ -88,6 +88,49 @@ class Silent(LastWriterWins):
         self.merge(entry)
 
 
+class GoesOnAlone(LastWriterWins):
+    """If s3 cannot reach s2, it fails one change. It then takes changes until it hears from a peer."""
+
+    is_alone = False
+
+    def sync(self, peer):
+        super().sync(peer)
+        self.is_alone = False
+
+    def change(self, key, value):
+        if self.is_alone:
+            self.change_alone(key, value)
+        elif self.name != "s3" or self.reaches("s2"):
+            super().change(key, value)
+        else:
+            self.is_alone = True
+            raise Unavailable
+
+    def change_alone(self, key, value):
+        super().change(key, value)
+
+    def reaches(self, peer):
+        try:
+            return self.call(peer, "ping")
+        except Unavailable:
+            return False
+
+    def on_ping(self):
+        return True
+
+
+class DropsWritesWhenAlone(GoesOnAlone):
+    def change_alone(self, key, value):
+        if value is None:
+            super().change_alone(key, value)
+
+
+class DropsDeletesWhenAlone(GoesOnAlone):
+    def change_alone(self, key, value):
+        if value is not None:
+            super().change_alone(key, value)
+
+
 def make_app(node):
     """Start the store whose class the variable QUIRK names."""
     return globals()[os.environ["QUIRK"]](node).start()
