@@ -86,10 +86,15 @@ step_downloads() {
     if ! compgen -G '/opt/kafka/libs/kafka_2.*.jar' >/dev/null; then
         quietly mvn --batch-mode --file tests/systems/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=/opt/kafka/libs
     fi
-    uv pip install --quiet --python .venv --no-deps --target "$OLD_PYCRDT" pycrdt==0.12.43
+    install_old_pycrdt .venv
     uv venv --quiet --allow-existing --python .venv .venv/devpi
     uv pip install --quiet --compile-bytecode --python .venv/devpi devpi-server==6.18.0
     ln -sf ../devpi/bin/devpi-{init,server} .venv/bin/
+}
+
+# It has compiled code, so each environment needs a copy for its own version of Python.
+install_old_pycrdt() {
+    .venv/bin/uv pip install --quiet --python "$1" --no-deps --target "$1/old-pycrdt" pycrdt==0.12.43
 }
 
 # Build the second versions of NATS and etcd, and the kernel for deterministic runs, unless they exist.
@@ -127,6 +132,7 @@ create_recording_environment() {
         .venv/bin/uv venv --quiet --python "$python" "$environment"
     fi
     .venv/bin/uv pip install --quiet --python "$environment" --editable '.[test]'
+    install_old_pycrdt "$environment"
     "$environment/bin/python" -m tests.line_coverage install
 }
 
