@@ -14,7 +14,13 @@ pytestmark = [pytest.mark.slow, pytest.mark.systems]
 IDLE_CUTS = (
     # The block of this cut is empty.
     "test_of_13e696d_6.py::test_a_shop_recovers",
-    # These cuts last half a second, and Redis may send nothing to a new replica for a whole second.
+    # These cuts can end within a second, and Redis may send nothing to a new replica for that long.
+    "test_of_13e696d_4.py::test_a_replica_catches_up",
+    "test_of_25037978_1.py::test_replica_catches_up",
+    "test_of_2d074c59_3.py::test_replica_catches_up",
+    "test_of_25037978_3.py::test_partitioned_replica_catches_up",
+    "test_of_2d074c59_5.py::test_partitioned_replica_catches_up",
+    "test_of_8251a5ab_3.py::test_partitioned_replica_catches_up",
     "test_of_25037978_11.py::test_writes_continue_without_the_replica",
     "test_of_2d074c59_7.py::test_writes_continue_without_the_replica",
 )
