@@ -33,6 +33,8 @@ for module, names in {
 }.items():
     for name in names.split():
         vars(module).pop(name, None)
+# Otherwise `shutil.rmtree` opens each directory, with `O_NONBLOCK`, which it never does on Windows.
+os.supports_dir_fd.clear()
 
 from cutheal.harness.machine import platforms
 
