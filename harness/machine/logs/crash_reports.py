@@ -49,7 +49,7 @@ _RUNTIMES = (
 )
 
 _PYTHON_FIRST_LINE = "Fatal Python error: "
-_PYTHON_STACK_PREFIXES = ("  ", "Thread ", "Current thread ", "Extension modules: ")
+_PYTHON_STACK_PREFIXES = ("  ", "Thread ", "Current thread", "Extension modules: ")
 """The prefixes of the lines that faulthandler writes after a fatal error."""
 
 

@@ -95,6 +95,12 @@ def test_last_lines_start_at_a_fatal_error_that_ends_the_log(log):
     assert log.last_lines(2) == ("started again", "ready")
 
 
+def test_last_lines_start_at_a_fatal_error_that_ends_with_a_c_stack(log):
+    crash = ["Fatal Python error: Aborted", "", "Current thread's C stack trace (most recent call first):"]
+    log.path.write_text("\n".join([*crash, *['  Binary file "python", at +0x1 [0x2]'] * 30]))
+    assert log.last_lines(3) == tuple(crash)
+
+
 def test_last_lines_mention_a_full_disk(log, monkeypatch):
     """The last output may be missing, and the full disk may be why the process exited."""
     _append(log, "member s3 DOWN\n")
