@@ -18,6 +18,7 @@ from http.client import HTTPException
 from pathlib import Path
 from time import monotonic
 from typing import Any
+from urllib.error import HTTPError
 
 from cutheal.errors import CuthealError
 from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
@@ -137,6 +138,8 @@ def fetch_verified(source: str, sha256: str) -> bytes:
     try:
         content = _read_with_progress(url)
     except (OSError, ValueError, HTTPException) as error:
+        if isinstance(error, HTTPError):
+            error.close()  # It holds the connection, with the unread error page.
         raise InstallFailed(f"cannot read {source}: {error}") from error
     actual = hashlib.sha256(content).hexdigest()
     if actual != expected:
