@@ -79,6 +79,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
     """Exclude collected objects from garbage collection, because they live until the run ends."""
     _stagger_collection(session.config)
+    # Hypothesis asks `gc` what refers to its own generator, and `gc` does not search frozen objects.
+    session.config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
     gc.disable()
     try:
         return (yield)

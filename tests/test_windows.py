@@ -21,6 +21,7 @@ Python = Callable[..., "subprocess.CompletedProcess[str]"]
 
 WINDOWS = """
 import os, select, signal, socket, sys, time, types
+import asyncio  # pdb imports it in Python 3.14, and its Linux version needs what is hidden below.
 
 sys.modules.update(dict.fromkeys(["fcntl", "grp", "pwd", "resource", "termios"]))
 # xdist needs `os.getuid` here, because pytest knows that this is Linux.

@@ -47,6 +47,9 @@ class Interruption:
         # the test's `with`, where no code can catch one. The test's teardown heals such a cut.
         if getattr(called, "__name__", "") == "__exit__":
             return
+        # Python 3.14 handles signals between `__enter__` and the block, so any `with` can keep its lock.
+        if event == "c_return" and getattr(called, "__name__", "") == "__enter__":
+            return
         self.passed += 1
         self._left -= 1
         if self._left == 0:
