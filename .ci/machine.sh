@@ -126,7 +126,7 @@ create_recording_environment() {
     if [[ ! -x $environment/bin/python ]]; then
         install -d -m 0755 .tox
         if ! "$python" -c 'import sys; sys.monitoring' 2>/dev/null; then
-            quietly "$python" -m tests.systems.fetched python .tox/fetched-python
+            quietly "$python" -m tests.systems.fetched python .tox/fetched-python 3.13
             python=$(realpath .tox/fetched-python/bin/python)
         fi
         .venv/bin/uv venv --quiet --python "$python" "$environment"

@@ -1,7 +1,7 @@
 """The versions that `.ci/run downloads` fetches from conda-forge, oldest first. Without them, tests skip.
 
-python -m tests.systems.fetched servers LINK    fetches the servers, and links to `mongod`
-python -m tests.systems.fetched python LINK     fetches a Python that records coverage, and links to it
+python -m tests.systems.fetched servers LINK           fetches the servers, and links to `mongod`
+python -m tests.systems.fetched python LINK VERSION    fetches a Python, such as 3.13, and links to it
 """
 
 import sys
@@ -29,14 +29,15 @@ def fetch_servers() -> Path:
     return mongodb.installation().server.resolve()
 
 
-def fetch_python() -> Path:
-    python = Download(name="Python", packages=["python"], numbers=(3, 13))
+def fetch_python(version: str) -> Path:
+    python = Download(name="Python", packages=["python"], numbers=tuple(map(int, version.split("."))))
     python.fetch(print)
     return python.cached().parent
 
 
 if __name__ == "__main__":
-    target, link = {"servers": fetch_servers, "python": fetch_python}[sys.argv[1]](), Path(sys.argv[2])
+    fetch = {"servers": fetch_servers, "python": fetch_python}[sys.argv[1]]
+    target, link = fetch(*sys.argv[3:]), Path(sys.argv[2])
     link.parent.mkdir(parents=True, exist_ok=True)
     link.unlink(missing_ok=True)
     link.symlink_to(target)
