@@ -81,6 +81,8 @@ def python(tmp_path: Path) -> Python:
     (tmp_path / "test_plain.py").write_text(PLAIN_TEST)
     write_minimal_config(tmp_path)
     environment = plain_environment() | {"PYTHONPATH": os.fspath(tmp_path / "site")}
+    # Without `pwd`, pytest may not know the user, and all users would compete for /tmp/pytest-of-unknown.
+    environment["PYTEST_DEBUG_TEMPROOT"] = os.fspath(tmp_path)
 
     def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
         command = [sys.executable, *arguments]
