@@ -58,12 +58,12 @@ class OpenSocket(NamedTuple):
 
 
 def query(pid: int, function: Callable[["Process"], T], default: T) -> T:
-    """Apply a function to a `psutil.Process`, or return `default` if the process is gone or hidden."""
+    """Apply a function to a `psutil.Process`, or return `default` if it is gone or unreadable."""
     import psutil  # noqa: PLC0415
 
     try:
         return function(psutil.Process(pid))
-    except psutil.Error:
+    except (psutil.Error, OSError, RuntimeError, SystemError):  # On macOS, it lets the latter three escape.
         return default
 
 
@@ -100,7 +100,7 @@ def with_descendants(roots: Collection[int]) -> list[int]:
     for pid, entry in reversed(younger.items()):
         parent = younger.get(entry.parent)
         has_parent = parent is not None and parent.started_at <= entry.started_at  # Else its pid was reused.
-        children[entry.parent if has_parent else _marked_root(entry.process)].append(pid)
+        children[entry.parent if has_parent else _marked_root(pid)].append(pid)
     found = list(roots)
     for pid in found:  # This is a breadth-first search: the list grows during the loop.
         found += [child for child in children[pid] if child not in found]
@@ -177,22 +177,24 @@ def _examine(process: "Process") -> _Entry:
         return _Entry(process.create_time(), process.ppid(), process, is_own)
 
 
-def _marked_root(process: "Process") -> int | None:
+def _marked_root(pid: int) -> int | None:
     """Return the pid with which `mark_as_root` has marked an orphan, or else the leader of its session."""
-    import psutil  # noqa: PLC0415
-
-    with suppress(psutil.Error):
-        if (root := _root_by_inherited_marks(process)) is not None:
-            return root
+    for read_mark in (_mark_in_files, _mark_in_environment):
+        if (mark := query(pid, read_mark, "")).isdecimal():
+            return int(mark)
     with suppress(OSError):
-        return os.getsid(process.pid)
+        return os.getsid(pid)
     return None
 
 
 @lru_cache(maxsize=4096)
-def _root_by_inherited_marks(process: "Process") -> int | None:
-    """These are slow to read. psutil compares processes by their start too, so no reused pid is confused."""
+def _mark_in_files(process: "Process") -> str:
+    """Marks are slow to read. psutil compares processes by their start too, so no reused pid is confused."""
     names = [Path(file.path).name for file in process.open_files()]
-    marks = [name.removeprefix(_ROOT_FILE_PREFIX) for name in names if name.startswith(_ROOT_FILE_PREFIX)]
-    marks.append(process.environ().get(ROOT_VARIABLE, ""))
-    return next((int(mark) for mark in marks if mark.isdecimal()), None)
+    marks = (name.removeprefix(_ROOT_FILE_PREFIX) for name in names if name.startswith(_ROOT_FILE_PREFIX))
+    return next(marks, "")
+
+
+@lru_cache(maxsize=4096)
+def _mark_in_environment(process: "Process") -> str:
+    return process.environ().get(ROOT_VARIABLE, "")

@@ -3,11 +3,13 @@
 import os
 import tempfile
 from collections.abc import Iterable, Sequence
+from functools import partial
 from pathlib import Path
 
 import psutil
 
 from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
+from cutheal.harness.machine.kernel.macos import query
 from cutheal.harness.machine.processes import run_directories
 
 LAUNCHER = "cutheal.harness.machine.launcher.launcher"
@@ -46,28 +48,25 @@ def check_directories(in_use: int, dead: Sequence[Path], unknown: Sequence[Path]
 def check_processes(dead: Sequence[Path]) -> MachineFinding:
     """Report orphaned launchers and nodes, and processes that name the directory of a dead run."""
     name = "leftover processes"
-    leftovers = [process for process in psutil.process_iter(["name"]) if _is_leftover(process, dead)]
+    leftovers = [pid for pid in psutil.pids() if query(pid, partial(_is_leftover, dead=dead), False)]
     if not leftovers:
         return MachineFinding(name, "none")
-    labels = ", ".join(f"{process.info['name'] or 'process'} (pid {process.pid})" for process in leftovers)
-    pids = " ".join(str(process.pid) for process in leftovers)
+    labels = ", ".join(f"{query(pid, psutil.Process.name, '') or 'process'} (pid {pid})" for pid in leftovers)
+    pids = " ".join(map(str, leftovers))
     advice = f"run `kill -9 {pids}`, and please report this as a bug in cutheal"
     return MachineFinding(name, f"left by earlier runs: {labels}", FindingState.PROBLEM, advice)
 
 
 def _is_leftover(process: psutil.Process, dead: Iterable[Path]) -> bool:
-    try:
-        if process.uids().real != os.getuid() or process.status() == psutil.STATUS_ZOMBIE:
-            return False
-        argv = process.cmdline()
-        if LAUNCHER in argv:
-            original_parent = argv[-1]  # A launcher's last argument is the pid of its pytest process.
-            return original_parent != str(process.ppid()) and not _has_own_parent(process)
-        if SPAWNED_CHILD in argv:
-            return not _has_own_parent(process)
-        return any(str(directory) in argument for directory in dead for argument in argv)
-    except psutil.Error:  # The process has just exited, or is hidden from this user.
+    if process.uids().real != os.getuid() or process.status() == psutil.STATUS_ZOMBIE:
         return False
+    argv = process.cmdline()
+    if LAUNCHER in argv:
+        original_parent = argv[-1]  # A launcher's last argument is the pid of its pytest process.
+        return original_parent != str(process.ppid()) and not _has_own_parent(process)
+    if SPAWNED_CHILD in argv:
+        return not _has_own_parent(process)
+    return any(str(directory) in argument for directory in dead for argument in argv)
 
 
 def _has_own_parent(process: psutil.Process) -> bool:

@@ -21,6 +21,7 @@ from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT, TIME_SCALE_MIN
 from cutheal.harness.machine.cpus.cpu_quota import usable_cores
 from cutheal.harness.machine.cpus.slots import capacity_for
 from cutheal.harness.machine.cpus.stall_canary import NOISE_REAL_S, Canary
+from cutheal.harness.machine.kernel.macos import query
 from cutheal.harness.machine.waits.waiting import wait_for
 
 MB = 1 << 20
@@ -127,12 +128,10 @@ def _rlimit_as_number(value: int) -> float:
 
 
 def _threads_of_this_user() -> int:
-    total = 0
-    for process in psutil.process_iter(["uids", "num_threads"]):
-        uids = process.info["uids"]  # psutil gives None for what it may not read.
-        if uids and uids.real == os.getuid():
-            total += process.info["num_threads"] or 0
-    return total
+    def count(process: psutil.Process) -> int:
+        return process.num_threads() if process.uids().real == os.getuid() else 0
+
+    return sum(query(pid, count, 0) for pid in psutil.pids())
 
 
 def _pids_left(directory: Path) -> float:

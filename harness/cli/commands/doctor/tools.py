@@ -16,6 +16,7 @@ from cutheal.harness.machine.deterministic.boot_check import boot_problem
 from cutheal.harness.machine.deterministic.kernel import NoKernel, find_kernel
 from cutheal.harness.machine.disks.mount import diagnose_fuse
 from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.kernel.macos import query
 from cutheal.harness.machine.kernel.namespace_diagnosis import Diagnosis
 from cutheal.harness.network.namespaces.hosts.holder_launch import holder_problem
 from cutheal.harness.network.namespaces.hosts.trial import diagnose_namespaces
@@ -202,9 +203,7 @@ def check_containers() -> MachineFinding:
 
 def leftovers_of_dead_runs(engine: Engine) -> dict[str, list[str]]:
     """Return the names of the containers and volumes, by kind, whose run no longer has a live process."""
-    live_arguments = {
-        argument for process in psutil.process_iter(["cmdline"]) for argument in process.info["cmdline"] or ()
-    }
+    live_arguments = {word for pid in psutil.pids() for word in query(pid, psutil.Process.cmdline, [""])}
     found = {}
     for kind in ("container", "volume"):
         matches = [(RUN_PREFIX.match(name), name) for name in engine.names_of(kind, "cutheal-")]
