@@ -45,6 +45,12 @@ def test_only_quartiles_that_do_not_overlap_are_a_difference(
     assert compared(before, now)[0]["verdict"] == verdict
 
 
+def test_cases_with_one_name_are_paired_in_their_order() -> None:
+    both = ran([1, 1, 1])
+    both["cases"] += ran([20, 20, 20])["cases"]
+    assert [(row["measured_before"], row["measured"]) for row in compared(both, both)] == [(1, 1), (20, 20)]
+
+
 def test_cases_that_only_one_run_has_are_left_out() -> None:
     other = ran([1, 1, 1])
     other["cases"][0]["case"] = "another size"

@@ -81,8 +81,7 @@ def _compare_on_history(
     _write(path, size)
     checker = [sys.executable, "-c", _CHECK, "check", str(path), "--model", "register", "--budget", "3600"]
     goal = Goal.at_most(GOAL_S, f"under {GOAL_S:g} s") if size[0] == OPERATIONS[0] else None
-    memory = f"the same: memory, for a file of {path.stat().st_size / 1e6:.1f} MB"
-    cases = [BenchCase(what, "s", goal), BenchCase(memory, "MB")]
+    cases = [BenchCase(what, "s", goal), BenchCase(f"{what}: memory", "MB")]
     run.compare_all(
         cases, lambda: zip(_resource_usage(checker), _resource_usage([*baseline, str(path)]), strict=True)
     )

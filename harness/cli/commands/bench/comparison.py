@@ -57,14 +57,15 @@ def compared(before: Document, now: Document) -> list[dict[str, Any]]:
 
     `measured_times` and `ratio_times` are the new value divided by the earlier one. `verdict` is `same` if
     the interquartile ranges of the ratios overlap. After a stall, or with too few pairs, it gives that reason
-    instead.
+    instead. Cases that have one name are paired in their order.
     """
-    earlier = {_identity(case): case for case in before["cases"]}
+    earlier = list(before["cases"])
     rows = []
     for new in now["cases"]:
-        old = earlier.get(_identity(new))
+        old = next((case for case in earlier if _identity(case) == _identity(new)), None)
         if old is None:
             continue
+        earlier.remove(old)
         row = dict(zip(("bench", "case", "unit"), _identity(new), strict=True))
         for figure in ("measured", "ratio"):
             times = round(new[figure] / old[figure], 3)
