@@ -1,21 +1,30 @@
 """The end of a `cluster.check` block for the models "eventual" and "deletes", which read every node."""
 
-from collections.abc import Callable, Sequence
-from itertools import cycle
-from typing import cast
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any, cast
 
 from cutheal.harness.checkers import Conclusion, Inconclusive, Value, Verdict, check_deletes
 from cutheal.harness.checkers.eventual.checker import check_eventual, legal_values_by_key
 from cutheal.harness.checkers.grouping import successful
-from cutheal.harness.checkers.history import Call
+from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.checks.replicas import Replicas, Shown, happens, why_not_whole
+from cutheal.harness.cluster.checks.replicas import Replicas, happens, why_not_whole
 from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.waiting.waits import NodeDied
+from cutheal.harness.workload.workload import WorkloadStuck
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 POLL_REAL_S = 0.2
 """The pause between two rounds of reads. Every read is recorded in the history."""
+
+_UNUSED_NUMBERS = range(900_001, 900_021)
+_VALUE = "900000.1"
+"""It has the form of the clients' values, and equals none of them."""
+
+
+def _further_keys(model: Any) -> list[Any]:
+    return [model + number if isinstance(model, int) else f"{model}x{number}" for number in _UNUSED_NUMBERS]
 
 
 class ReplicaReads:
@@ -53,10 +62,11 @@ class ReplicaReads:
             self._cluster.waits.note_unchecked(f'check("eventual"): {note}')
         return check_eventual(self._recording.history())
 
-    def check_deletes(self, keys: Sequence[str]) -> Conclusion:
-        """Read all nodes, delete what is left, and read them again.
+    def check_deletes(self, keys: Sequence[str], *, needs_setup: bool) -> Conclusion:
+        """Read all nodes. Then write and delete a further key through each node that has taken deletes.
 
-        Otherwise the last change of every key may have been a write, which hides a missed delete.
+        The last change of each of the test's keys may have been a write, which hides a missed delete.
+        If keys have to be set up, those of the test that are absent serve instead, and end up absent again.
         """
         if obstacle := self._obstacle():
             running = [
@@ -65,31 +75,54 @@ class ReplicaReads:
             self._replicas.read(keys, running)
             self._note_unconfirmed(obstacle)
             return check_deletes(self._recording.history().operations)
-        result, shown = self._await_deletes(keys)
+        result = self._await_deletes(keys)
         deletes = successful(self._recording.history().operations, "delete")
-        deleters = [delete.node for delete in deletes if delete.node in self._replicas.clients]
+        deleters = {delete.node for delete in deletes} & self._replicas.clients.keys()
         if result.verdict is not Verdict.NO and deleters and not self._replicas.errors:
-            remaining = [key for key in keys if set(shown[key].values()) != {None}]
-            for key, node in zip(remaining, cycle(dict.fromkeys(deleters))):
-                self._replicas.perform(node, Call(f="delete", key=key))
-            result, _ = self._await_deletes(keys)
+            try:
+                further = self._write_and_delete(keys if needs_setup else _further_keys(keys[0]), deleters)
+            except (NodeDied, WorkloadStuck):
+                raise
+            except Exception as error:  # noqa: BLE001 - the test's functions may know only its own keys
+                self._note_unconfirmed(f"a further key could not be tried: {error!r}")
+                return result
+            result = self._await_deletes(further) if further else result
         if self._replicas.errors:
             self._note_unconfirmed(f"a node did not respond: {self._replicas.describe_errors()}")
         return result
 
-    def _await_deletes(self, keys: Sequence[str]) -> tuple[Conclusion, Shown]:
-        result = check_deletes(self._recording.history().operations)
-        shown: Shown = {}
+    def _write_and_delete(self, keys: Iterable[str], nodes: Collection[str]) -> list[str]:
+        """Write an absent key through each node, delete it once all nodes show it, and return these keys."""
+        replicas = self._replicas
+        absent = (key for key in keys if not replicas.unsettled([key], {key: [None]}, is_final=False))
+        writers = {key: node for node, key in zip(sorted(nodes), absent, strict=False)}
 
         def have_all_arrived() -> bool:
-            nonlocal result, shown
-            shown = self._replicas.read(keys, is_final=True)
+            return not replicas.unsettled(writers, dict.fromkeys(writers, (_VALUE,)), is_final=True)
+
+        def change_all(f: str, value: str | None) -> bool:
+            results = [
+                replicas.perform(node, Call(f=f, key=key, value=value)) for key, node in writers.items()
+            ]
+            return {kind for kind, _ in results} == {Kind.OK}
+
+        is_written = change_all("write", _VALUE) and self._repeat(have_all_arrived)
+        if not (change_all("delete", None) and is_written):
+            self._note_unconfirmed("no further key could be written, read on every node, and deleted")
+        return list(writers)
+
+    def _await_deletes(self, keys: Sequence[str]) -> Conclusion:
+        result = check_deletes(self._recording.history().operations)
+
+        def have_all_arrived() -> bool:
+            nonlocal result
+            self._replicas.read(keys, is_final=True)
             result = check_deletes(self._recording.history().operations)
             return result.verdict is not Verdict.NO and not self._replicas.errors
 
         if result.verdict is not Verdict.NO:  # No wait undoes that a value has reappeared.
             self._repeat(have_all_arrived)
-        return result, shown
+        return result
 
     def _note_unconfirmed(self, reason: str) -> None:
         note = f'check("deletes") could not confirm that the deletes reach every node, because {reason}'
@@ -98,6 +131,8 @@ class ReplicaReads:
     def _obstacle(self) -> str | None:
         return why_not_whole(self._cluster, map(self._cluster.deployment.node, self._replicas.clients))
 
-    def _repeat(self, read: Callable[[], bool]) -> None:
-        if not happens(self._cluster, "the nodes to catch up", read, self._within_real_s, POLL_REAL_S):
-            read()  # A round of many reads may have begun long before the deadline.
+    def _repeat(self, read: Callable[[], bool]) -> bool:
+        """Read once more after the deadline, because a round of many reads may have begun long before it."""
+        return (
+            happens(self._cluster, "the nodes to catch up", read, self._within_real_s, POLL_REAL_S) or read()
+        )

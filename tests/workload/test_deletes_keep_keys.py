@@ -1,0 +1,65 @@
+"""`cluster.check("deletes")` leaves the test's keys as they are, and tries deletes on keys of its own."""
+
+import pytest
+
+from cutheal import WorkloadPlan, http_route
+from tests.replication.subjects import on_store
+
+ROUTE = http_route("/keys/{key}")["deletes"]
+
+
+def run_clients(cluster, keys, functions, last="write"):
+    """End with a write or a delete of each key. Return the data at that point, and the notes of the check."""
+    with cluster.check(
+        "deletes", plan=WorkloadPlan(clients=1, keys=keys), within_s=5, **functions
+    ) as clients:
+        cluster.wait_until(lambda: clients.acknowledged, lambda count: count > 50, within_s=60)
+        clients.stop()
+        for key in keys if last == "write" else ():
+            ROUTE["write"](cluster["s1"].api, key, "last")
+        data = cluster["s1"].view().data
+    return data, cluster.parts.waits.take_unchecked()
+
+
+@on_store(nodes=1)
+@pytest.mark.parametrize("keys", [["a", "b"], range(2)], ids=["strings", "integers"])
+def test_the_keys_remain(cluster, keys):
+    data, notes = run_clients(cluster, keys, ROUTE)
+    assert len(data) == 2
+    assert (cluster["s1"].view().data, notes) == (data, [])
+
+
+@on_store(nodes=1)
+def test_a_store_with_fixed_keys_passes_with_a_note(cluster):
+    paths = {"a": "a", "b": "b"}
+    read = {"read": lambda api, key: ROUTE["read"](api, paths[key])}
+    _, (note,) = run_clients(cluster, list(paths), {**ROUTE, **read})
+    assert "KeyError" in note
+
+
+@on_store(nodes=1)
+def test_no_key_is_used_that_has_not_been_set_up(cluster):
+    keys = [f"k{number}" for number in range(40)]
+    used = set()
+
+    def write(api, key, value):
+        used.add(key)
+        ROUTE["write"](api, key, value)
+
+    data, notes = run_clients(
+        cluster, keys, {**ROUTE, "write": write, "setup": lambda _api, _keys: None}, last=None
+    )
+    assert used <= set(keys)
+    assert (cluster["s1"].view().data, notes) == (data, [])
+
+
+@on_store(nodes=1)
+def test_a_further_key_reveals_a_delete_that_is_ignored(cluster):
+    """Each of the test's own keys is deleted properly."""
+
+    def delete(api, key):
+        if key == "a":
+            ROUTE["delete"](api, key)
+
+    with pytest.raises(AssertionError, match="ax9"):
+        run_clients(cluster, ["a"], {**ROUTE, "delete": delete})
