@@ -26,6 +26,7 @@ OPTIONAL_PROGRAMS=(
     memcached:memcached
     nats-server:nats-server
     nft:nftables
+    node:nodejs
     npm:npm
     patroni:patroni
     pg_ctlcluster:postgresql

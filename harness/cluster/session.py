@@ -421,7 +421,6 @@ class Session:
             directory=directory,
             channels={channel: probe(secret) for channel, probe in spec.variant.channels.items()},
             records_messages=self.options.node_log_level == "debug",
-            nodes_max=spec.nodes_max,
         )
         network.watches_traffic = self.options.strict or self.options.counts_traffic
         if not self.options.strict:  # A mere warning must not prolong a cut by seconds of scaled time.

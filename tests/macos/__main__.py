@@ -41,6 +41,7 @@ CORE_TESTS = (
     "tests/programs/test_dead_servers.py",
     "tests/programs/test_gossip.py",
     "tests/programs/test_node_warnings.py",
+    "tests/programs/test_unchanged_nodes.py",
     "tests/network/proxies/test_borrowed_links.py",
     # The link fixture
     "tests/link/test_stream_faults.py",

@@ -15,7 +15,7 @@ ARGV = [sys.executable, careless_node.__file__, "{host}", "{port}"]
 LAUNCHERS = {
     "wsgi": Wsgi(careless_node.make_app),
     "command": Command(ARGV),
-    "without-hooks": Command(ARGV, inherit_env=False),
+    "without-hooks": Command([sys.executable, "-I", *ARGV[1:]]),
 }
 WITH_HOOKS = ["wsgi", "command"]
 
@@ -55,6 +55,22 @@ def test_a_task_that_is_still_referenced_counts_unless_its_error_is_seen(start, 
     assert line.endswith("TimeoutError: peer")
 
 
+@pytest.mark.parametrize("launcher", WITH_HOOKS)
+def test_a_thread_is_reported_although_the_application_has_its_own_excepthook(start, launcher):
+    cluster = start(launcher)
+    code = "seen = []; threading.excepthook = own = seen.append; in_thread(lambda: 1 / 0)"
+    (line,) = warnings_after(cluster, code)
+    assert "ZeroDivisionError" in line
+    assert cluster["s1"].api.post("/", "result = len(seen), threading.excepthook is own").text == "(1, True)"
+
+
+def test_a_dead_thread_of_a_child_process_is_found_in_the_log(start):
+    child = "import threading; threading.Thread(target=lambda: 1 / 0).start()"
+    code = f"import subprocess; subprocess.run([sys.executable, '-c', {child!r}])"
+    (line,) = warnings_after(start("command"), code)
+    assert "ZeroDivisionError" in line
+
+
 @pytest.mark.parametrize(
     "log",
     [
@@ -66,7 +82,7 @@ def test_a_task_that_is_still_referenced_counts_unless_its_error_is_seen(start, 
     ],
 )
 def test_the_error_of_a_thread_is_found_in_a_log(log):
-    ((_, error),) = dead_threads(log.splitlines(), includes_python=True)
+    ((_, error),) = dead_threads(log.splitlines())
     assert error.endswith("boom")
 
 

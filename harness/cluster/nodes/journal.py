@@ -6,9 +6,10 @@ from pathlib import Path
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.machine.kernel import linux
-from cutheal.harness.machine.logs.dead_threads import dead_threads
+from cutheal.harness.machine.logs.dead_threads import UNKNOWN_ERROR, dead_threads
 from cutheal.harness.machine.logs.logs import LogFollower, Mark
 from cutheal.harness.programs.node_hooks import _cutheal_journal as hooks
+from cutheal.harness.programs.node_hooks import entries_of
 
 ERROR_CHARS_MAX = 240
 _STDERR = 2
@@ -21,17 +22,22 @@ class NodeJournal:
         self.path = log_path.with_suffix(".journal")
         self._entries = LogFollower(self.path, None)
         self._log = LogFollower(log_path, None)
-        self._has_hooks = False
+        self._recorded_types: set[str] = set()
+        """The errors that the journal has named. The log repeats those, and adds what children have met."""
         self._deaths = Counter[tuple[str, str]]()
         self.files: dict[str, set[str]] = defaultdict(set)
         """The real paths that the node has opened, by the hooks' `READ`, `WRITE` and `LOG`."""
 
     def read(self) -> None:
         """Take in what the node has recorded and logged since the last call."""
-        for entry in hooks.parse(self._entries.read()):
-            self._add(*entry)
-        for lines in self._log.blocks():
-            self._deaths.update(dead_threads(lines, includes_python=not self._has_hooks))
+        logged = [death for lines in self._log.blocks() for death in dead_threads(lines)]
+        for kind, subject, detail in entries_of(self._entries.read()):
+            if kind in (hooks.DIED, hooks.RETRACTED):
+                self._deaths[subject, detail] += 1 if kind == hooks.DIED else -1
+                self._recorded_types |= {_type_of(detail), UNKNOWN_ERROR}
+            elif kind != hooks.CONNECT:
+                self.files[kind].add(os.path.realpath(subject))
+        self._deaths.update(death for death in logged if _type_of(death[1]) not in self._recorded_types)
 
     def note_open_files(self, pid: int) -> None:
         """Take in the files that a process in any language has open now."""
@@ -47,14 +53,10 @@ class NodeJournal:
         by_type = defaultdict(list)
         for subject, error in +self._deaths:
             quoted = excerpt(" ".join(error.split()), ERROR_CHARS_MAX)
-            by_type[error.partition(":")[0]].append(f"{excerpt(subject, ERROR_CHARS_MAX)} has died: {quoted}")
+            by_type[_type_of(error)].append(f"{excerpt(subject, ERROR_CHARS_MAX)} has died: {quoted}")
         self._deaths.clear()
         return [first + (f" (and {len(rest)} more)" if rest else "") for first, *rest in by_type.values()]
 
-    def _add(self, kind: str, subject: str, detail: str) -> None:
-        if kind == hooks.INSTALLED:
-            self._has_hooks = True
-        elif kind in (hooks.DIED, hooks.RETRACTED):
-            self._deaths[subject, detail] += 1 if kind == hooks.DIED else -1
-        elif kind != hooks.CONNECT:
-            self.files[kind].add(os.path.realpath(subject))
+
+def _type_of(error: str) -> str:
+    return error.partition(":")[0].rpartition(".")[2]

@@ -18,7 +18,7 @@ from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import startup_status
 from cutheal.harness.cluster.nodes.crashes import NodeCrashes
 from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
-from cutheal.harness.cluster.nodes.environment import is_ready_made, with_environment
+from cutheal.harness.cluster.nodes.environment import is_ready_made, with_journal
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.journal import NodeJournal
 from cutheal.harness.cluster.nodes.restarts import NodeRestarts
@@ -43,7 +43,6 @@ from cutheal.harness.programs import placeholders, protocol
 from cutheal.harness.programs.container_status import ContainerReport
 from cutheal.harness.programs.external import ExternalProgram, readiness_of
 from cutheal.harness.programs.files import write_files
-from cutheal.harness.programs.node_hooks._cutheal_journal import JOURNAL_VARIABLE
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Observed, Program, ProgramError, View, version_of
 from cutheal.harness.programs.upgrade import prepare_upgrade
@@ -85,7 +84,10 @@ class NodeLifecycle:
 
     def launch(self) -> Launch:
         """Write the program's files, and return the description of the process for the launcher."""
-        return self._node.links.place(self._describe_process())
+        launch = self._describe_process()
+        if self.is_users and not launch.container:
+            launch = with_journal(launch, self.journal.path)
+        return self._node.links.place(launch)
 
     def run_before(self, command: Sequence[str]) -> None:
         """Run a command as the node's own process would run. Raises ProgramError unless it succeeds."""
@@ -95,10 +97,6 @@ class NodeLifecycle:
         argv = (str(Path(found).absolute()) if found else executable, *arguments)
         launch = structs.replace(
             self._describe_process(), argv=argv, entry=None, preload=(), is_service=False
-        )
-        # What a migration writes does not count as the node's own use of a file.
-        launch = structs.replace(
-            launch, env=tuple(pair for pair in launch.env if pair[0] != JOURNAL_VARIABLE)
         )
         self.before_process = process = self._launcher.spawn(node.links.place(launch))
         try:
@@ -120,14 +118,12 @@ class NodeLifecycle:
         if start.user:
             start = replace(start, env=(*login_variables(start.user), *start.env))
         if self.is_users and start.inherit_env and not start.engine:
-            self.journal.path.touch()
             self.has_inherited = True
-            start = with_environment(start, self.environment, self.journal.path)
+            start = replace(start, env=(*self.environment.items(), *start.env), inherit_env=False)
         if start.user:
             node.log.path.touch()  # A server may open it again, as /dev/stdout.
             names = [Path(name) for name, _ in start.files]
             created = [node.data_dir / path for name in names for path in (name, *name.parents)]
-            created += [self.journal.path] if self.has_inherited else []
             hand_over([node.data_dir, node.log.path, *created], start.user)
         node.is_command = start.entry is None or bool(start.engine)
         node.working_directory = start.cwd

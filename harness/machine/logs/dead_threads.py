@@ -3,6 +3,8 @@
 import re
 from collections.abc import Iterator, Sequence
 
+UNKNOWN_ERROR = "see its log"
+
 _KEYWORDS = ("xception", "panicked", "failed with")
 """Every such message has one of these. Looking for them is far faster than any pattern."""
 _WITH_ERROR = (
@@ -21,7 +23,7 @@ _PYTHON_ERROR = re.compile(r"(?![A-Z]+:)[A-Za-z_][\w.<>]*(: .*)?")
 _CHAIN = ("During handling of the above exception", "The above exception was the direct cause")
 
 
-def dead_threads(lines: Sequence[str], *, includes_python: bool) -> Iterator[tuple[str, str]]:
+def dead_threads(lines: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield each thread or task that has died, with its error."""
     text = "\n".join(lines)
     if not any(word in text for word in _KEYWORDS):
@@ -29,7 +31,7 @@ def dead_threads(lines: Sequence[str], *, includes_python: bool) -> Iterator[tup
     for pattern in _WITH_ERROR:
         for match in pattern.finditer(text):
             yield match["subject"], match["error"]
-    for index, line in enumerate(lines if includes_python else ()):
+    for index, line in enumerate(lines):
         if header := _PYTHON_HEADER.search(line):
             yield header[1] or "task", _final_error(lines, index + 1)
 
@@ -40,4 +42,4 @@ def _final_error(lines: Sequence[str], start: int) -> str:
         ends_traceback = lines[index - 1].startswith(" ") and _PYTHON_ERROR.fullmatch(lines[index])
         if ends_traceback and not any(line.startswith(_CHAIN) for line in lines[index + 1 : index + 3]):
             return lines[index]
-    return "see its log"
+    return UNKNOWN_ERROR

@@ -3,16 +3,15 @@
 A file or a connection may be open for a millisecond, and asyncio logs no error of a task that is referenced.
 Each line of the journal is a tuple of strings, as a Python literal: a kind, a subject and a detail.
 
-This runs in the user's interpreter, from Python 3.8 on. It imports neither cutheal, nor a module such as
-`asyncio` or `ssl`, which gevent has to patch first.
+This runs in the user's interpreter, from Python 3.8 on. It imports no module that the application could
+shadow, or that gevent has to patch first. Whatever can fail in a hook is written in C: see `_contained`.
 """
 
-# ruff: noqa: PTH100 - pathlib would slow every start down
 from __future__ import annotations
 
 import os
+import posix
 import sys
-import threading
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,107 +19,109 @@ if TYPE_CHECKING:
     from typing import Any
 
 JOURNAL_VARIABLE = "CUTHEAL_JOURNAL"
-WATCHED_VARIABLE = "CUTHEAL_WATCHED_ADDRESSES"
-"""Lists the addresses to which each connection is recorded, separated by commas."""
+BARRED_SUFFIX = ".barred"
+"""The file with this suffix beside the journal lists the addresses to which a connection is recorded."""
 
-INSTALLED = "installed"
 READ, WRITE, LOG = "read", "write", "log"
 CONNECT = "connect"
 DIED, RETRACTED = "died", "retracted"
 
 _FILES_MAX = 20_000
-_FIRST_LOOK_S = 0.02
+_FAILED_TASKS_MAX = 32
+_GRACE_S = 0.02
 """How long a failed task has to be awaited before its error is recorded."""
-_NEXT_LOOK_S = 0.1
-_CODE_SUFFIXES = (".py", ".pyc")
 
 _journal = ""
 _files: set[tuple[str, str]] = set()
-_watched_addresses: set[str] = set()
-_watched_loops: set[type] = set()
+_watched_classes: set[type] = set()
+_failed_tasks: dict[tuple[str, str], Callable[[], Any]] = {}
+"""A weak reference to each task that is on record, by its entry."""
 
 
 def install() -> None:
-    """Begin to write the journal, if the environment names one."""
-    global _journal  # noqa: PLW0603 - the application may clear its environment later
-    is_installed = bool(_journal)
-    _journal = os.environ.get(JOURNAL_VARIABLE, "")
-    _watched_addresses.update(os.environ.get(WATCHED_VARIABLE, "").split(","))
-    if _journal and not is_installed:
-        _record(INSTALLED, "")
-        _watch_threads()
-        sys.addaudithook(_on_event)
+    """Begin to write the journal if the environment names one, and remove that variable."""
+    global _journal  # noqa: PLW0603
+    _journal = os.environ.pop(JOURNAL_VARIABLE, "")
+    handlers = {event: _contained(handler) for event, handler in _HANDLERS.items()}
+
+    def on_event(event: str, arguments: tuple[Any, ...]) -> None:
+        if event in handlers:
+            handlers[event](*arguments)
+
+    if _journal:
+        sys.addaudithook(on_event)
 
 
-def parse(lines: list[str]) -> list[tuple[str, str, str]]:
-    """Return the entries in some lines of a journal. The test's process calls this."""
-    import ast  # noqa: PLC0415 - no node needs it
+def _contained(hook: Callable[..., None]) -> Callable[..., None]:
+    """Keep a hook's own errors from the application, and skip it once the interpreter clears its modules.
 
-    entries = []
-    for line in lines:
+    A signal handler can raise any exception in the middle of a hook, even an OSError. That one belongs to the
+    application, and differs from the hook's own by having a frame of another module.
+    """
+    is_finalizing = sys.is_finalizing
+
+    def call(*arguments: object) -> None:
+        if is_finalizing():
+            return
         try:
-            entries.append(ast.literal_eval(line))
-        except (SyntaxError, ValueError):  # A full disk has cut it short.
-            continue
-    return entries
+            hook(*arguments)
+        except Exception as error:
+            traceback = error.__traceback__
+            while traceback and traceback.tb_frame.f_globals is globals():
+                traceback = traceback.tb_next
+            if traceback:
+                raise
+
+    return call
 
 
 def _record(kind: str, subject: str, detail: str = "") -> None:
     """Open the journal each time, because a daemon closes the descriptors that it has inherited."""
+    descriptor = posix.open(_journal, os.O_WRONLY | os.O_APPEND)
     try:
-        descriptor = os.open(_journal, os.O_WRONLY | os.O_APPEND)
-        try:
-            os.write(descriptor, f"{(kind, subject, detail)!a}\n".encode())
-        finally:
-            os.close(descriptor)
-    except OSError:  # The process has become another user, or the cluster is gone.
-        return
-
-
-def _on_event(event: str, arguments: tuple[Any, ...]) -> None:
-    if event in _HANDLERS:
-        try:
-            _HANDLERS[event](*arguments)
-        except Exception:  # noqa: BLE001 - an audit hook's error would fail the application's own call
-            return
+        posix.write(descriptor, f"{(kind, subject, detail)!a}\n".encode())
+    finally:
+        posix.close(descriptor)
 
 
 def _on_open(path: Any, _mode: object, flags: int) -> None:
-    if isinstance(path, int) or path == _journal:
-        return
     if not flags & (os.O_WRONLY | os.O_RDWR):
         _note_file(READ, path)
         return
-    caller = sys._getframe(2).f_globals.get("__name__", "")  # noqa: SLF001 - above `_on_event`
+    caller = sys._getframe(3).f_globals.get("__name__", "")  # noqa: SLF001 - above `on_event`
     _note_file(LOG if caller.partition(".")[0] in ("logging", "loguru") else WRITE, path)
 
 
-def _on_rename(_source: object, target: Any, *_: object) -> None:
-    _note_file(WRITE, target)
-
-
 def _on_sqlite_connect(database: Any) -> None:
-    path, options = os.fsdecode(database), ""
+    path, options = _text_of(database), ""
     if path.startswith("file:"):
         path, _, options = path[len("file:") :].partition("?")
     _note_file(READ if "mode=ro" in options else WRITE, path)
 
 
-def _on_connect(sock: Any, address: Any) -> None:
-    host, port = address[:2]
-    target = f"{'127.0.0.1' if host == 'localhost' else host}:{port}"
-    if target in _watched_addresses and sock.type == sys.modules["_socket"].SOCK_STREAM:
-        _record(CONNECT, target)
-
-
 def _note_file(kind: str, path: Any) -> None:
-    name = os.fsdecode(path)
-    if name.endswith(_CODE_SUFFIXES) or len(_files) >= _FILES_MAX:
-        return
-    use = (kind, os.path.abspath(name))
-    if use not in _files:
-        _files.add(use)
-        _record(*use)
+    name = "" if isinstance(path, int) else _text_of(path)
+    if name and not name.endswith((".py", ".pyc")) and not name.startswith(_journal):
+        use = (kind, name if name.startswith("/") else f"{posix.getcwd()}/{name}")
+        if use not in _files and len(_files) < _FILES_MAX:
+            _files.add(use)
+            _record(*use)
+
+
+def _text_of(path: Any) -> str:
+    name: str | bytes = posix.fspath(path)
+    return name if isinstance(name, str) else name.decode(sys.getfilesystemencoding(), "surrogateescape")
+
+
+def _on_connect(sock: Any, address: Any) -> None:
+    target = f"{'127.0.0.1' if address[0] == 'localhost' else address[0]}:{address[1]}"
+    descriptor = posix.open(_journal + BARRED_SUFFIX, os.O_RDONLY)
+    try:
+        barred = posix.read(descriptor, 65_536).decode().split()
+    finally:
+        posix.close(descriptor)
+    if target in barred and sock.type == sys.modules["_socket"].SOCK_STREAM:
+        _record(CONNECT, target)
 
 
 def _describe(error: BaseException) -> str:
@@ -130,47 +131,55 @@ def _describe(error: BaseException) -> str:
         return type(error).__name__
 
 
-def _watch_threads() -> None:
-    """Wrap the current `threading.excepthook`, which may be the application's own."""
-    previous = threading.excepthook
-    if getattr(previous, "__module__", None) == __name__:
-        return
+def _watch_threads(thread_class: Any) -> None:
+    """Wrap each thread's own way to `threading.excepthook`, so that the application may replace that."""
+    name, on_death = "_invoke_excepthook", _contained(_on_thread_death)
 
-    def excepthook(death: Any) -> None:
-        if isinstance(death.exc_value, Exception):
-            _record(DIED, f"thread {getattr(death.thread, 'name', '')}", _describe(death.exc_value))
-        previous(death)
+    def invoke(thread: object) -> None:
+        on_death(thread)
+        thread.__dict__[name](thread)
 
-    threading.excepthook = excepthook
+    setattr(
+        thread_class, name, property(lambda _: invoke, lambda thread, own: vars(thread).update({name: own}))
+    )
+
+
+def _on_thread_death(thread: Any) -> None:
+    error = sys.exc_info()[1]
+    if isinstance(error, Exception):
+        _record(DIED, f"thread {thread.name}", _describe(error))
 
 
 def _on_socket(*_: object) -> None:
-    """Renew the hooks. Every event loop creates a socket pair before it runs a task."""
-    _watch_threads()
-    for module, name in (("asyncio", "BaseEventLoop"), ("uvloop", "Loop")):
-        loop_class = getattr(sys.modules.get(module), name, None)
-        if loop_class is not None and loop_class not in _watched_loops:
-            _watched_loops.add(loop_class)
-            _watch_tasks(loop_class)
+    """Watch the classes that have been imported. Every event loop creates a socket before it runs a task."""
+    for module, name in (("threading", "Thread"), ("asyncio", "BaseEventLoop"), ("uvloop", "Loop")):
+        found = getattr(sys.modules.get(module), name, None)
+        if found is not None and found not in _watched_classes:
+            _watched_classes.add(found)
+            (_watch_threads if module == "threading" else _watch_tasks)(found)
+    _retract_seen_errors()
 
 
 def _watch_tasks(loop_class: Any) -> None:
-    import functools  # noqa: PLC0415 - asyncio has imported it by now
-
     create, handle = loop_class.create_task, loop_class.call_exception_handler
+    on_done, on_error = _contained(_on_task_done), _contained(_on_loop_error)
 
-    @functools.wraps(create)
     def create_task(*arguments: object, **keywords: object) -> object:
         task = create(*arguments, **keywords)
-        task.add_done_callback(_on_task_done)
+        task.add_done_callback(on_done)
         return task
 
     def call_exception_handler(loop: object, context: dict[str, Any]) -> None:
-        if str(context.get("message")).endswith("Task exception was never retrieved"):
-            _record(DIED, *_describe_task(context["future"]))
+        on_error(context)
         handle(loop, context)
 
+    create_task.__wrapped__ = create  # type: ignore[attr-defined]  # Libraries inspect its signature.
     loop_class.create_task, loop_class.call_exception_handler = create_task, call_exception_handler
+
+
+def _on_loop_error(context: dict[str, Any]) -> None:
+    if context["message"].endswith("exception was never retrieved"):
+        _record(DIED, *_describe_task(context["future"]))  # This fails for a future that is no task.
 
 
 def _has_unseen_error(task: Any) -> bool:
@@ -184,28 +193,29 @@ def _describe_task(task: Any) -> tuple[str, str]:
 
 
 def _on_task_done(task: Any) -> None:
+    _retract_seen_errors()
     if _has_unseen_error(task):
-        import weakref  # noqa: PLC0415 - asyncio has imported it by now
-
-        task.get_loop().call_later(_FIRST_LOOK_S, _follow_task, weakref.ref(task), None)
+        task.get_loop().call_later(_GRACE_S, _contained(_on_grace_over), sys.modules["_weakref"].ref(task))
 
 
-def _follow_task(reference: Callable[[], Any], recorded: tuple[str, str] | None) -> None:
-    """Keep a task on record for as long as it exists and nothing has looked at its error."""
-    task = reference()
-    if _has_unseen_error(task):
-        if recorded is None:
-            recorded = _describe_task(task)
-            _record(DIED, *recorded)
-        task.get_loop().call_later(_NEXT_LOOK_S, _follow_task, reference, recorded)
-    elif recorded:
-        _record(RETRACTED, *recorded)
+def _on_grace_over(reference: Callable[[], Any]) -> None:
+    if _has_unseen_error(task := reference()) and len(_failed_tasks) < _FAILED_TASKS_MAX:
+        entry = _describe_task(task)
+        if _failed_tasks.setdefault(entry, reference) is reference:
+            _record(DIED, *entry)
+
+
+def _retract_seen_errors() -> None:
+    """This runs only when the node is active anyway, so that an idle one is never woken."""
+    for entry, reference in list(_failed_tasks.items()):
+        if not _has_unseen_error(reference()) and _failed_tasks.pop(entry, None) is reference:
+            _record(RETRACTED, *entry)
 
 
 _HANDLERS: dict[str, Callable[..., None]] = {
     "open": _on_open,
-    "os.rename": _on_rename,
+    "os.rename": lambda _source, target, *_: _note_file(WRITE, target),
     "socket.connect": _on_connect,
-    "sqlite3.connect": _on_sqlite_connect,
     "socket.__new__": _on_socket,
+    "sqlite3.connect": _on_sqlite_connect,
 }

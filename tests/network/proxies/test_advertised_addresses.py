@@ -3,11 +3,14 @@
 The same process reports direct connections that bypass a cut.
 """
 
+import json
+import os
 import signal
 import socket
 import subprocess
+import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from socketserver import BaseRequestHandler, TCPServer, UDPServer
 
@@ -17,12 +20,33 @@ from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.control_channel import CommandClient
 from cutheal.harness.machine.sockets.ports import Reservations
+from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from tests.doubles.bound import controlled
 from tests.doubles.echo_process import EchoProcess, echo_process
 from tests.doubles.peer import serving
 
 pytestmark = pytest.mark.requirement("R20")
+
+TIMEOUT_REAL_S = 60
+
+WITH_BLOCKED_SEARCHES = """
+import sys, threading
+from cutheal.harness.machine.kernel import linux
+from cutheal.harness.network.proxies.advertised.address_proxy_main import main
+
+def block(_pid):
+    print("searching", flush=True)
+    threading.Event().wait()
+
+def arm():
+    sys.stdin.readline()
+    linux.descriptors = block
+    print("armed", flush=True)
+
+threading.Thread(target=arm).start()
+main(sys.argv[1:])
+"""
 
 
 class FixedReplyHandler(BaseRequestHandler):
@@ -148,6 +172,7 @@ def test_an_unidentified_client_is_rejected_only_during_a_cut(advertised: Setup)
         advertised.process.send_signal(signal.SIGSTOP)
         socket.create_connection(socket_address(advertised.address)).close()
         advertised.process.send_signal(signal.SIGCONT)
+        assert advertised.s1.ask("call", advertised.address) == "via my link"  # Lookups keep their order.
         assert advertised.control.request(do="status")["rejected"] == {"s3": 1}
 
 
@@ -158,6 +183,44 @@ def test_datagrams_are_dropped_only_between_cut_endpoints(advertised: Setup) -> 
     assert advertised.s2.ask("send", advertised.address) == "direct"
     assert advertised.control.request(do="dropped", edges=[("s3", "s1")])["count"] > 0
     assert advertised.control.request(do="dropped", edges=[("s3", "s2")])["count"] == 0
+
+
+def test_open_connections_keep_working_while_processes_are_searched() -> None:
+    """One search identifies a new client, and the other looks for bypasses. Neither ever ends."""
+    with ExitStack() as stack:
+        address, control_address = stack.enter_context(Reservations()).reserve(2)
+        command = [sys.executable, "-c", WITH_BLOCKED_SEARCHES, control_address]
+        process = stack.enter_context(
+            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        )
+        stack.callback(process.kill)
+        node = stack.enter_context(echo_process())
+
+        def connect() -> CommandClient | None:
+            with suppress(ConnectionRefusedError):
+                return CommandClient(control_address, TIMEOUT_REAL_S)
+            return None
+
+        control = wait_for("the process", connect, bool, TIMEOUT_REAL_S)
+        control.request(do="open", party="s1", port="", listen=address, to=node.listen())
+        roots = {"s1": [node.pid], "s2": [os.getpid()]}
+        control.request(do="set_processes", roots=roots, launcher=0)
+        healthy = stack.enter_context(socket.create_connection(socket_address(address), TIMEOUT_REAL_S))
+
+        def echo() -> bytes:
+            healthy.sendall(b"x")
+            return healthy.recv(1)
+
+        assert echo() == b"x"
+        process.stdin.close()
+        assert process.stdout.readline() == b"armed\n"
+        control.request(do="set_processes", roots=roots, launcher=0)  # It forgets the known clients.
+        stack.enter_context(socket.create_connection(socket_address(address)))
+        assert (process.stdout.readline(), echo()) == (b"searching\n", b"x")
+        cut = {"roots": roots, "launcher": 0, "refusing": [], "reject_unidentified": [], "lost": []}
+        commands = stack.enter_context(socket.create_connection(socket_address(control_address)))
+        commands.sendall(json.dumps({"do": "set_cuts", "cut_pairs": [["s1", "s2"]], **cut}).encode() + b"\n")
+        assert (process.stdout.readline(), echo()) == (b"searching\n", b"x")
 
 
 def set_cuts(control: CommandClient, roots: Mapping[str, list[int]], *apart: Edge) -> object:

@@ -1,10 +1,13 @@
 """A node that uses the link of another node bypasses a cut, however short its connection is."""
 
+import socket
+import sys
 from http.client import HTTPConnection
 
 import pytest
 
-from cutheal import ExternalProgram, FaultNotApplied, Wsgi
+from cutheal import Command, ExternalProgram, FaultNotApplied, Wsgi
+from tests.programs import careless_node
 
 
 def make_app(_node):
@@ -39,6 +42,28 @@ def test_a_connection_that_is_already_open_fails_the_cut(cluster):
     cluster["s3"].api.get(f"/keep/{cluster['s1'].plan.links['s2']}")
     with pytest.raises(FaultNotApplied):
         cluster.isolate("s3")
+
+
+def test_a_node_without_a_journal_is_found_by_polling(cluster_factory):
+    command = Command(
+        [sys.executable, "-I", careless_node.__file__, "{host}", "{port}"], env={"ALL": "{peers}"}
+    )
+    cluster = cluster_factory(program=ExternalProgram(command), nodes=3)
+    link = cluster["s1"].plan.links["s2"]
+    connect = f"import socket; kept = socket.create_connection({(link.host, link.port)})"
+    with pytest.raises(FaultNotApplied, match=r"s3 .* s2 .* s1"), cluster.isolate("s3"):
+        cluster["s3"].api.post("/", connect)
+
+
+def test_a_link_is_the_proxy_that_toxiproxy_lists(cluster):
+    link = cluster["s1"].plan.links["s2"]
+    (proxy,) = (proxy for proxy in cluster.toxiproxy.proxies().values() if proxy.listen == link)
+    proxy.disable()
+    try:
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((link.host, link.port)).close()
+    finally:
+        proxy.enable()
 
 
 def test_a_borrowed_link_that_escapes_no_cut_is_no_bypass(cluster):

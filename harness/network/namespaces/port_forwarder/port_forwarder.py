@@ -15,7 +15,7 @@ import socket
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from time import process_time
+from time import thread_time
 from typing import TYPE_CHECKING, Any
 
 from cutheal.harness.faults.node_links import socket_address
@@ -160,7 +160,7 @@ class PortForwarder:
 
     def _poll(self) -> None:
         """Scan all hosts, and schedule the next scan. The more CPU time a scan takes, the later that is."""
-        cpu_start_s = process_time()
+        cpu_start_s = thread_time()
         self._mock_servers.last_scan_cpu_s = 0.0  # this scan may skip the test host
         try:
             self._scan_all()

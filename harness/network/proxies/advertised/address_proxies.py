@@ -6,6 +6,7 @@ All nodes connect to the same address, and yet each ordered pair can be cut sepa
 import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from msgspec import Struct, field
@@ -38,7 +39,6 @@ class AdvertisedAddress(Struct, frozen=True, kw_only=True):
         only_client: set for an address that only one endpoint uses. No lookup is needed then,
             and `upstream` is that endpoint's link.
         server: for the node of a whole system, the address on which it really listens.
-        is_recorded: whether the messages of `only_client` are kept for reports.
     """
 
     node: str = field(name="party")
@@ -48,7 +48,6 @@ class AdvertisedAddress(Struct, frozen=True, kw_only=True):
     via: Mapping[str, str] = field(default_factory=dict)
     only_client: str = field(default="", name="caller")
     server: str | None = None
-    is_recorded: bool = True
 
 
 class TcpAddressProxy:
@@ -88,11 +87,12 @@ class TcpAddressProxy:
                 self._reject(connection)
 
     def set_refusing(self, *, is_refusing: bool) -> None:
-        """Set whether a cut makes it refuse connections."""
-        if is_refusing:
-            self.close()
-        else:
+        """Set whether it refuses new connections. Open ones end as their link or their node ends them."""
+        if not is_refusing:
             self.open()
+        elif self._listener:
+            self._listener.close()
+            self._listener = None
 
     def open(self) -> None:
         """Start listening, unless the proxy already is."""
@@ -100,15 +100,6 @@ class TcpAddressProxy:
             sock = socket.create_server(self.listen, backlog=BACKLOG)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # accepted sockets inherit it
             self._listener = Listener(self._loop, sock, self._accept)
-
-    def close(self) -> None:
-        """Behave like the port of a dead process: refuse new connections and reset open ones."""
-        if self._listener is None:
-            return
-        self._listener.close()
-        self._listener = None
-        for connection in list(self._connections):
-            connection.reset()
 
     def _accept(self, client: socket.socket, address: SocketAddress) -> None:
         self._identify(
@@ -123,24 +114,25 @@ class TcpAddressProxy:
         deadline = self._loop.now() + IDENTIFY_TIMEOUT_S
 
         def look_up() -> None:
-            name = self.only_client or self._lookup.identify(client, server)
+            self._lookup.identify(client, server, socket.IPPROTO_TCP, on_result)
+
+        def on_result(name: str) -> None:
             # A node may connect before the harness has told us about its process.
             if name == OtherClient.STARTING and self._loop.now() < deadline:
                 self._loop.call_at(self._loop.now() + IDENTIFY_RETRY_S, look_up)
             else:
                 on_identified(name)
 
-        look_up()
+        if self.only_client:
+            on_identified(self.only_client)
+        else:
+            look_up()
 
-    def _register(self, client: socket.socket, name: str, on_data: OnData) -> TcpForwarder:
-        connection: TcpForwarder = TcpForwarder(
+    def _forward(self, client: socket.socket, name: str, on_data: OnData) -> None:
+        connection = TcpForwarder(
             self._loop, client, on_data=on_data, on_closed=lambda: self._forget(connection)
         )
         self._connections[connection] = name
-        return connection
-
-    def _forward(self, client: socket.socket, name: str, on_data: OnData) -> None:
-        connection = self._register(client, name, on_data)
         if name in UNIDENTIFIED:
             self._unidentified[connection] = name
             if self._rejects_unidentified:
@@ -198,19 +190,23 @@ class UdpAddressProxies:
     def _forward(self, sock: socket.socket, target: NodePort, upstream: SocketAddress) -> None:
         datagram, sender = sock.recvfrom(DATAGRAM_BYTES_MAX)
         source_port = self._port_by_upstream.get(sender)
+
+        def send(source: str) -> None:
+            if self._drops(source, target.node):
+                return
+            if source_port:
+                outgoing = self._advertised_sockets[source_port]
+            else:
+                outgoing = self._nat.socket_for(
+                    (target, sender), lambda readable: self._forward_reply(readable, target, source, sender)
+                )
+            with suppress(OSError):  # The datagram is lost, as on a real network.
+                outgoing.sendto(datagram, upstream)
+
         if source_port:
-            source = source_port.node
-        else:
-            source = self._lookup.identify(sender, sock.getsockname(), socket.IPPROTO_UDP)
-        if self._drops(source, target.node):
-            return
-        if source_port:
-            outgoing = self._advertised_sockets[source_port]
-        else:
-            outgoing = self._nat.socket_for(
-                (target, sender), lambda readable: self._forward_reply(readable, target, source, sender)
-            )
-        outgoing.sendto(datagram, upstream)
+            send(source_port.node)
+        elif self._lookup.pending < BACKLOG:
+            self._lookup.identify(sender, sock.getsockname(), socket.IPPROTO_UDP, send)
 
     def _drops(self, source: str, target: str) -> bool:
         """Return whether a datagram may cross a cut, and count it if so."""

@@ -7,10 +7,9 @@ Run it as `main(["127.0.0.1:CONTROL_PORT"])`. No input on any of its ports ends 
 - `set_cuts`: as `set_processes`, and set the active cuts. `refusing` lists the proxies that refuse
   connections, as "s2" for all of a node's or "s1 -> s2" for that of one client. `reject_unidentified` lists
   nodes, `lost` the edges that drop datagrams, and `cut_pairs` the pairs that must not be connected.
-  `effects` has the effects of each cut link between nodes, by its target and then by its source.
+  `barred` has the links that each node must not borrow.
 - `status`: report the connections that went around a cut (`bypasses`), and count by node those that were
-  `rejected`, or whose process was `uninspectable`. `set_cuts` responds with this too. `borrowed` has
-  the client, source and target of each link through which another node went around a cut.
+  `rejected`, or whose process was `uninspectable`. `set_cuts` responds with this too.
 - `messages`: return the recorded messages after `since_ns`.
 - `scan`, `set_silent`, `move_primary` and `callers`: call the methods of `SystemProxies`.
 """
@@ -18,7 +17,8 @@ Run it as `main(["127.0.0.1:CONTROL_PORT"])`. No input on any of its ports ends 
 import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from time import process_time
+from functools import partial
+from time import thread_time
 from typing import Any
 
 from msgspec import convert
@@ -27,6 +27,7 @@ from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.control_channel import CommandServer
 from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
+from cutheal.harness.machine.loop_thread import LoopThread
 from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.forwarding.message_log import MessageLog
 from cutheal.harness.network.proxies.advertised.address_proxies import (
@@ -37,7 +38,6 @@ from cutheal.harness.network.proxies.advertised.address_proxies import (
 )
 from cutheal.harness.network.proxies.advertised.bypass_detector import BypassDetector
 from cutheal.harness.network.proxies.advertised.client_lookup import ClientLookup
-from cutheal.harness.network.proxies.advertised.link_entrance import LinkEntrance
 from cutheal.harness.network.proxies.advertised.system_proxies import SystemProxies, SystemProxy
 
 POLL_INTERVAL_MIN_S = 0.005
@@ -53,49 +53,48 @@ def main(argv: Sequence[str]) -> int:
 
 
 class AddressProxyServer:
-    """Owns the proxies and the bypass detector of one cluster, and executes control commands."""
+    """Executes the control commands of one cluster. `loop` polls for bypasses, and so forwards nothing."""
 
     def __init__(self, loop: EventLoop) -> None:
-        self._loop = loop
-        table = SocketTable()
-        self._lookup = ClientLookup(table)
+        self._control_loop, self._loop = loop, LoopThread()
+        self._lookup = ClientLookup(self._loop)
         self._log = MessageLog()
         self._tcp_proxies: list[TcpAddressProxy] = []
-        self._entrances: list[LinkEntrance] = []
-        self._udp_proxies = UdpAddressProxies(loop, self._lookup)
-        self._detector = BypassDetector(table)
-        self._systems = SystemProxies(loop, table)
+        self._udp_proxies = UdpAddressProxies(self._loop, self._lookup)
+        self._detector = BypassDetector(SocketTable())
+        self._systems = SystemProxies(self._loop, SocketTable())
         self._is_polling = False
 
-    def handle_command(self, command: Mapping[str, Any]) -> dict[str, object]:  # noqa: PLR0911 - one return per command
+    def handle_command(self, command: Mapping[str, Any]) -> dict[str, object]:
         """Execute a control command and return its response."""
+        response = self._loop.call(partial(self._handle_proxy_command, command))
+        if command["do"] not in ("set_cuts", "status"):
+            return response
+        self._detector.poll()  # a last time for the cuts that were active until now
+        if command["do"] == "set_cuts":
+            cut_pairs = set(map(frozenset, command["cut_pairs"]))
+            self._detector.watch(command["roots"], cut_pairs, command.get("barred", {}))
+            self._detector.poll()
+            if not self._is_polling:
+                self._poll_while_cut()
+        return response | {"bypasses": self._detector.take_bypasses()}
+
+    def _handle_proxy_command(self, command: Mapping[str, Any]) -> dict[str, object]:  # noqa: C901
         match command["do"]:
             case "open":
                 self._open(convert(command, AdvertisedAddress))
-                return {}
             case "set_processes":
                 self._lookup.set_processes(command["roots"], command["launcher"])
-                return {}
             case "set_cuts":
-                self._detector.poll()  # a last time for the cuts that were active until now
                 self._set_cuts(command)
-                self._detector.poll()
-                if not self._is_polling:
-                    self._poll_while_cut()
                 return self._report()
             case "status":
-                self._detector.poll()
                 return self._report()
             case "dropped":
                 dropped = self._udp_proxies.dropped
                 return {"count": sum(dropped[source, target] for source, target in command["edges"])}
             case "messages":
                 return {"messages": self._log.rows_since(command["since_ns"])}
-            case _:
-                return self._handle_system_command(command)
-
-    def _handle_system_command(self, command: Mapping[str, Any]) -> dict[str, object]:
-        match command["do"]:
             case "scan":
                 self._systems.scan()
             case "set_silent":
@@ -115,10 +114,6 @@ class AddressProxyServer:
         if address.server:
             proxy = SystemProxy(self._loop, self._lookup, self._log, address, address.server)
             self._systems.add(proxy)
-        elif address.only_client:
-            proxy = LinkEntrance(self._loop, self._lookup, self._log, address)
-            proxy.open()
-            self._entrances.append(proxy)
         else:
             proxy = TcpAddressProxy(self._loop, self._lookup, self._log, address)
             proxy.open()
@@ -134,13 +129,9 @@ class AddressProxyServer:
             proxy.set_refusing(
                 is_refusing=proxy.node in refusing or f"{proxy.only_client} -> {proxy.node}" in refusing
             )
-        for entrance in self._entrances:
-            inbound = command.get("effects", {}).get(entrance.node, {})
-            entrance.set_cuts({source: set(effects) for source, effects in inbound.items()})
         lost_edges = {(source, target) for source, target in command["lost"]}
         self._udp_proxies.lost_edges = lost_edges
         self._log.lost_edges = lost_edges
-        self._detector.watch(command["roots"], {frozenset(pair) for pair in command["cut_pairs"]})
 
     def _report(self) -> dict[str, object]:
         hidden = Counter[str]()
@@ -149,24 +140,14 @@ class AddressProxyServer:
                 hidden[proxy.node] += proxy.hidden_count
                 proxy.hidden_count = 0
         rejected = {proxy.node: proxy.rejected_count for proxy in self._tcp_proxies if proxy.rejected_count}
-        borrowed = [
-            (client, entrance.only_client, entrance.node)
-            for entrance in self._entrances
-            for client in entrance.take_intruders()
-        ]
-        return {
-            "bypasses": self._detector.take_bypasses(),
-            "borrowed": borrowed,
-            "rejected": rejected,
-            "uninspectable": hidden,
-        }
+        return {"rejected": rejected, "uninspectable": hidden}
 
     def _poll_while_cut(self) -> None:
         self._is_polling = bool(self._detector.cut_pairs)
         if self._is_polling:
-            cpu_start_s = process_time()
+            cpu_start_s = thread_time()
             self._detector.poll()
-            self._loop.call_throttled(self._poll_while_cut, cpu_start_s, POLL_INTERVAL_MIN_S)
+            self._control_loop.call_throttled(self._poll_while_cut, cpu_start_s, POLL_INTERVAL_MIN_S)
 
 
 if __name__ == "__main__":

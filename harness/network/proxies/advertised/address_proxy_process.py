@@ -4,6 +4,7 @@ The process learns of each cut and heal before they are verified, so its finding
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
@@ -56,6 +57,7 @@ class AddressProxyProcess:
         self._control_address = control_address
         self._root_pids = root_pids
         self._advertised_by_upstream: dict[str, str] = {}
+        self._system_nodes: set[str] = set()
         self._lost_edges: frozenset[Edge] = frozenset()
         self.journals = JournaledBypasses()
         directory.mkdir(parents=True, exist_ok=True)
@@ -70,6 +72,8 @@ class AddressProxyProcess:
         for address in addresses:
             self.send(do="open", **to_builtins(address))
             self._advertised_by_upstream[address.upstream] = address.listen
+            if address.server:
+                self._system_nodes.add(address.node)
 
     def sync_processes(self) -> None:
         """Send the current pids of the endpoints. Call this after starting a process."""
@@ -88,10 +92,8 @@ class AddressProxyProcess:
         reachable_nodes = {link.target for link in links if link not in refused}
         refusing = sorted({link.target for link in refused} - reachable_nodes)
         refusing += [f"{link.source} -> {link.target}" for link in cut_links.values() if link in refused]
-        effects: dict[str, dict[str, list[str]]] = {}
-        for link in links:
-            if link.channel is Channel.PEER and wanted[link.name]:
-                effects.setdefault(link.target, {})[link.source] = list(map(repr, wanted[link.name]))
+        lenders = {self._entry_of(link): link for link in links if link.channel is Channel.PEER}
+        barred = self._barred_links(lenders, wanted, dead)
         report = self.send(
             do="set_cuts",
             roots=self._root_pids(),
@@ -100,15 +102,14 @@ class AddressProxyProcess:
             reject_unidentified=sorted({target for _, target in cut_links}),
             lost=sorted(self._lost_edges),
             cut_pairs=sorted(cut_links),
-            effects=effects,
+            barred=barred,
         )
-        direct = [Bypass(*fields) for fields in report["bypasses"]]
-        direct += self.journals.take([edge for edge in cut_links if set(edge).isdisjoint(dead)])
-        bypasses = [self._describe(bypass, cut_links) for bypass in direct]
-        bypasses += [
-            f"{client} is connected to {target} through the link of {source}, bypassing the cut"
-            for client, source, target in report["borrowed"]
-        ]
+        separated = {frozenset(edge) for edge in cut_links if set(edge).isdisjoint(dead)}
+        for link in links:
+            if {link.source, link.target} in separated:
+                barred.setdefault(link.source, {})[link.upstream] = link.target
+        found = [*starmap(Bypass, report["bypasses"]), *self.journals.take(barred)]
+        bypasses = [self._describe(bypass, cut_links, lenders) for bypass in found]
         if bypasses:
             bypasses.append(_GOSSIP_REMEDY)
         rejections = [
@@ -134,10 +135,30 @@ class AddressProxyProcess:
         """Stop the process."""
         self.process.end()
 
-    def _describe(self, bypass: Bypass, cut_links: Mapping[Edge, Link]) -> str:
+    def _entry_of(self, link: Link) -> str:
+        """Return the address that the link's source is given. Recorded messages pass a proxy before it."""
+        return self._advertised_by_upstream.get(link.listen, link.listen)
+
+    def _barred_links(
+        self, links: Mapping[str, Link], wanted: Wanted, dead: Collection[str]
+    ) -> dict[str, dict[str, str]]:
+        """Return the links that each node must not borrow, because they lack an effect that its own has."""
+        barred: dict[str, dict[str, str]] = {}
+        for own in links.values():
+            if wanted[own.name] and own.target not in dead and own.target not in self._system_nodes:
+                barred.setdefault(own.source, {}).update(
+                    (address, own.target)
+                    for address, other in links.items()
+                    if other.target == own.target and not wanted[own.name] <= wanted[other.name]
+                )
+        return barred
+
+    def _describe(self, bypass: Bypass, cut_links: Mapping[Edge, Link], lenders: Mapping[str, Link]) -> str:
         source, target, address = bypass
+        if lent := lenders.get(address):
+            return f"{source} is connected to {target} through the link of {lent.source}, bypassing the cut"
         link = cut_links.get((source, target)) or cut_links.get((target, source))
-        link_address = self._advertised_by_upstream.get(link.listen, link.listen) if link else "its link"
+        link_address = self._entry_of(link) if link else "its link"
         correct_address = self._advertised_by_upstream.get(address, link_address)
         return (
             f"{source} is connected to {target} at {address}, bypassing the proxy: "

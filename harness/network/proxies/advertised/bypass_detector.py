@@ -1,8 +1,8 @@
-"""Detects direct connections between endpoints that are cut off from each other, by polling their sockets.
+"""Detects connections that lead around a cut, by polling the sockets of the endpoints.
 
-A connection is reported only if both of its sockets belong to such endpoints. Connections through links, and
-those of observers, always have another process at one end. A connection that opens and closes between two
-polls is missed, so an empty result proves nothing.
+A connection is reported if its two sockets belong to endpoints that are cut off from each other, or if it
+leads to a link that its endpoint must not borrow. One that opens and closes between two polls is missed, so
+an empty result proves nothing.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -13,9 +13,12 @@ from cutheal.harness.machine.sockets.sockets import Socket, SocketTable, inodes_
 
 EndpointPair = frozenset[str]
 
+Barred = Mapping[str, Mapping[str, str]]
+"""For each endpoint, the addresses by which it would get around a cut, each with the node behind it."""
+
 
 class Bypass(NamedTuple):
-    """A direct connection from `source` to `target`, which listens on `address`."""
+    """A connection from `source` to `address`, which leads to `target`."""
 
     source: str
     target: str
@@ -26,7 +29,7 @@ class BypassDetector:
     """Collects the connections that bypass a cut.
 
     Example:
-        detector.watch({"s1": [71], "s2": [72]}, {frozenset(("s1", "s2"))})
+        detector.watch({"s1": [71], "s2": [72]}, {frozenset(("s1", "s2"))}, {})
         detector.poll()
         bypasses = detector.take_bypasses()
     """
@@ -36,6 +39,7 @@ class BypassDetector:
         """The endpoints that are cut off from each other in at least one direction."""
         self._table = table
         self._root_pids: Mapping[str, Sequence[int]] = {}
+        self._barred: Barred = {}
         self._owners: Mapping[int, str] = {}
         """The endpoint that held each socket, by inode, at the last poll."""
         self._pids: list[int] = []
@@ -43,9 +47,11 @@ class BypassDetector:
         self._checked: set[Socket] = set()
         self._bypasses: dict[Socket, Bypass] = {}
 
-    def watch(self, root_pids: Mapping[str, Sequence[int]], cut_pairs: Collection[EndpointPair]) -> None:
-        """Set the root processes of each endpoint, and the pairs that must not be connected."""
-        self._root_pids = root_pids
+    def watch(
+        self, root_pids: Mapping[str, Sequence[int]], cut_pairs: Collection[EndpointPair], barred: Barred
+    ) -> None:
+        """Set the root processes of each endpoint, and the connections that must not exist."""
+        self._root_pids, self._barred = root_pids, barred
         self.cut_pairs = cut_pairs
         self._owners = {}
         self._checked.clear()
@@ -82,14 +88,14 @@ class BypassDetector:
         owners = {**self._owners, **self._find_owners()}  # sockets may have come or gone during the listing
         listening_ports = {sock.local[1] for sock in self._table.listening(among=self._pids)}
         for sock in unchecked:
+            source, address = owners.get(sock.inode, ""), "{}:{}".format(*sock.remote)
             peer = by_addresses.get((sock.remote, sock.local))
-            if peer is None or not (sock.inode and peer.inode):
+            if target := self._barred.get(source, {}).get(address):
+                self._bypasses[sock] = Bypass(source, target, address)
+            elif peer is None or not (sock.inode and peer.inode):
                 continue  # one end is closed or not accepted yet, so leave it to the next poll
+            elif sock.remote[1] in listening_ports:
+                target = owners.get(peer.inode, "")
+                if frozenset((source, target)) in self.cut_pairs:
+                    self._bypasses[sock] = Bypass(source, target, address)
             self._checked.add(sock)
-            source = owners.get(sock.inode)
-            target = owners.get(peer.inode)
-            if source is None or target is None:
-                continue
-            host, port = sock.remote
-            if frozenset((source, target)) in self.cut_pairs and port in listening_ports:
-                self._bypasses[sock] = Bypass(source, target, f"{host}:{port}")

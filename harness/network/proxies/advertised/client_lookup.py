@@ -2,18 +2,21 @@
 
 A client is attributed to an endpoint only if one of that endpoint's processes holds the socket, and counts as
 external only if some other process does. In all other cases it is unidentified.
+
+A search can take a second on a busy machine, so it runs in a thread that forwards no traffic.
 """
 
 import os
-import socket
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from enum import StrEnum
+from functools import partial
 
 from msgspec import Struct
 
 from cutheal.harness.machine.kernel import linux
+from cutheal.harness.machine.loop_thread import LoopThread
 from cutheal.harness.machine.sockets.sockets import SocketAddress, SocketTable
 
 SEARCH_ATTEMPTS = 2
@@ -56,15 +59,13 @@ class _RecentClient(Struct):
 
 
 class ClientLookup:
-    """Identifies the client of a connection, or the sender of a datagram.
+    """Identifies the client of a connection, or the sender of a datagram. Call it in the thread of `loop`."""
 
-    Example:
-        lookup.set_processes({"s1": [4711]})
-        lookup.identify(("127.0.0.1", 40001), ("127.0.0.1", 7000))  # "s1" for 4711 and its descendants
-    """
-
-    def __init__(self, table: SocketTable) -> None:
-        self._table = table
+    def __init__(self, loop: LoopThread) -> None:
+        self.pending = 0
+        """The number of jobs of the searching thread. While it has any, all other attributes belong to it."""
+        self._loop, self._searcher = loop, LoopThread()
+        self._table = SocketTable()
         self._root_pids: Mapping[str, Sequence[int]] = {}
         self._launcher_pid = 0
         self._recent: deque[_RecentClient] = deque()
@@ -72,45 +73,67 @@ class ClientLookup:
 
     def set_processes(self, root_pids: Mapping[str, Sequence[int]], launcher_pid: int = 0) -> None:
         """Set the root processes of each endpoint, and the launcher that has started them."""
-        self._root_pids = dict(root_pids)
-        self._launcher_pid = launcher_pid
-        while self._recent:
-            os.close(self._recent.pop().fd_directory)
+
+        def adopt() -> str:
+            self._root_pids, self._launcher_pid = root_pids, launcher_pid
+            while self._recent:
+                os.close(self._recent.pop().fd_directory)
+            return ""
+
+        self._submit(adopt, lambda _: None)
 
     def identify(
-        self, client: SocketAddress, server: SocketAddress, protocol: int = socket.IPPROTO_TCP
-    ) -> str:
-        """Return the name of the client's endpoint, or a member of `OtherClient`."""
+        self, client: SocketAddress, server: SocketAddress, protocol: int, on_result: Callable[[str], None]
+    ) -> None:
+        """Pass the name of the client's endpoint, or a member of `OtherClient`, to a callback, in order."""
+        can_guess = self._recent and not self.pending
+        if can_guess and (name := self._guess(self._table.inode(client, server, protocol))):
+            on_result(name)
+        else:
+            self._submit(partial(self._search, client, server, protocol), on_result)
+
+    def _submit(self, job: Callable[[], str], on_result: Callable[[str], None]) -> None:
+        def run() -> None:
+            name: str = OtherClient.GONE
+            try:
+                name = job()
+            finally:
+                self._loop.post(partial(finish, name))
+
+        def finish(name: str) -> None:
+            self.pending -= 1
+            on_result(name)
+
+        self.pending += 1
+        self._searcher.post(run)
+
+    def _search(self, client: SocketAddress, server: SocketAddress, protocol: int) -> str:
         inode = self._table.inode(client, server, protocol)
         if not inode:
             return OtherClient.GONE
+        if name := self._guess(inode):
+            return name
         for _ in range(SEARCH_ATTEMPTS):
-            name = self._search_recent_clients(inode) or self._search_all_processes(inode)
-            if name is not None:
+            if name := self._search_recent_clients(inode) or self._search_all_processes(inode):
                 return name
             if self._table.inode(client, server, protocol) != inode:
                 return OtherClient.GONE
         return OtherClient.HIDDEN
 
-    def find_among(self, names: Sequence[str], client: SocketAddress, server: SocketAddress) -> str | None:
-        """Return which of these endpoints holds a TCP client's socket. No other process is searched."""
-        inode = self._table.inode(client, server)
-        for name in names if inode else ():
-            if linux.socket_owner(inode, linux.with_descendants(self._root_pids.get(name, ()))):
-                return name
-        return None
-
-    def _search_recent_clients(self, inode: int) -> str | None:
+    def _guess(self, inode: int) -> str | None:
         socket_name = linux.socket_name(inode)
         # A new socket gets the lowest free descriptor, which is usually the last one used or the next.
         for client in self._recent:
             for descriptor in (client.last_descriptor, client.last_descriptor + 1):
                 if linux.descriptor_target(client.fd_directory, descriptor) == socket_name:
                     return self._promote(client, descriptor)
+        return None
+
+    def _search_recent_clients(self, inode: int) -> str | None:
         for client in self._recent:
             if holder := linux.socket_owner(inode, [client.pid]):
                 _, descriptor = holder
-                if linux.descriptor_target(client.fd_directory, descriptor) == socket_name:
+                if linux.descriptor_target(client.fd_directory, descriptor) == linux.socket_name(inode):
                     return self._promote(client, descriptor)
         return None
 

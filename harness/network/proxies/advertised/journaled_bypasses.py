@@ -1,44 +1,37 @@
-"""Learns from the journals of Python nodes about direct connections that are too short for the detector."""
+"""Learns from the journals of Python nodes about connections that are too short for the detector."""
 
-from collections.abc import Collection
 from pathlib import Path
 
-from msgspec import structs
-
-from cutheal.harness.faults.node_links import Link
-from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.processes import Launch
-from cutheal.harness.network.proxies.advertised.bypass_detector import Bypass
-from cutheal.harness.programs.node_hooks import _cutheal_journal as hooks
+from cutheal.harness.network.proxies.advertised.bypass_detector import Barred, Bypass
+from cutheal.harness.programs.node_hooks import entries_of
+from cutheal.harness.programs.node_hooks._cutheal_journal import BARRED_SUFFIX, CONNECT, JOURNAL_VARIABLE
 
 
 class JournaledBypasses:
-    """Tells each node the real addresses of the others, and reads which of them it has connected to."""
+    """Tells each node which addresses lead around a cut, and reads which of them it has connected to."""
 
     def __init__(self) -> None:
-        self._journals: dict[str, LogFollower] = {}
-        self._nodes_by_address: dict[str, str] = {}
-        self._cut_pairs: set[frozenset[str]] = set()
+        self._journals: dict[str, tuple[str, LogFollower]] = {}
+        self._barred: Barred = {}
 
-    def watch(self, launch: Launch, links: Collection[Link]) -> Launch:
-        """Return a launch whose process records its direct connections, if it writes a journal at all."""
-        journal = dict(launch.env).get(hooks.JOURNAL_VARIABLE)
-        if journal is None:
-            return launch
-        self._journals.setdefault(launch.name, LogFollower(Path(journal), None))
-        peers = {link.upstream: link.target for link in links if link.source == launch.name}
-        self._nodes_by_address.update(peers)
-        return structs.replace(launch, env=(*launch.env, (hooks.WATCHED_VARIABLE, ",".join(peers))))
+    def watch(self, launch: Launch) -> None:
+        """Follow the journal of a process that is about to start, if it writes one."""
+        if path := dict(launch.env).get(JOURNAL_VARIABLE):
+            self._journals.setdefault(launch.name, (path, LogFollower(Path(path), None)))
 
-    def take(self, cut_edges: Collection[Edge]) -> list[Bypass]:
-        """Return the connections since the last call between nodes that were cut off then, and still are."""
-        earlier, self._cut_pairs = self._cut_pairs, set(map(frozenset, cut_edges))
-        connections = [
-            Bypass(source, self._nodes_by_address[address], address)
-            for source, journal in list(self._journals.items())
-            for kind, address, _ in hooks.parse(journal.read())
-            if kind == hooks.CONNECT
-        ]
-        separated = earlier & self._cut_pairs
-        return [bypass for bypass in connections if {bypass.source, bypass.target} in separated]
+    def take(self, barred: Barred) -> list[Bypass]:
+        """Return the connections since the last call to addresses that were barred then, and still are."""
+        earlier, self._barred = self._barred, barred
+        bypasses = []
+        for source, (path, journal) in list(self._journals.items()):
+            before, now = earlier.get(source, {}), barred.get(source, {})
+            used = {address for kind, address, _ in entries_of(journal.read()) if kind == CONNECT}
+            used.intersection_update(before, now)
+            bypasses += [Bypass(source, now[address], address) for address in sorted(used)]
+            if now != before:
+                draft = Path(f"{path}.new")
+                draft.write_text(" ".join(now), encoding="ascii")
+                draft.replace(path + BARRED_SUFFIX)
+        return bypasses

@@ -8,7 +8,7 @@ import socket
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
-from time import monotonic, process_time
+from time import monotonic, thread_time
 
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.event_loop import EventLoop
@@ -49,11 +49,7 @@ class SystemProxy(TcpAddressProxy):
 
     def set_listening(self, *, is_listening: bool) -> None:
         """Accept or refuse new connections, as the server does. A silent node refuses none."""
-        if is_listening or self.is_silent:
-            self.open()
-        elif self._listener:
-            self._listener.close()
-            self._listener = None
+        super().set_refusing(is_refusing=not (is_listening or self.is_silent))
 
     def is_listening(self, port: int) -> bool:  # noqa: ARG002 - it has only one
         """Return whether it accepts connections."""
@@ -152,7 +148,7 @@ class SystemProxies:
             primary.update()
 
     def _poll(self) -> None:
-        cpu_start_s = process_time()
+        cpu_start_s = thread_time()
         try:
             self.scan()
         finally:
