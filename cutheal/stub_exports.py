@@ -14,7 +14,7 @@ class StubExports:
         self._package = package
         stub = ast.parse(Path(init_file).with_suffix(".pyi").read_bytes())
         self._modules = {
-            alias.name: f".{statement.module}"
+            alias.name: "." * statement.level + str(statement.module)
             for statement in stub.body
             if isinstance(statement, ast.ImportFrom)
             for alias in statement.names

@@ -3,14 +3,11 @@
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
+from cutheal import lazy_types
+from cutheal.harness.programs.plan import NodePlan
+
 if TYPE_CHECKING:
-    from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
     from cutheal.harness.cluster.cluster import Cluster
-    from cutheal.harness.cluster.nodes.node import Node
-    from cutheal.harness.cluster.triggers.triggers import Triggers
-    from cutheal.harness.programs.plan import NodePlan
-    from cutheal.harness.workload.clients import Store
-    from cutheal.harness.workload.plan import WorkloadPlan
 
 __tracebackhide__ = True
 
@@ -19,22 +16,22 @@ class ClusterAliases:
     """A base class of `Cluster`."""
 
     @property
-    def triggers(self) -> "Triggers":
+    def triggers(self) -> "lazy_types.Triggers":
         """The old name of `parts.triggers`."""
         return cast("Cluster", self).parts.triggers
 
     def judge(
         self,
         question: str = "",
-        store: "Store | None" = None,
+        store: "lazy_types.Store | None" = None,
         *,
         model: str = "",
-        plan: "WorkloadPlan | None" = None,
-        nodes: "Sequence[Node | str]" = (),
-        connect: "Callable[[NodePlan], Any] | None" = None,
+        plan: "lazy_types.WorkloadPlan | None" = None,
+        nodes: "Sequence[lazy_types.Node | str]" = (),
+        connect: Callable[[NodePlan], Any] | None = None,
         within_s: float = 60,
         **functions: Callable[..., Any],
-    ) -> "CheckedWorkload":
+    ) -> "lazy_types.CheckedWorkload":
         """Call `check` by its old name. `question` is the old name of `model`."""
         if question and model:
             raise TypeError("judge() takes model= or its old name question=, but not both")

@@ -6,23 +6,23 @@ from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from cutheal.harness.cluster.nodes import addresses
+from cutheal.harness.cluster.nodes.faults import NodeFaults
+from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
+from cutheal.harness.cluster.nodes.state import NodeState
+from cutheal.harness.machine.logs.logs import Mark
+from cutheal.harness.machine.processes import Exit, Launch, Process
+from cutheal.harness.machine.processes.launch_spec import NamespaceSpec
 
 if TYPE_CHECKING:
-    from cutheal.harness.cluster.nodes.faults import NodeFaults
-    from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
     from cutheal.harness.cluster.nodes.node import Node
-    from cutheal.harness.cluster.nodes.state import NodeState
-    from cutheal.harness.machine.logs.logs import Mark
-    from cutheal.harness.machine.processes import Exit, Launch, Process
-    from cutheal.harness.machine.processes.launch_spec import NamespaceSpec
 
 
 class NodeAliases:
     """A base class of `Node`."""
 
-    state: "NodeState"
-    lifecycle: "NodeLifecycle"
-    injector: "NodeFaults"
+    state: NodeState
+    lifecycle: NodeLifecycle
+    injector: NodeFaults
 
     @property
     def power_seeds(self) -> list[int | None]:
@@ -36,7 +36,7 @@ class NodeAliases:
     def tell(self, on_progress: Callable[[str], None]) -> None:
         self.state.on_progress = on_progress
 
-    def begin_again(self, mark: "Mark") -> None:
+    def begin_again(self, mark: Mark) -> None:
         self.lifecycle.reset_for_reuse(mark)
 
     def begin_to_lose_power(self) -> None:
@@ -51,7 +51,7 @@ class NodeAliases:
     def check_power(self, seed: int | None) -> None:
         self.injector.check_power(seed)
 
-    def crashed(self) -> "Exit | None":
+    def crashed(self) -> Exit | None:
         return self.lifecycle.crashes.take()
 
     def dial_instances(self, links: tuple[tuple[str, str], ...]) -> None:
@@ -68,7 +68,7 @@ class NodeAliases:
     def found_ready(self) -> str:
         return self.lifecycle.on_ready()
 
-    def launch(self) -> "Launch":
+    def launch(self) -> Launch:
         return self.lifecycle.launch()
 
     def misplaced(self) -> str:
@@ -80,8 +80,8 @@ class NodeAliases:
     def restore_data(self, copy: Path) -> None:
         self.lifecycle.restore_data(copy)
 
-    def started(self, process: "Process") -> None:
+    def started(self, process: Process) -> None:
         self.lifecycle.adopt_process(process)
 
-    def with_disk(self, home: "NamespaceSpec") -> "tuple[NamespaceSpec, tuple[str, ...]]":
+    def with_disk(self, home: NamespaceSpec) -> tuple[NamespaceSpec, tuple[str, ...]]:
         return self.lifecycle.share_disk(home)

@@ -8,8 +8,9 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import Any, TypeVar, overload
 
+from cutheal import lazy_types
 from cutheal._compat.cluster import ClusterAliases
 from cutheal._compat.members import with_released_members
 from cutheal.clock import Pace, monotonic
@@ -37,21 +38,6 @@ from cutheal.harness.machine.waits.watchdog import OVERRUN_REAL_S
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import View
-
-if TYPE_CHECKING:
-    from toxiproxy import Toxiproxy
-
-    from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
-    from cutheal.harness.cluster.checks.recording import Recording
-    from cutheal.harness.cluster.drills.results import DrillResult
-    from cutheal.harness.cluster.nemesis.factory import NemesisFactory
-    from cutheal.harness.cluster.replication.results import ReplicationResult
-    from cutheal.harness.cluster.systems.running_system import RunningSystem
-    from cutheal.harness.cluster.triggers.triggers import Trigger
-    from cutheal.harness.machine.disks.disk_control import LostPower
-    from cutheal.harness.network.forwarding.message_log import CapturedMessage
-    from cutheal.harness.workload.clients import Store
-    from cutheal.harness.workload.plan import WorkloadPlan
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -105,7 +91,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         return self._deployment[name]
 
     @cached_property
-    def nemesis(self) -> "NemesisFactory":
+    def nemesis(self) -> "lazy_types.NemesisFactory":
         """Injects random faults during a block, as in `with cluster.nemesis(seed=7, for_s=60): ...`."""
         return self.parts.create_nemesis()
 
@@ -171,7 +157,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def primary_delay_real_s(self, delay_real_s: float) -> None:
         self._only_system("primary_delay_real_s").primary_delay_real_s = delay_real_s
 
-    def _only_system(self, member: str) -> "RunningSystem":
+    def _only_system(self, member: str) -> "lazy_types.RunningSystem":
         return self.parts.running_system(self.parts.only_system(member), self.check)
 
     @property
@@ -372,7 +358,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         within_real_s: float = 30,
         callers: int = 1,
         key: str | None = None,
-    ) -> "DrillResult":
+    ) -> "lazy_types.DrillResult":
         """Call an operation before, during and after an event. Check that it recovers and loses no work.
 
         The system is formed again afterwards. In an asynchronous test, await the result.
@@ -419,7 +405,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
 
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
-    ) -> "Trigger":
+    ) -> "lazy_types.Trigger":
         """Return a trigger with which a fault starts as soon as a node logs a line.
 
         Only lines that are written after the fault is armed count. The node runs on for the few milliseconds
@@ -444,7 +430,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         target: Endpoint | None = None,
         port: int | None = None,
         after: int = 0,
-    ) -> "Trigger":
+    ) -> "lazy_types.Trigger":
         """Return a trigger with which a fault becomes active just before a message is delivered.
 
         The switch holds the message back until the fault is verified.
@@ -466,7 +452,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """
         return self.parts.triggers.on_message(source, target, CutScope(port, matching, times=1, after=after))
 
-    def lose_power(self, seed: int | None = None) -> "dict[str, LostPower]":
+    def lose_power(self, seed: int | None = None) -> "dict[str, lazy_types.LostPower]":
         """Cut the power of all nodes at once, and return what each one lost. See `Node.lose_power`.
 
         This includes paused nodes. A node that was killed earlier loses what was still in the page cache.
@@ -812,9 +798,9 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def check(  # noqa: PLR0913 - all but one are optional
         self,
         model: str,
-        store: "Store | None" = None,
+        store: "lazy_types.Store | None" = None,
         *,
-        plan: "WorkloadPlan | None" = None,
+        plan: "lazy_types.WorkloadPlan | None" = None,
         nodes: Sequence[Node | str] = (),
         connect: Callable[[NodePlan], Any] | None = None,
         within_s: float = 60,
@@ -822,7 +808,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         conflicts: str = "any",
         durable: bool | None = None,
         **functions: Callable[..., Any],
-    ) -> "CheckedWorkload":
+    ) -> "lazy_types.CheckedWorkload":
         """Run concurrent clients for the duration of a `with` block, then check their history.
 
         When the block ends, every key is read once more, from the first node that responds. For the models
@@ -867,7 +853,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
     def check_replication(  # noqa: PLR0913 - all but one are optional
         self,
         scenario: str,
-        store: "Store | None" = None,
+        store: "lazy_types.Store | None" = None,
         *,
         conflicts: str = "any",
         durable: bool | None = None,
@@ -877,7 +863,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         connect: Callable[[NodePlan], Any] | None = None,
         no_answer: Sequence[type[Exception]] = (),
         **functions: Callable[..., Any],
-    ) -> "ReplicationResult":
+    ) -> "lazy_types.ReplicationResult":
         """Write and delete keys during a fault, and check that all nodes end with the same, correct data.
 
         The nodes then have to keep agreeing, take further writes, survive a restart, and take writes again.
@@ -916,7 +902,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         )
         return preparation.check_replication(self, plan)
 
-    def record(self) -> "Recording":
+    def record(self) -> "lazy_types.Recording":
         """Record a history of client operations, faults and downtimes for the duration of a `with` block.
 
         The file is written next to the nodes' logs. Give `recording.writer` to a workload or to your client.
@@ -949,7 +935,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         """
         return self.links.capture(Path(path))
 
-    def messages(self, since_ns: int = 0) -> tuple["CapturedMessage", ...]:
+    def messages(self, since_ns: int = 0) -> tuple["lazy_types.CapturedMessage", ...]:
         """Return the most recent messages that were captured between nodes.
 
         Example:
@@ -960,7 +946,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         return self.links.messages(since_ns)
 
     @property
-    def toxiproxy(self) -> "Toxiproxy":
+    def toxiproxy(self) -> "lazy_types.Toxiproxy":
         """A toxiproxy-python client for the proxy backend.
 
         The next verification detects what you change on the cluster's own proxies. A cluster whose client was

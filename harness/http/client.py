@@ -10,17 +10,15 @@ import re
 from collections.abc import Mapping
 from http import HTTPStatus
 from http.client import HTTPException
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlencode
 
+from cutheal import lazy_types
 from cutheal.clock import monotonic_ns
 from cutheal.errors import CuthealError
 from cutheal.harness.http.own_requests import OwnRequests
 from cutheal.harness.http.pool import ConnectionPool, HttpReply, InvalidRequest, NotConnected
 from cutheal.harness.http.request_count import note_request
-
-if TYPE_CHECKING:
-    import requests
 
 __tracebackhide__ = True  # pytest shows errors at the test's own line; --full-trace shows these frames
 
@@ -108,7 +106,7 @@ class HttpClient:
         self.url = url
         self._timeout_real_s = timeout_real_s
         self._pool = ConnectionPool(url.removeprefix("http://"), timeout_real_s)
-        self._requests_session: requests.Session | None = None
+        self._requests_session: lazy_types.Session | None = None
         self._plain_paths: set[str] = set()
         """The paths whose responses have needed none of the features of `requests`."""
 
@@ -187,7 +185,7 @@ class HttpClient:
             raise ApiError(response.status, response.text.strip(), f"{method} {self.url}{path}", outcome)
         return response
 
-    def get(self, path: str, **parameters: Any) -> "requests.Response":
+    def get(self, path: str, **parameters: Any) -> "lazy_types.Response":
         """Send a GET request with the keywords as query parameters. See `call` for the errors.
 
         Example:
@@ -196,7 +194,7 @@ class HttpClient:
         _note_timeout_keyword("GET", path, parameters)
         return self.call("GET", path, parameters)
 
-    def put(self, path: str, body: str | bytes = b"", **parameters: Any) -> "requests.Response":
+    def put(self, path: str, body: str | bytes = b"", **parameters: Any) -> "lazy_types.Response":
         """Send a PUT request with `body`, `data=` or `json=`. Other keywords are query parameters.
 
         A string as `json=` is a query parameter too.
@@ -206,7 +204,7 @@ class HttpClient:
         """
         return self._call_with_body("PUT", path, parameters, body)
 
-    def post(self, path: str, body: str | bytes = b"", **parameters: Any) -> "requests.Response":
+    def post(self, path: str, body: str | bytes = b"", **parameters: Any) -> "lazy_types.Response":
         """Send a POST request with `body`, `data=` or `json=`. Other keywords are query parameters.
 
         A string as `json=` is a query parameter too.
@@ -216,7 +214,7 @@ class HttpClient:
         """
         return self._call_with_body("POST", path, parameters, body)
 
-    def delete(self, path: str, **parameters: Any) -> "requests.Response":
+    def delete(self, path: str, **parameters: Any) -> "lazy_types.Response":
         """Send a DELETE request with the keywords as query parameters.
 
         Example:
@@ -234,7 +232,7 @@ class HttpClient:
         headers: Mapping[str, str] | None = None,
         *,
         timeout_real_s: float | None = None,
-    ) -> "requests.Response":
+    ) -> "lazy_types.Response":
         """Send one request with query parameters, and return the response. Redirects are not followed.
 
         A mapping as `body` is sent as a form. `timeout_real_s` overrides the client's timeout this once,
@@ -296,7 +294,7 @@ class HttpClient:
 
     def _call_with_body(
         self, method: str, path: str, parameters: dict[str, Any], body: str | bytes
-    ) -> "requests.Response":
+    ) -> "lazy_types.Response":
         """Send `data=` or `json=` as the body. If `json` is a string, it is a query parameter."""
         _note_timeout_keyword(method, path, parameters)
         body = body or parameters.pop("data", b"")
@@ -311,7 +309,7 @@ class HttpClient:
         body = json.dumps(parameters.pop("json"))
         return self.call(method, path, parameters, body, {"Content-Type": "application/json"})
 
-    def _session(self) -> "requests.Session":
+    def _session(self) -> "lazy_types.Session":
         if self._requests_session is None:
             from requests import Session  # noqa: PLC0415
 
@@ -338,7 +336,7 @@ def _is_plain(headers: Mapping[str, str]) -> bool:
     return is_utf8 and names.isdisjoint({"content-encoding", "set-cookie"})
 
 
-def _failed_to_connect(error: "requests.RequestException") -> bool:
+def _failed_to_connect(error: "lazy_types.RequestException") -> bool:
     """Return whether the request failed before there was a connection to send it over."""
     from requests import ConnectTimeout  # noqa: PLC0415
     from urllib3.exceptions import NewConnectionError  # noqa: PLC0415

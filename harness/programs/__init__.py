@@ -6,6 +6,7 @@ An `ExternalProgram` describes a system under test: how a node is started (`Wsgi
 
 from typing import TYPE_CHECKING
 
+from cutheal import lazy_types
 from cutheal._compat.fallback import attributes_of_former_module
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.programs.external import ExternalProgram
@@ -16,8 +17,7 @@ from cutheal.harness.programs.protocol import Capability, File, Program, Program
 from cutheal.harness.programs.readiness import HttpOk, LogLine, TcpOpen
 
 if TYPE_CHECKING:
-    from cutheal.harness.programs.compose import Compose
-    from cutheal.harness.programs.containers import Container
+    from cutheal.lazy_types import Compose, Container
 
 __all__ = [
     "ApiError",
@@ -44,12 +44,6 @@ __all__ = [
 
 def __getattr__(name: str) -> object:
     """Import `Compose` and `Container` on first use, because containers are an optional part."""
-    if name == "Compose":
-        from cutheal.harness.programs.compose import Compose  # noqa: PLC0415
-
-        return Compose
-    if name == "Container":
-        from cutheal.harness.programs.containers import Container  # noqa: PLC0415
-
-        return Container
+    if name in ("Compose", "Container"):
+        return getattr(lazy_types, name)
     return attributes_of_former_module(__name__)(name)

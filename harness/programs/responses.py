@@ -1,8 +1,11 @@
-"""Reads `data=` and the like through any HTTP client, and never takes an error or a redirect for a result."""
+"""Reads `data=` and the like through any HTTP client, and never takes an error for a result.
+
+Nor does it take the response of another node. `own` has the further addresses of the node that is asked.
+"""
 
 import inspect
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import Any
@@ -14,43 +17,43 @@ from cutheal.harness.http.client import ApiError, HttpClient, redirect_error
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
-def get_json(api: Any, path: str) -> Any:
-    """Return the parsed body of a GET request. Raises ApiError unless the path itself has responded 2xx."""
+def get_json(api: Any, path: str, own: Collection[str] = ()) -> Any:
+    """Return the parsed body of a GET request. Raises ApiError unless the node itself has responded 2xx."""
     if isinstance(api, HttpClient):
         return api.document(path)
-    return resolve_awaitable(_checked(resolve_awaitable(api.get(path))).json())
+    return resolve_awaitable(_checked(resolve_awaitable(api.get(path)), own).json())
 
 
-def get_text(api: Any, path: str) -> str:
+def get_text(api: Any, path: str, own: Collection[str]) -> str:
     """Like `get_json`, but return the body as it is."""
-    return _text_of(_checked(resolve_awaitable(api.get(path))))
+    return _text_of(_checked(resolve_awaitable(api.get(path)), own))
 
 
-def call_reader(read: Callable[[Any], Any], api: Any) -> Any:
+def call_reader(read: Callable[[Any], Any], api: Any, own: Collection[str]) -> Any:
     """Call a function of `node.api`. Raises ApiError if it returns the body of an error or a redirect.
 
     The function may well handle such a response itself, as when a 404 means that a key is absent.
     """
     with _responses_of(api) as responses:
         result = read(api)
-    if responses and (error := _error_of(responses[-1])) and _is_body(result, responses[-1]):
+    if responses and (error := _error_of(responses[-1], own)) and _is_body(result, responses[-1]):
         raise error
     return result
 
 
-def body_if_response(value: Any) -> Any:
+def body_if_response(value: Any, own: Collection[str]) -> Any:
     """Replace a response with its body, because the object's own text has only the status."""
     is_response = hasattr(type(value), "raise_for_status")
-    return _text_of(_checked(value)) if is_response else value
+    return _text_of(_checked(value, own)) if is_response else value
 
 
-def _checked(response: Any) -> Any:
-    if error := _error_of(response):
+def _checked(response: Any, own: Collection[str]) -> Any:
+    if error := _error_of(response, own):
         raise error
     return response
 
 
-def _error_of(response: Any) -> ApiError | None:
+def _error_of(response: Any, own: Collection[str]) -> ApiError | None:
     status = _status_of(response)
     url = str(getattr(response, "url", ""))
     if status >= HTTPStatus.BAD_REQUEST:
@@ -58,10 +61,10 @@ def _error_of(response: Any) -> ApiError | None:
         return ApiError(status, str(reason), url)
     if status >= HTTPStatus.MULTIPLE_CHOICES:
         return redirect_error(status, getattr(response, "headers", {}), url)
-    # The client may have followed a redirect to the leader or to a login page, which all nodes share.
-    for earlier in getattr(response, "history", ()):
-        if _resource(str(earlier.url)) != _resource(url):
-            return redirect_error(_status_of(earlier), {"location": url}, str(earlier.url))
+    # The client may have followed a redirect to the leader, whose data all nodes would then share.
+    for first in list(getattr(response, "history", ()))[:1]:
+        if _address_in(url) not in (_address_in(str(first.url)), *own):
+            return redirect_error(_status_of(first), {"location": url}, str(first.url))
     return None
 
 
@@ -70,9 +73,8 @@ def _status_of(response: Any) -> int:
     return next((status for status in candidates if isinstance(status, int)), HTTPStatus.OK)
 
 
-def _resource(url: str) -> tuple[str, str]:
-    parts = urlsplit(url)
-    return parts.netloc, parts.path.rstrip("/")
+def _address_in(url: str) -> str:
+    return urlsplit(url).netloc.rpartition("@")[2].replace("localhost:", "127.0.0.1:")
 
 
 def _text_of(response: Any) -> str:

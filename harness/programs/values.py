@@ -12,7 +12,7 @@ from msgspec import Struct
 
 
 class _Literal(Struct, frozen=True):
-    """A Boolean or a float, which must not equal an integer."""
+    """A Boolean or a float, which must not equal an integer, or a reference to an enclosing container."""
 
     text: str
 
@@ -69,7 +69,8 @@ class _Object(Struct, frozen=True):
         looks_equal = self.text == other.text
         try:
             is_equal = bool(self.value == other.value)
-        except (TypeError, ValueError, ArithmeticError, AttributeError):  # A table compares cell by cell.
+        except (TypeError, ValueError, ArithmeticError, AttributeError, RecursionError):
+            # A table compares cell by cell, and `==` never ends for an object with a cycle.
             return bool(self.value.equals(other.value)) if hasattr(self.value, "equals") else looks_equal
         if is_equal == looks_equal:
             return is_equal
@@ -86,7 +87,7 @@ class _Object(Struct, frozen=True):
         has_reliable_hash = type(self.value).__hash__ is not None and "nan" not in self.text.lower()
         try:
             return hash(self.value) if has_reliable_hash else 0
-        except TypeError:  # A frozen dataclass may contain a list.
+        except (TypeError, RecursionError):  # A frozen dataclass may contain a list, or itself.
             return 0
 
     def __str__(self) -> str:
@@ -96,22 +97,24 @@ class _Object(Struct, frozen=True):
         return _detailed_text(self.value)
 
 
-def comparable(value: Any, text_of: Callable[[object], str] = str) -> Hashable:
+def comparable(
+    value: Any, text_of: Callable[[object], str] = str, enclosing: tuple[int, ...] = ()
+) -> Hashable:
     """Return a hashable copy of a value, whose `repr` does not depend on the order of sets and keys."""
     if value is None or type(value) in (str, int):
         return value  # type: ignore[no-any-return]
+    if id(value) in enclosing:
+        return _Literal(f"<cycle of {len(enclosing) - enclosing.index(id(value))}>")
+    enclosing += (id(value),)
     if isinstance(value, Mapping):
-        items = {comparable(key): comparable(item, _detailed_text) for key, item in value.items()}
+        items = {comparable(key): comparable(item, _detailed_text, enclosing) for key, item in value.items()}
         return _Mapping(items, isinstance(value, OrderedDict))
     if isinstance(value, list | tuple | deque):
-        return _List(tuple(comparable(item, text_of) for item in value))
+        return _List(tuple(comparable(item, text_of, enclosing) for item in value))
     if isinstance(value, AbstractSet):
         return _Set(frozenset(comparable(item, text_of) for item in value))
-    if hasattr(type(value), "__array_interface__") and hasattr(
-        value, "tolist"
-    ):  # NumPy abbreviates its text.
-        return comparable(value.tolist())
-    return _comparable_scalar(value, text_of)
+    is_array = hasattr(type(value), "__array_interface__") and hasattr(value, "tolist")
+    return comparable(value.tolist(), str, enclosing) if is_array else _comparable_scalar(value, text_of)
 
 
 def entries_of(value: Hashable) -> tuple[str, ...]:

@@ -2,14 +2,11 @@
 
 from collections.abc import Collection, Sequence
 from random import Random
-from typing import TYPE_CHECKING
 
+from cutheal import lazy_types
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.generator import FaultGenerator
 from cutheal.harness.faults.schedule import Schedule
-
-if TYPE_CHECKING:
-    from hypothesis.strategies import SearchStrategy
 
 MAX_STEP_SEED = 999
 """This exceeds the number of ways to choose the targets of a fault among a few nodes."""
@@ -22,7 +19,7 @@ def schedules(
     faults: Collection[str] = schedule.DEFAULT_FAULTS,
     dwell_s: float = schedule.DWELL_S,
     quorum: bool | None = None,
-) -> "SearchStrategy[Schedule]":
+) -> "lazy_types.SearchStrategy[Schedule]":
     """Return a Hypothesis strategy for fault schedules. A failing schedule shrinks to the fewest faults.
 
     The arguments are those of `Schedule.generate`.

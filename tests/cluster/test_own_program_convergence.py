@@ -1,7 +1,7 @@
 """What `wait_converged` reads from real nodes, which of them it compares, and what it reports."""
 
 import json
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 import pytest
 import requests
@@ -69,14 +69,50 @@ def test_equal_errors_and_redirects_are_not_data(cluster_factory, connect, reade
         assert f"failed: {status}" in failure_of(cluster)
 
 
-def test_an_own_client_may_add_a_slash_and_handle_a_404(cluster_factory):
+@pytest.mark.parametrize(
+    "target", ["/data/", "/v2", "http://localhost:{0.port}/v2", "http://{0.client_address}/v2"]
+)
+def test_an_own_client_may_follow_a_redirect_to_the_same_node_and_handle_a_404(cluster_factory, target):
     def read(api):
         return api.get("/data").json() | {"is_present": api.get("/absent").ok}
 
     cluster = cluster_factory(program=replace(PAGES, connect=OwnClient, data=read, digest="/data"), nodes=2)
-    serve(cluster["s1"], {}, "/data/")
-    serve(cluster["s1"], None, status=301, location="/data/")
+    s1 = cluster["s1"]
+    for path in ("/data/", "/v2"):
+        serve(s1, {}, path)
+    serve(s1, None, status=301, location=target.format(s1.plan))
     assert cluster.wait_converged(within_s=0) == cluster.nodes
+
+
+@dataclass
+class Branch:
+    name: str
+    parent: "Branch | None" = None
+    children: list["Branch"] = field(default_factory=list)
+
+
+def tree_of_mappings(names):
+    root = {"children": []}
+    root["children"] += [{"name": name, "parent": root} for name in names]
+    return root
+
+
+def tree_of_objects(names):
+    root = Branch("root")
+    root.children += [Branch(name, root) for name in names]
+    return root
+
+
+@pytest.mark.parametrize("build", [tree_of_mappings, tree_of_objects])
+def test_data_with_a_cycle_converges_only_if_it_is_equal(cluster_factory, build):
+    cluster = cluster_factory(
+        program=replace(PAGES, data=lambda api: {"tree": build(api.document("/data"))}), nodes=2
+    )
+    for node in cluster.nodes:
+        serve(node, ["left", "right"])
+    cluster.wait_converged(within_s=0)
+    serve(cluster["s1"], ["left", "middle"])
+    assert "middle" in failure_of(cluster)
 
 
 @pytest.mark.cluster(nodes={"s1": PRIMARY, "s2": PAGES, "s3": PAGES})

@@ -6,17 +6,14 @@ from contextlib import AbstractContextManager
 from itertools import count
 from pathlib import Path
 from subprocess import CompletedProcess
-from typing import TYPE_CHECKING
 
+from cutheal import lazy_types
 from cutheal._compat.members import with_released_members
 from cutheal.harness.cluster.nodes.host_sockets import enter_host, place_socket
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.processes import Exit, Launch
 from cutheal.harness.programs.forms import check_argv
-
-if TYPE_CHECKING:
-    from cutheal.harness.network.namespaces.hosts.hosts import Hosts
 
 
 @with_released_members
@@ -32,7 +29,12 @@ class Host:
     """
 
     def __init__(
-        self, name: str, hosts: "Hosts", launcher: Launcher, directory: Path, node: Node | None = None
+        self,
+        name: str,
+        hosts: "lazy_types.Hosts",
+        launcher: Launcher,
+        directory: Path,
+        node: Node | None = None,
     ) -> None:
         self.name = name
         """The host's name, which the other hosts can resolve."""

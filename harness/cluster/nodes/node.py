@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from cutheal import lazy_types
 from cutheal._compat.node import NodeAliases
 from cutheal.clock import monotonic_ns
 from cutheal.harness.cluster.nodes.faults import NodeFaults
@@ -23,9 +24,6 @@ from cutheal.harness.programs.upgrade import NewProgram
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-    from cutheal.harness.cluster.nodes.disk import NodeDisk
-    from cutheal.harness.machine.disks.disk_control import LostPower
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -331,7 +329,7 @@ class Node(NodecoreNodeMembers, NodeAliases):
         return self.injector.skew_clock(wrong)
 
     @property
-    def disk(self) -> "NodeDisk":
+    def disk(self) -> "lazy_types.NodeDisk":
         """The simulated disk that holds `data_dir`, with methods that inject disk faults.
 
         Example:
@@ -344,11 +342,11 @@ class Node(NodecoreNodeMembers, NodeAliases):
         return self.injector.disk()
 
     @disk.setter
-    def disk(self, disk: "NodeDisk") -> None:
+    def disk(self, disk: "lazy_types.NodeDisk") -> None:
         self.state.disk = disk
         disk.is_down = lambda: self.condition not in UP
 
-    def lose_power(self, seed: int | None = None) -> "LostPower":
+    def lose_power(self, seed: int | None = None) -> "lazy_types.LostPower":
         """Stop the node instantly, and discard every write that it made since the file's last sync.
 
         In namespace mode the node sends no FIN or RST, and its host stays silent until `restart`.

@@ -2,8 +2,9 @@
 
 from collections.abc import Callable, Collection
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from cutheal import lazy_types
 from cutheal.harness.cluster.drills.plan import DrillPlan
 from cutheal.harness.cluster.drills.results import DrillResult
 from cutheal.harness.cluster.nodes.node import Node
@@ -13,9 +14,6 @@ from cutheal.harness.cluster.systems.primary_address import PrimaryAddress
 from cutheal.harness.programs.distributed import HostPort
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Unsupported
-
-if TYPE_CHECKING:
-    from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -30,7 +28,9 @@ class RunningSystem:
             cluster["cache"].fail_over()
     """
 
-    def __init__(self, cluster: ClusterParts, part: Part, check: Callable[..., "CheckedWorkload"]) -> None:
+    def __init__(
+        self, cluster: ClusterParts, part: Part, check: Callable[..., "lazy_types.CheckedWorkload"]
+    ) -> None:
         self._cluster = cluster
         self._part = part
         self._check = check
@@ -171,7 +171,7 @@ class RunningSystem:
             raise ValueError(f"expected a node of {self._part}, got {node}")
         return Failover(self._cluster, node or self._part.key, by, key, within_s).run()
 
-    def check(self, model: str, *arguments: Any, **keywords: Any) -> "CheckedWorkload":
+    def check(self, model: str, *arguments: Any, **keywords: Any) -> "lazy_types.CheckedWorkload":
         """Run clients of this system for the duration of a `with` block. See `Cluster.check`.
 
         Example:

@@ -1,0 +1,23 @@
+from hypothesis.strategies import SearchStrategy as SearchStrategy
+from requests import RequestException as RequestException
+from requests import Response as Response
+from requests import Session as Session
+from toxiproxy import Toxiproxy as Toxiproxy
+
+from .harness.cluster.checks.checked_workload import CheckedWorkload as CheckedWorkload
+from .harness.cluster.checks.recording import Recording as Recording
+from .harness.cluster.drills.results import DrillResult as DrillResult
+from .harness.cluster.nemesis.factory import NemesisFactory as NemesisFactory
+from .harness.cluster.nodes.disk import NodeDisk as NodeDisk
+from .harness.cluster.nodes.node import Node as Node
+from .harness.cluster.replication.results import ReplicationResult as ReplicationResult
+from .harness.cluster.systems.running_system import RunningSystem as RunningSystem
+from .harness.cluster.triggers.triggers import Trigger as Trigger
+from .harness.cluster.triggers.triggers import Triggers as Triggers
+from .harness.machine.disks.disk_control import LostPower as LostPower
+from .harness.network.forwarding.message_log import CapturedMessage as CapturedMessage
+from .harness.network.namespaces.hosts.hosts import Hosts as Hosts
+from .harness.programs.compose import Compose as Compose
+from .harness.programs.containers import Container as Container
+from .harness.workload.clients import Store as Store
+from .harness.workload.plan import WorkloadPlan as WorkloadPlan
