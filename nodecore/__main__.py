@@ -16,7 +16,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from cutheal.nodecore.config import NodeConfig, url_host
-from cutheal.nodecore.consistency.service import naming_groups
+from cutheal.nodecore.consistency.distro import DistroProtocol
+from cutheal.nodecore.consistency.service import ConsistencyService, naming_groups
+from cutheal.nodecore.consistency.service_manager import ServiceManager
 from cutheal.nodecore.core.node import Node
 from cutheal.nodecore.runtime.clock_offset import clock_offset_s
 from cutheal.nodecore.runtime.cluster_conf import LookupFailed, MemberList
@@ -136,18 +138,25 @@ def _serve(
     core = make_core(config, clock_offset_s=clock_offset_s())
     runtime = Runtime(core, config, log, lookup)
     raft = None if sockets.raft is None else _start_raft(config, runtime, sockets.raft)
-    servers = _create_servers(runtime, raft, sockets)
+    distro = DistroProtocol(runtime)
+    consistency = ConsistencyService(runtime.listeners, distro, raft, config.limits.cp_waiting_max)
+
+    def change_members(members: MemberList) -> None:
+        if raft is not None:
+            raft.dial(members.raft_dial)
+        consistency.member_change(members.addresses)
+
+    runtime.on_members_changed = change_members
+    servers = _create_servers(ServiceManager(runtime, consistency), raft, sockets)
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signal_number, lambda *_: servers.stop())
     servers.wake_on_signals()
     if config.identity_header is None:
         log.write("warning", "peer_identity_unset", meaning="requests between members are not authenticated")
-    runtime.start()
+    distro.init(config)
     _print_ready_line(config)
     servers.run()
-    if raft is not None:
-        raft.shutdown()
-    runtime.stop()
+    consistency.shutdown()
     log.write("info", "stopped")
 
 
@@ -158,18 +167,14 @@ def _start_raft(config: NodeConfig, runtime: Runtime, listener: socket.socket) -
     raft = RaftProtocol(listener, runtime.log, runtime.counters, runtime.arrivals)
     raft.add_request_processors(naming_groups(runtime.deliver))
     raft.init(config)
-
-    def change_raft_members(members: MemberList) -> None:
-        raft.dial(members.raft_dial)
-        raft.member_change(members.addresses)
-
-    runtime.on_members_changed = change_raft_members
     return raft
 
 
-def _create_servers(runtime: Runtime, raft: "RaftProtocol | None", sockets: _ListeningSockets) -> Servers:
-    limits = runtime.config.limits
-    backend = Backend(runtime, cp=raft)
+def _create_servers(
+    manager: ServiceManager, raft: "RaftProtocol | None", sockets: _ListeningSockets
+) -> Servers:
+    limits = manager.runtime.config.limits
+    backend = Backend(manager)
     if raft is not None:
         backend.raft_status = raft.status
         # Requests that wait for CP get extra threads, so that they cannot starve the other clients.

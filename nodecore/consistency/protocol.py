@@ -9,8 +9,11 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
+from msgspec import Struct
+
 from cutheal.nodecore.core.model.commands import LogCommand
-from cutheal.nodecore.core.model.operations import Consistency
+from cutheal.nodecore.core.model.events import Forwarder
+from cutheal.nodecore.core.model.operations import ClientOperation, Consistency
 
 LEADER = "leader"
 TERM = "term"
@@ -86,6 +89,21 @@ class ReadRequest:
     consistency: str = Consistency.LINEARIZABLE
 
 
+class CommandRequest(Struct, frozen=True):
+    """A read or write that carries a client's command, such as "register", instead of a whole record.
+
+    The core executes the command in one step, so two concurrent registrations cannot overwrite each other.
+    The response's `data` is the core's answer. A log takes only a `WriteRequest`, because the effect of an
+    entry must not depend on the node that applies it.
+    """
+
+    group: str
+    key: str
+    command: ClientOperation
+    forwarded_by: Forwarder | None = None
+    """The peer that forwarded the command, or None if it comes directly from a client."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Response:
     """The result of a request. If `success` is False, `error_message` gives the reason."""
@@ -151,25 +169,25 @@ class ConsistencyProtocol(Protocol[ConfigT_contra, ProcessorT_contra]):
     def protocol_metadata(self) -> ProtocolMetadata:
         """Return the leader, term and members of each group, where the protocol has them (R5)."""
 
-    def get_data(self, request: ReadRequest) -> Response:
+    def get_data(self, request: ReadRequest | CommandRequest) -> Response:
         """Read and wait for the result. Raises `NodeError` if the request cannot be submitted."""
         return self.get_data_async(request).result()
 
-    def get_data_async(self, request: ReadRequest) -> Future[Response]:
+    def get_data_async(self, request: ReadRequest | CommandRequest) -> Future[Response]:
         """Read without waiting."""
 
-    def write(self, request: WriteRequest) -> Response:
+    def write(self, request: WriteRequest | CommandRequest) -> Response:
         """Write and wait for the result. Raises `NodeError` if the request cannot be submitted."""
         return self.write_async(request).result()
 
-    def write_async(self, request: WriteRequest) -> Future[Response]:
+    def write_async(self, request: WriteRequest | CommandRequest) -> Future[Response]:
         """Write without waiting."""
 
     def member_change(self, addresses: Collection[str]) -> None:
         """Set the complete list of `ip:port` members. The protocol works out which joined or left."""
 
     def shutdown(self) -> None:
-        """Stop accepting requests."""
+        """Stop the protocol. Pending and later requests fail."""
 
     def execute(self, commands: Mapping[str, str]) -> Response:
         """Run an operator's command: `{"command": NAME, ...}`."""

@@ -33,14 +33,12 @@ def state_of(parts: NodeParts, now: float, *, with_data: bool) -> answers.StateA
 
 def metrics_of(parts: NodeParts) -> operations.MetricsAnswer:
     """Return a node's current counts."""
-    status = records.ServerStatus.UP if parts.load.loaded else records.ServerStatus.STARTING
     services = parts.services
     lists = {
         full_name: services.instances(*full_name) or records.Instances() for full_name in services.names()
     }
     owned = [listed for (_, name), listed in lists.items() if parts.members.owns(name)]
     return operations.MetricsAnswer(
-        status=parts.switches.current.overridden_server_status or status,
         services=len(lists),
         instances=sum(len(listed.instances) for listed in lists.values()),
         services_owned=len(owned),

@@ -74,8 +74,12 @@ class RaftProtocol(protocol.CPProtocol[NodeConfig, protocol.CPRequestProcessor])
         """Return this node's view of Raft."""
         return RaftStatus() if self._thread is None else self._thread.status
 
-    def get_data_async(self, request: protocol.ReadRequest) -> Future[protocol.Response]:
+    def get_data_async(
+        self, request: protocol.ReadRequest | protocol.CommandRequest
+    ) -> Future[protocol.Response]:
         """Start a read. A linearizable read uses ReadIndex, and a `stale` read uses the local state."""
+        if isinstance(request, protocol.CommandRequest):
+            return _refuse_command(request)
         try:
             self._check_served(request.group)
             match request.consistency:
@@ -88,8 +92,12 @@ class RaftProtocol(protocol.CPProtocol[NodeConfig, protocol.CPRequestProcessor])
         except NodeError as error:
             return protocol.completed_future(error)
 
-    def write_async(self, request: protocol.WriteRequest) -> Future[protocol.Response]:
+    def write_async(
+        self, request: protocol.WriteRequest | protocol.CommandRequest
+    ) -> Future[protocol.Response]:
         """Start a write. A follower forwards it to the leader."""
+        if isinstance(request, protocol.CommandRequest):
+            return _refuse_command(request)
         try:
             if request.kind is CommandKind.PUT and request.record is None:
                 raise BadRequest(f"a put of {request.key}: expected a record, got none (REMOVE deletes)")
@@ -154,3 +162,8 @@ class RaftProtocol(protocol.CPProtocol[NodeConfig, protocol.CPRequestProcessor])
             self._metadata.set(group, protocol.LEADER, status.leader)
             self._metadata.set(group, protocol.TERM, status.term)
             self._metadata.set(group, protocol.MEMBERS, status.members)
+
+
+def _refuse_command(request: protocol.CommandRequest) -> Future[protocol.Response]:
+    command = type(request.command).__name__
+    return protocol.completed_future(BadRequest(f"{request.key}: only Distro executes the command {command}"))

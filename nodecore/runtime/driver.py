@@ -12,21 +12,21 @@ import itertools
 import math
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from cutheal.nodecore.config import NodeConfig
 from cutheal.nodecore.core.model import events, messages
 from cutheal.nodecore.core.model.answers import Answer
 from cutheal.nodecore.core.model.operations import ClientOperation
 from cutheal.nodecore.core.node import Node
-from cutheal.nodecore.errors import Unavailable
+from cutheal.nodecore.errors import OutcomeUnknown, Unavailable
 from cutheal.nodecore.runtime.cluster_conf import MemberList
 from cutheal.nodecore.runtime.counters import Counters
 from cutheal.nodecore.runtime.health_prober import HealthProber
-from cutheal.nodecore.runtime.inbox import Inbox
+from cutheal.nodecore.runtime.inbox import Inbox, result_within
 from cutheal.nodecore.runtime.listeners import Listeners
 from cutheal.nodecore.runtime.logfmt import LogWriter
 from cutheal.nodecore.runtime.lookup_poller import LookupPoller
@@ -41,6 +41,13 @@ _NONBLOCKING_LOCK_TIMEOUT_S = 0.005
 
 _FAILED_TICK_BACKOFF_S = 0.1
 """The minimum delay after a tick that raised, so that the timer does not spin."""
+
+_REPLY_TIMEOUT_S = 30.0
+"""A safety net in wall-clock seconds. A forward times out after 2 scaled seconds, so only a bug hits it."""
+
+_Reply = TypeVar("_Reply")
+_Conversion = Callable[[Any], Any] | None
+"""Turns the core's answer into the result of a future. With None, the answer is the result."""
 
 _Completion = Callable[[], None]
 """A call that resolves a future. It must run after the lock is released."""
@@ -72,7 +79,7 @@ class Runtime:
         self.push_socket = PushSocket(config.host, log, self.deliver)
         self.health_prober = HealthProber(self.deliver, dict(config.probe_dial))
         self.on_members_changed: Callable[[MemberList], None] = lambda _members: None
-        """Called with each new member list, after the core has processed it."""
+        """Called with each new list from the lookup. The core learns of it only from `change_members`."""
         self.lookup_poller = LookupPoller(
             lookup or create_lookup(config),
             MemberList(config.members, dict(config.dial)),
@@ -85,7 +92,7 @@ class Runtime:
         self._lock = threading.Lock()
         self._deadline_moved = Inbox[None]()
         self._request_ids = itertools.count(1)
-        self._pending: dict[int, Future[Any]] = {}
+        self._pending: dict[int, tuple[Future[Any], _Conversion]] = {}
         self._deadline_s: float | None = None
         self._running = False
         self._timer = threading.Thread(target=self._run_timer, name="timer", daemon=True)
@@ -96,8 +103,13 @@ class Runtime:
         return self._core.max_version_number
 
     def start(self) -> None:
-        """Start the timer, which sends the first `Tick` immediately, and start polling the member list."""
+        """Start the timer, which sends the first `Tick` immediately, and start polling the member list.
+
+        Calling it again has no effect.
+        """
         with self._lock:
+            if self._running:
+                return
             self._running = True
         self._timer.start()
         self.lookup_poller.start()
@@ -114,7 +126,7 @@ class Runtime:
             pending = list(self._pending.values())
             self._pending.clear()
             self._deadline_moved.wake()
-        for future in pending:
+        for future, _ in pending:
             future.set_exception(Stopped("this node is shutting down; try another node"))
         if self._timer.ident is not None:
             self._timer.join()
@@ -138,6 +150,18 @@ class Runtime:
         """
         return self._submit(events.ClientRequest(next(self._request_ids), operation, forwarded_by))
 
+    def submit_as(
+        self,
+        convert: Callable[[Answer], _Reply],
+        operation: ClientOperation,
+        forwarded_by: events.Forwarder | None = None,
+    ) -> Future[_Reply]:
+        """Like `submit`, but the future gets `convert(answer)`, which saves each request a second future.
+
+        `convert` runs under the lock, so it must neither block nor raise.
+        """
+        return self._submit(events.ClientRequest(next(self._request_ids), operation, forwarded_by), convert)
+
     def submit_peer_message(self, message: messages.PeerMessage, source: str) -> Future[messages.PeerAnswer]:
         """Submit a peer's message. `source` is its advertised address, or empty if it sent none.
 
@@ -154,28 +178,21 @@ class Runtime:
         except Exception as error:  # noqa: BLE001 - A bug in one event must not kill the calling thread.
             self._log_core_error(event, error)
 
-    def change_members(self, addresses: tuple[str, ...], dial: Mapping[str, str] | None = None) -> None:
-        """Replace the member list (R16).
-
-        Args:
-            addresses: All members. This node adds itself if it is missing.
-            dial: The new dial addresses of the members, or None to keep the current ones.
-        """
-        if dial is not None:
-            with self._lock:
-                self._peers.set_dial_addresses(dial)
+    def change_members(self, addresses: tuple[str, ...]) -> None:
+        """Replace the member list (R16). This node adds itself if it is missing."""
         self._handle(events.MembersChanged(addresses))
         with self._lock:
             self._peers.keep_only(addresses)
 
     def _apply_member_list(self, members: MemberList) -> None:
         try:
-            self.change_members(members.addresses, members.dial)
+            with self._lock:
+                self._peers.set_dial_addresses(members.dial)
             self.on_members_changed(members)
         except Exception as error:  # noqa: BLE001 - A bug in one event must not kill the polling thread.
             self._log_core_error(events.MembersChanged(members.addresses), error)
 
-    def _submit(self, event: events.RequestEvent) -> Future[Any]:
+    def _submit(self, event: events.RequestEvent, convert: _Conversion = None) -> Future[Any]:
         future: Future[Any] = Future()
         future.set_running_or_notify_cancel()
         may_block = this_thread.may_block
@@ -186,7 +203,7 @@ class Runtime:
                 raise Stopped("this node is not running")  # noqa: TRY301 - It goes into the future.
             if not may_block and self._would_forward(event):
                 raise WouldBlock  # noqa: TRY301 - It is no Exception, so it reaches the caller.
-            self._pending[event.request_id] = future
+            self._pending[event.request_id] = future, convert
             completions = self._handle_locked(event)
         except Exception as error:  # noqa: BLE001 - Every error is reported through the future.
             self._pending.pop(event.request_id, None)
@@ -244,11 +261,12 @@ class Runtime:
         return None
 
     def _completion_for(self, request_id: int, answer: Answer | messages.PeerAnswer) -> _Completion | None:
-        future = self._pending.pop(request_id, None)
-        if future is None:
+        pending = self._pending.pop(request_id, None)
+        if pending is None:
             self.log.write("warning", "reply_to_nobody", request_id=request_id)
             return None
-        return partial(future.set_result, answer)
+        future, convert = pending
+        return partial(future.set_result, answer if convert is None else convert(answer))
 
     def _set_deadline(self, deadline_s: float | None) -> None:
         previous_s = self._deadline_s
@@ -287,3 +305,17 @@ class Runtime:
     def _log_core_error(self, event: events.NodeEvent, error: Exception) -> None:
         fields = {"while": type(event).__name__, "error": repr(error)}
         self.log.write("error", "core_fault", **fields)
+
+
+def wait_for_reply(future: Future[_Reply]) -> _Reply:
+    """Return the result of a submission.
+
+    Raises:
+        OutcomeUnknown: No reply arrived in time.
+        NodeError: The submission failed.
+    """
+    try:
+        return result_within(future, _REPLY_TIMEOUT_S)
+    except TimeoutError as error:
+        message = f"no reply within {_REPLY_TIMEOUT_S:.0f} s; the request may or may not have taken effect"
+        raise OutcomeUnknown(message) from error

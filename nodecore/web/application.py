@@ -33,7 +33,7 @@ class Application:
     def __init__(self, routes: RouteTable, backend: Backend) -> None:
         self._routes = routes
         self._backend = backend
-        self._runtime = backend.runtime
+        self._runtime = backend.manager.runtime
 
     def __call__(self, environ: Mapping[str, Any], start_response: StartResponse) -> Iterable[bytes]:
         """Handle one request.

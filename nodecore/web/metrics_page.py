@@ -13,6 +13,7 @@ from prometheus_client.exposition import CONTENT_TYPE_LATEST
 
 from cutheal.nodecore.core.model.answers import MemberState
 from cutheal.nodecore.core.model.operations import MetricsAnswer
+from cutheal.nodecore.core.model.records import ServerStatus
 from cutheal.nodecore.core.raft.status import RaftStatus
 from cutheal.nodecore.runtime.counters import Counters, Labels
 from cutheal.nodecore.runtime.wire.http_messages import HttpResponse
@@ -36,11 +37,11 @@ _VERIFY_CALL_KINDS = ("VerifyDigest", "ListDigests", "Verify")
 
 
 def render_metrics(
-    node_name: str, counters: Counters, current: MetricsAnswer, raft: RaftStatus | None
+    node_name: str, status: ServerStatus, counters: Counters, current: MetricsAnswer, raft: RaftStatus | None
 ) -> HttpResponse:
     """Return the response with a node's counters, its current gauges, and the metrics of its process."""
     registry = CollectorRegistry()
-    registry.register(_NodeCollector(node_name, counters, current, raft))
+    registry.register(_NodeCollector(node_name, status, counters, current, raft))
     ProcessCollector(registry=registry)
     return HttpResponse(200, {"Content-Type": CONTENT_TYPE_LATEST}, generate_latest(registry))
 
@@ -49,6 +50,7 @@ class _NodeCollector(Struct, frozen=True):
     """A custom collector for prometheus-client."""
 
     node_name: str
+    status: ServerStatus
     counters: Counters
     current: MetricsAnswer
     raft: RaftStatus | None
@@ -90,7 +92,7 @@ class _NodeCollector(Struct, frozen=True):
             (state.value,): member_counts.get(state.value, 0) for state in MemberState
         }
         yield _labeled_gauge("members", "Members by state.", ("state",), by_state)
-        status: Labels = (self.node_name, current.status.value)
+        status: Labels = (self.node_name, self.status.value)
         yield _labeled_gauge("status", "Name and status of this node.", ("name", "status"), {status: 1})
 
 

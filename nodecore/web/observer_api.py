@@ -14,7 +14,7 @@ from cutheal.nodecore.runtime.wire import parameters
 from cutheal.nodecore.runtime.wire.http_messages import HttpResponse, json_response
 from cutheal.nodecore.runtime.wire.json_codec import decode_json
 from cutheal.nodecore.runtime.wire.status_json import raft_body, state_body, state_summary_body
-from cutheal.nodecore.web.admin_calls import run_command, run_query
+from cutheal.nodecore.web.admin_calls import read_status, run_command, run_query
 from cutheal.nodecore.web.backend import offload_if_large
 from cutheal.nodecore.web.wsgi_request import Request
 
@@ -78,7 +78,8 @@ def prometheus_metrics(request: Request) -> HttpResponse:
 
     runtime = request.runtime
     gauges = run_query(request, operations.ReadMetrics(), operations.MetricsAnswer)
-    return render_metrics(runtime.config.name, runtime.counters, gauges, request.backend.raft_status())
+    status, raft = read_status(request), request.backend.raft_status()
+    return render_metrics(runtime.config.name, status, runtime.counters, gauges, raft)
 
 
 def _parse_address(text: str) -> str:

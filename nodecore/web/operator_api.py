@@ -6,13 +6,13 @@ from cutheal.nodecore.runtime.wire.http_messages import HttpResponse, envelope, 
 from cutheal.nodecore.runtime.wire.member_codec import member_body
 from cutheal.nodecore.runtime.wire.status_json import metrics_body
 from cutheal.nodecore.runtime.wire.switch_codec import parse_switch_changes, switches_body
-from cutheal.nodecore.web.admin_calls import run_command, run_query
+from cutheal.nodecore.web.admin_calls import read_status, run_command, run_query
 from cutheal.nodecore.web.wsgi_request import Request
 
 
 def metrics(request: Request) -> HttpResponse:
     """Return the node's status, its counts and the machine's load. This works before the data is loaded."""
-    return json_response(metrics_body(_read_metrics(request)))
+    return json_response(metrics_body(read_status(request), _read_metrics(request)))
 
 
 def get_switches(request: Request) -> HttpResponse:
@@ -39,9 +39,9 @@ def responsible_server(request: Request) -> HttpResponse:
 
 def health_server(request: Request) -> HttpResponse:
     """Return a one-line status message, for liveness checks."""
-    current = _read_metrics(request)
+    services = _read_metrics(request).services
     name = request.runtime.config.name
-    return json_response({"msg": f"{name} is {current.status}, services: {current.services}"})
+    return json_response({"msg": f"{name} is {read_status(request)}, services: {services}"})
 
 
 def health_checkers(_request: Request) -> HttpResponse:
@@ -77,7 +77,7 @@ def own_member(request: Request) -> HttpResponse:
 
 def own_health(request: Request) -> HttpResponse:
     """Return the status of this node, such as UP or STARTING. This works before the data is loaded."""
-    return json_response(envelope(_read_metrics(request).status))
+    return json_response(envelope(read_status(request)))
 
 
 def lookup_state(request: Request) -> HttpResponse:

@@ -75,9 +75,8 @@ class ResponsibleAnswer(Struct, frozen=True):
 
 
 class MetricsAnswer(Struct, frozen=True, kw_only=True):
-    """A node's status and its current counts."""
+    """A node's current counts."""
 
-    status: records.ServerStatus
     services: int
     instances: int
     services_owned: int

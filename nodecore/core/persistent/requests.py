@@ -116,6 +116,8 @@ class PersistentRequests(Struct):
         if operation.ephemeral or (operation.ephemeral is None and self._has_ephemeral_instance(operation)):
             return None
         key = persistent_key(operation.namespace, operation.service)
+        if not is_persistent(key):  # The key would be that of another namespace's ephemeral list.
+            return self._parts.instances.get_persistent(operation, None)
         if operation.consistency is operations.Consistency.STALE:
             applied = self._parts.services.persistent(operation.namespace, operation.service)
             return self._parts.instances.get_persistent(operation, applied)

@@ -8,14 +8,14 @@ from msgspec import to_builtins
 
 from cutheal.nodecore.core.model import answers, operations
 from cutheal.nodecore.core.model.datum_keys import namespace_of, service_of
-from cutheal.nodecore.core.model.records import Datum, Instance, Instances, Service
+from cutheal.nodecore.core.model.records import Datum, Instance, Instances, ServerStatus, Service
 from cutheal.nodecore.core.raft.status import RaftStatus
 
 _RARE_FIELD_DEFAULTS = {"marked": False, "app": "DEFAULT", "said_healthy": None}
 """The fields of an instance that a state shows only if they have another value."""
 
 
-def metrics_body(metrics: operations.MetricsAnswer) -> dict[str, object]:
+def metrics_body(status: ServerStatus, metrics: operations.MetricsAnswer) -> dict[str, object]:
     """Return the body of GET /operator/metrics.
 
     `cpu` and `mem` are fractions of the whole machine. `cpu` covers the time since the previous request, so
@@ -24,7 +24,7 @@ def metrics_body(metrics: operations.MetricsAnswer) -> dict[str, object]:
     import psutil  # noqa: PLC0415 - The import takes 0.1 s, and most nodes never need it.
 
     return {
-        "status": metrics.status.value,
+        "status": status.value,
         "serviceCount": metrics.services,
         "instanceCount": metrics.instances,
         "raftNotifyTaskCount": 0,

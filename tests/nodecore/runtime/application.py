@@ -13,6 +13,9 @@ from wsgiref.validate import validator
 
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import Limits, NodeConfig
+from cutheal.nodecore.consistency.distro import DistroProtocol
+from cutheal.nodecore.consistency.service import ConsistencyService
+from cutheal.nodecore.consistency.service_manager import ServiceManager
 from cutheal.nodecore.core.model.operations import ReadState
 from cutheal.nodecore.core.node import Node
 from cutheal.nodecore.runtime.driver import Runtime
@@ -131,7 +134,7 @@ def wsgi_client_with_cp(**limits: int) -> Iterator[tuple[WsgiClient, LocalCp]]:
     """Yield a client of a node with a single-node CP layer, and that layer. No health checks are sent."""
     with _started(None, config(raft_port=1, limits=Limits(**limits)), no_outbound=True) as runtime:
         cp = LocalCp(runtime.deliver)
-        yield WsgiClient(Application(ROUTES, Backend(runtime, cp=cp))), cp  # type: ignore[arg-type]
+        yield _client_of(runtime, cp), cp
 
 
 @contextmanager
@@ -144,7 +147,14 @@ def wsgi_client(
     tests can register any address.
     """
     with _started(core, node_config or config(), no_outbound=no_outbound) as runtime:
-        yield WsgiClient(Application(ROUTES, Backend(runtime)))
+        yield _client_of(runtime)
+
+
+def _client_of(runtime: Runtime, cp: Any = None) -> WsgiClient:
+    distro = DistroProtocol(runtime)
+    distro.init(runtime.config)
+    consistency = ConsistencyService(runtime.listeners, distro, cp, runtime.config.limits.cp_waiting_max)
+    return WsgiClient(Application(ROUTES, Backend(ServiceManager(runtime, consistency))))
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from cutheal.nodecore.consistency.distro import GROUP, DistroProtocol
 from cutheal.nodecore.consistency.protocol import (
     LEADER,
     MEMBERS,
+    CommandRequest,
     ConsistencyProtocol,
     CPRequestProcessor,
     ReadRequest,
@@ -23,11 +24,14 @@ from cutheal.nodecore.consistency.protocol import (
     WriteRequest,
 )
 from cutheal.nodecore.consistency.service import ConsistencyService
+from cutheal.nodecore.core.model.answers import RefusedAnswer
 from cutheal.nodecore.core.model.commands import CommandKind
 from cutheal.nodecore.core.model.events import KeyChange, Notify
+from cutheal.nodecore.core.model.operations import GetInstance, ReadMembers, RegisterInstance
 from cutheal.nodecore.core.model.records import Datum, Instance, Instances, Record
 from cutheal.nodecore.core.node import Node
 from cutheal.nodecore.errors import BadRequest, NodeError, NoLeader, NotImplementedYet, NotLoaded
+from cutheal.nodecore.runtime.driver import Stopped
 from cutheal.nodecore.runtime.listeners import Listeners
 from cutheal.nodecore.runtime.logfmt import LogWriter
 from tests.doubles.peer import peer, read_request
@@ -263,6 +267,57 @@ def test_listener_receives_changes_and_deletes_of_its_key_in_order() -> None:
         consistency.unlisten(KEY, listener)
         consistency.put(KEY, RECORD)
     assert received == [Notify(KEY, KeyChange.CHANGE, RECORD), Notify(KEY, KeyChange.DELETE, None)]
+
+
+def registration(instance: Instance) -> CommandRequest:
+    command = RegisterInstance(namespace="public", service=instance.service, instance=instance)
+    return CommandRequest(GROUP, KEY, command)
+
+
+@pytest.mark.requirement("R1", "R4")
+def test_a_command_changes_one_instance_and_returns_the_answer_of_the_core() -> None:
+    (first,) = RECORD.instances
+    second = replace(first, port=81)
+    get = GetInstance(namespace="public", service=first.service, ip=first.ip, port=81, cluster=first.cluster)
+    with service() as consistency:
+        consistency.put(KEY, RECORD)
+        missing = consistency.read(CommandRequest(GROUP, KEY, get))
+        assert (missing.success, missing.status, type(missing.data)) == (False, 404, RefusedAnswer)
+        assert consistency.write(registration(second)).success
+        assert consistency.read(CommandRequest(GROUP, KEY, get)) == Response(success=True, data=second)
+        assert consistency.get(KEY).value == Instances((first, second))
+
+
+@pytest.mark.requirement("R3")
+def test_raft_refuses_a_command_that_is_not_self_contained() -> None:
+    request = replace(registration(PERSISTENT.instances[0]), group=raft_members.GROUP, key=PERSISTENT_KEY)
+    with raft() as case:
+        for attempt in (case.protocol.write, case.protocol.get_data):
+            with pytest.raises(BadRequest, match="RegisterInstance"):
+                attempt(request)
+
+
+@pytest.mark.requirement("R1", "R4")
+def test_service_changes_the_members_of_both_protocols_and_stops_both() -> None:
+    settings = config()
+    with running(Node(settings), settings) as runtime, raft() as case, case.newcomer() as newcomer:
+        protocol = DistroProtocol(runtime)
+        protocol.init(settings)
+        consistency = ConsistencyService(runtime.listeners, protocol, case.protocol)
+        both = tuple(sorted((case.own, newcomer)))
+        consistency.member_change(both)
+        assert protocol.protocol_metadata().get(GROUP, MEMBERS) == both
+        metadata = case.protocol.protocol_metadata()
+        wait_for(
+            "Raft's members",
+            lambda: metadata.get(case.group, MEMBERS),
+            lambda members: members == both,
+            TIMEOUT_REAL_S,
+        )
+        consistency.shutdown()
+        assert isinstance(runtime.submit(ReadMembers()).exception(), Stopped)
+        with pytest.raises(NoLeader):
+            consistency.get(PERSISTENT_KEY)
 
 
 @pytest.mark.requirement("R4")

@@ -237,6 +237,7 @@ def test_poller_survives_an_exception_in_the_core(tmp_path: Path) -> None:
         return [event.addresses for event, _ in core.events if isinstance(event, MembersChanged)]
 
     with running(core, settings) as runtime:
+        runtime.on_members_changed = lambda members: runtime.change_members(members.addresses)
         file.write_text(f"{OWN}\n{OTHER}\n")
         wait_for("the fault", changes, lambda seen: len(seen) == 1, START_REAL_S)
         file.write_text(f"{OWN}\n127.0.0.1:10\n")

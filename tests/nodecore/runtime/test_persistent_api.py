@@ -66,6 +66,15 @@ def test_reads_are_linearizable_unless_stale_is_requested(node: Node) -> None:
     assert [request.consistency for request in cp.read] == ["linearizable"] * 2
 
 
+def test_persistent_request_never_reaches_the_ephemeral_list_with_the_same_key(node: Node) -> None:
+    """The persistent key in the namespace `ephemeral.public` equals the ephemeral key in `public`."""
+    node[0].assert_exchanges("""
+        POST instance?A1 -> ok
+        GET instance?A1&ephemeral=false&namespaceId=ephemeral.public -> 404
+        DELETE instance?A1&ephemeral=false&namespaceId=ephemeral.public -> 400 naming ephemeral.public
+        GET instance?A1&ephemeral=true -> 200""")
+
+
 @pytest.mark.endpoint("PUT /nacos/v1/ns/instance/metadata/batch")
 def test_metadata_batch_updates_persistent_and_ephemeral_instances(node: Node) -> None:
     node[0].assert_exchanges("""
