@@ -225,11 +225,14 @@ def test_node_that_loaded_empty_sends_nothing_until_it_has_merged() -> None:
 
 
 def test_merge_does_not_restore_a_locally_deleted_service() -> None:
+    """The tombstone has to outlast the verifications that come while the snapshots are on their way."""
     driver = loaded_empty()
     driver.ask(register(make_instance(A0)))
     driver.ask(DeleteService(namespace="public", service=A0))
-    driver.become_up(S2)
-    driver.respond(take_snapshot_call(driver, S2), SnapshotAnswer(data=(make_datum(A0, "10.0.0.1"),)))
+    driver.become_up(S2, S3)
+    driver.run(10.0)
+    ((call, _),) = driver.take_calls(FetchSnapshot, S2)
+    driver.respond(call, SnapshotAnswer(data=(make_datum(A0, "10.0.0.1"),)))
     assert driver.ips(A0) is None
 
 
