@@ -24,3 +24,13 @@ def wait_calls(cluster: Cluster, nodes: Sequence[Node], count: int, **labels: st
         return [node.name for node, goal in goals.items() if count_calls(node, **labels) < goal]
 
     cluster.wait_until(lagging, [], within_s=HEAL_WITHIN_S)
+
+
+def wait_verified(cluster: Cluster, senders: Sequence[Node]) -> None:
+    """Wait until the peers have had the checksums of these nodes, and the time to act on them."""
+    wait_calls(cluster, senders, len(cluster.nodes), kind="Verify", outcome="Accepted")
+
+
+def calls_in_flight(node: Node) -> int:
+    """Return how many of a node's calls that carry data are waiting for their response."""
+    return node.api.state(data=False)["calls"]

@@ -65,7 +65,7 @@ def delete_on_owner(cluster: Cluster, service: str, among: Sequence[Node]) -> No
         owners, lambda addresses: len(addresses) == 1 and addresses[0] in nodes, within_s=60
     )
     nodes[owner].api.delete_service(service)
-    cluster.wait_until(lambda: knowing(among, service), [], within_s=40)
+    wait_gone(cluster, service, among)
 
 
 def key(service: str) -> str:
@@ -75,7 +75,12 @@ def key(service: str) -> str:
 
 def owned_throughout(cluster: Cluster, owner: Node, side: Sequence[Node], prefix: str) -> str:
     """Return a service that has the same owner in the whole cluster and on one side of a partition."""
-    names = (cluster.service_owned_by(owner, side, prefix=f"{prefix}{number}-") for number in range(1000))
+    return owned_in_turn(cluster, owner, owner, side, prefix)
+
+
+def owned_in_turn(cluster: Cluster, owner: Node, successor: Node, side: Sequence[Node], prefix: str) -> str:
+    """Return a service that `owner` owns in the whole cluster, and `successor` on one side of a partition."""
+    names = (cluster.service_owned_by(successor, side, prefix=f"{prefix}{number}-") for number in range(1000))
     ring = [node.address for node in cluster.nodes]
     return next(name for name in names if owner_of(name, ring) == owner.address)
 
@@ -83,6 +88,11 @@ def owned_throughout(cluster: Cluster, owner: Node, side: Sequence[Node], prefix
 def knowing(nodes: Sequence[Node], service: str) -> list[str]:
     """Return the names of the nodes on which a service exists, even with an empty list."""
     return [node.name for node in nodes if key(service) in node.api.state()["services"]]
+
+
+def wait_gone(cluster: Cluster, service: str, nodes: Sequence[Node]) -> None:
+    """Wait until a service no longer exists on these nodes, not even with an empty list."""
+    cluster.wait_until(lambda: knowing(nodes, service), [], within_s=HEAL_WITHIN_S)
 
 
 def wait_split(cluster: Cluster, *sides: Sequence[Node]) -> None:

@@ -12,7 +12,7 @@ import pytest
 from cutheal import Cluster, Node
 from tests.inconclusive import require_situation
 from tests.integration.model import RegistryModel, model_cluster
-from tests.integration.peer_calls import wait_calls
+from tests.integration.peer_calls import wait_calls, wait_verified
 from tests.integration.registrations import (
     delete_on_owner,
     deregister,
@@ -24,19 +24,12 @@ from tests.integration.registrations import (
     wait_listed,
     wait_split,
 )
-from tests.integration.timing import HEAL_WITHIN_S, NEVER_S, STEADY_RING
-
-CHECKSUMS = STEADY_RING | {"verify_by": "checksums"}
+from tests.integration.timing import CHECKSUMS, HEAL_WITHIN_S, NEVER_S
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R13"), pytest.mark.cluster(config=CHECKSUMS)]
 
 SERVICES = [f"orders{number}" for number in range(6)]
 """Their hashes are consecutive, so they have every combination of an owner among two and among three."""
-
-
-def wait_verified(cluster: Cluster, senders: Sequence[Node]) -> None:
-    """Wait until the peers have had the checksums of these nodes, and the time to act on them."""
-    wait_calls(cluster, senders, len(cluster.nodes), kind="Verify", outcome="Accepted")
 
 
 @contextmanager

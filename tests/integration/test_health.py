@@ -10,7 +10,14 @@ from tests.inconclusive import require_situation
 from tests.integration.model.operations import BEAT_ACCEPTED
 from tests.integration.peer_calls import wait_calls
 from tests.integration.profiles import CORRECTED, in_both_profiles
-from tests.integration.registrations import owned_throughout, register, wait_expired, wait_listed, wait_split
+from tests.integration.registrations import (
+    owned_in_turn,
+    owned_throughout,
+    register,
+    wait_expired,
+    wait_listed,
+    wait_split,
+)
 from tests.integration.timing import (
     NEVER_S,
     NO_REPORTS,
@@ -89,6 +96,23 @@ def test_a_successor_restarts_the_timeout_and_then_expires_a_silent_client(clust
     s3.kill()
     wait_expired(cluster, service, [s1, s2])
     assert scaled_now(cluster) - killed_s >= 30
+
+
+@pytest.mark.requirement("R24")
+def test_an_owner_that_gets_a_service_back_restarts_the_timeout(cluster: Cluster) -> None:
+    """The last heartbeat that s1 has seen is then too old, because the later ones have gone to s2."""
+    s1, s2, s3 = cluster.nodes
+    service = owned_in_turn(cluster, s1, s2, [s1, s2], "orders")
+    register(cluster, s1, service, WEB)
+    cluster.wait_until(lambda: s2.api.instances(service), [WEB], within_s=30)
+    s3.kill()
+    wait_split(cluster, [s1, s2])
+    beat_for(cluster, 30, s2, service, WEB)
+    last_beat_s = scaled_now(cluster)
+    beat_for(cluster, 1, s2, service, WEB)
+    s3.restart()
+    wait_expired(cluster, service, [s1])
+    assert scaled_now(cluster) - last_beat_s >= 30
 
 
 @in_both_profiles

@@ -4,9 +4,17 @@ import pytest
 
 from cutheal import ApiError, Cluster
 from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.peer_calls import calls_in_flight, count_calls
 from tests.integration.profiles import CORRECTED, in_both_profiles
-from tests.integration.registrations import wait_listed
-from tests.integration.timing import NO_REPORTS, NO_SENDING, NO_VERIFICATION, STEADY_RING
+from tests.integration.registrations import register_lasting, wait_listed, wait_split
+from tests.integration.timing import (
+    HEAL_WITHIN_S,
+    NEVER_S,
+    NO_REPORTS,
+    NO_SENDING,
+    NO_VERIFICATION,
+    STEADY_RING,
+)
 
 pytestmark = pytest.mark.takes_long
 
@@ -95,6 +103,47 @@ def test_the_initial_load_waits_for_peers_that_are_silent(cluster: Cluster, mode
             s3.api.instances(cases[0].service)
         assert (refusal.value.status, refusal.value.is_definite) == (503, True)
     model.check()
+
+
+@pytest.mark.requirement("R14")
+@pytest.mark.cluster(nodes=2, config=STEADY_RING | {"timings.load_timeout_s": NEVER_S})
+def test_the_initial_load_asks_again_when_a_heal_closes_its_connection(cluster: Cluster) -> None:
+    """A dead peer closes a connection too, but this one has data."""
+    s1, s2 = cluster.nodes
+    register_lasting(cluster, ["orders"])
+    with cluster.isolate(s2):
+        s2.restart()
+        cluster.wait_until(lambda: calls_in_flight(s2), 1, within_s=60)
+        mark = s2.log.mark()
+    s2.log.wait_for(f"event=loaded source={s1.address}", mark, within_s=HEAL_WITHIN_S)
+
+
+@pytest.mark.requirement("R14")
+@pytest.mark.cluster(
+    nodes=1,
+    grow_to=2,
+    config=STEADY_RING | {"timings.load_retry_first_real_s": NEVER_S, "timings.load_retry_max_s": NEVER_S},
+)
+def test_a_report_after_the_heal_ends_the_pause_of_the_initial_load(cluster: Cluster) -> None:
+    """The nodes start one after the other, because they could otherwise both pause forever."""
+    instances = register_lasting(cluster, ["orders"])
+    s2 = cluster.add_node()
+    with cluster.isolate(s2):
+        s2.restart()
+        cluster.wait_until(lambda: count_calls(s2, kind="FetchSnapshot", outcome="timeout"), 1, within_s=60)
+    wait_listed(cluster, "orders", instances)
+
+
+@pytest.mark.requirement("R17")
+@pytest.mark.cluster(nodes=2, config=STEADY_RING | NO_REPORTS)
+def test_the_report_of_a_returning_member_alone_restores_the_ring(cluster: Cluster) -> None:
+    """s1 does not wait for its next period, but checks s2 with a report of its own at once."""
+    s1, s2 = cluster.nodes
+    s2.kill()
+    s1.restart()
+    cluster.wait_until(lambda: count_calls(s1, kind="Report"), 1, within_s=60)
+    s2.restart()
+    wait_split(cluster, [s1, s2])
 
 
 @pytest.mark.requirement("R10", "R18", "R21")

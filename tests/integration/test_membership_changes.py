@@ -25,7 +25,7 @@ from tests.integration.registrations import (
     wait_listed,
     wait_split,
 )
-from tests.integration.timing import HEAL_WITHIN_S, SETTLE_S, STEADY_RING
+from tests.integration.timing import CHECKSUMS, HEAL_WITHIN_S, SETTLE_S, STEADY_RING
 
 pytestmark = pytest.mark.takes_long
 
@@ -174,6 +174,27 @@ def test_a_node_that_was_off_the_list_brings_no_deleted_data_back(
         node.restart()
         model.assert_held(by=[node])
     model.check()
+
+
+@pytest.mark.requirement("R16", "R28")
+@pytest.mark.cluster(config=CHECKSUMS)
+def test_a_node_that_is_off_the_list_cannot_send_a_deleted_service_back(cluster: Cluster) -> None:
+    """s3 still lists the others, and sends them its whole outdated list with its next write."""
+    s1, s2, s3 = cluster.nodes
+    service = cluster.service_owned_by(s3)
+    register_lasting(cluster, [service])
+    addresses = (s1.address, s2.address)
+    for node in (s1, s2):
+        replace(node.plan, members=addresses).write_members_file()
+    cluster.wait_until(lambda: {tuple(node.api.members()) for node in (s1, s2)}, {addresses}, within_s=60)
+    delete_on_owner(cluster, service, [s1, s2])
+    mark = s3.log.mark()
+    register(cluster, s3, service, lasting(3))
+    for node in (s1, s2):
+        s3.log.wait_for(f"event=sync_failed member={node.address} .*403", mark, within_s=60)
+    assert knowing(cluster.nodes, service) == ["s3"]
+    for node in (s1, s2):
+        node.plan.write_members_file()
 
 
 @pytest.mark.requirement("R16", "R28")

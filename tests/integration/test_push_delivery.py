@@ -7,10 +7,12 @@ from cutheal.harness.nodecore_program.agent import Sight
 from cutheal.harness.nodecore_program.client import grouped_name
 from tests.integration.registrations import deregister, lasting, register
 
-# The cache time is 2 s of wall-clock time, so no subscription lapses if a busy machine delays an agent.
+CACHE_S = 40
+"""This is 2 s of wall-clock time, so no subscription lapses if a busy machine delays an agent."""
+
 pytestmark = [
     pytest.mark.requirement("R20"),
-    pytest.mark.cluster(nodes=2, config={"timings.push_cache_s": 40}),
+    pytest.mark.cluster(nodes=2, config={"timings.push_cache_s": CACHE_S}),
 ]
 
 SERVICE = "ServiceA0"
@@ -57,6 +59,16 @@ def test_every_node_pushes_a_change_to_its_own_subscribers(cluster: Cluster) -> 
     for node in (s1, s2):
         wait_pushed(cluster, agent, node, seen, second)
     assert agent.sees(SERVICE).instances == (second,)
+
+
+def test_a_subscriber_that_keeps_polling_gets_pushes_beyond_the_cache_time(cluster: Cluster) -> None:
+    """Each poll renews the subscription, which would otherwise lapse after the fourth change."""
+    s1, _ = cluster.nodes
+    agent, instances = subscribed(cluster), [lasting(number) for number in range(1, 7)]
+    for count, instance in enumerate(instances, start=1):
+        cluster.run_for(CACHE_S / 4)
+        register(cluster, s1, SERVICE, instance)
+        wait_pushed(cluster, agent, s1, 0, *instances[:count])
 
 
 def test_partition_blocks_pushes_from_the_other_side_until_the_heal(cluster: Cluster) -> None:

@@ -17,6 +17,9 @@ NEVER_S = 36_000
 STEADY_RING = {"timings.report_timeout_s": 15}
 """A report that a busy machine has delayed takes no member out of the ring, and so changes no owner."""
 
+CHECKSUMS = STEADY_RING | {"verify_by": "checksums"}
+"""The nodes exchange whole lists and checksums, as Nacos does, instead of versions."""
+
 STEADY_LEADER = {"timings.raft_election_min_s": 6, "timings.raft_election_max_s": 10}
 """A heartbeat that a busy machine has delayed starts no election."""
 

@@ -4,7 +4,6 @@ The peer identity is unset, as a third-party member requires. The fake server is
 triggers its actions and waits for the result.
 """
 
-import itertools
 import json
 import re
 from collections.abc import Iterator
@@ -14,74 +13,12 @@ from typing import Any
 
 import pytest
 
-from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.waiting import wait_for
-from tests.doubles.fake_nacos import FakeNacos
 from tests.doubles.nacos_formats import key_of, md5_of, name_of
-from tests.doubles.peer import serving
-from tests.nodecore.runtime.node_process import START_REAL_S, NodeProcess, node_process
-
-INSTANCE = "/nacos/v1/ns/instance"
-LONG_LIVED = '{"preserved.heart.beat.timeout":"3600000","preserved.ip.delete.timeout":"3600000"}'
+from tests.nodecore.runtime.mixed_cluster import INSTANCE, MixedCluster, instance_params
+from tests.nodecore.runtime.node_process import START_REAL_S
 
 pytestmark = pytest.mark.requirement("R15")
-
-
-class MixedCluster:
-    """Nodes s1 and s2 and a fake Nacos server, on reserved ports."""
-
-    def __init__(self, stack: ExitStack, directory: Path) -> None:
-        self._stack = stack
-        self._directory = directory
-        self.addresses = stack.enter_context(Reservations()).reserve(3)
-        self.nacos = stack.enter_context(serving(FakeNacos(self.addresses[2], self.addresses)))
-        self.nodes: list[NodeProcess] = []
-        self._names = itertools.count()
-
-    def start(self, name: str) -> NodeProcess:
-        address = self.addresses[int(name[1:]) - 1]
-        flags = ["--name", name, "--client-port", address.rpartition(":")[2], "--time-scale", "0.05"]
-        flags += ["--member", ",".join(self.addresses), "--log-level", "debug"]
-        # A report that is slow on a loaded machine must not remove a member from the ring.
-        flags += ["--set", "timings.call_timeout_min_real_s=10"]
-        node = self._stack.enter_context(node_process(self._directory, *flags))
-        self.nodes.append(node)
-        return node
-
-    def start_all(self) -> "MixedCluster":
-        """Start both nodes, and wait until all three members consider each other UP."""
-        for name in ("s1", "s2"):
-            self.start(name)
-        for node in self.nodes:
-            node.await_state("a ring of three", lambda s: s["loaded"] and len(s["ring"]) == 3)
-        assert self.nacos.report_to_all() == ["true", "true"]
-        return self
-
-    def service_of(self, address: str) -> str:
-        """Return a new grouped service name that the fake server assigns to this member."""
-        names = (f"DEFAULT_GROUP@@Service{number}" for number in self._names)
-        return next(name for name in names if self.nacos.owner(name) == address)
-
-    def wait_ips(self, service: str, expected: list[str]) -> None:
-        """Wait until all three members list exactly these IPs, while the fake server sends verifies."""
-        for node in self.nodes:
-            wait_for(
-                f"{node.ready['name']} lists {expected}",
-                lambda node=node: self._after_verify(node, service),
-                lambda found: found == expected,
-                START_REAL_S,
-            )
-        wait_for(
-            "Nacos lists them",
-            lambda: self.nacos.ips(service),
-            lambda found: found == expected,
-            START_REAL_S,
-        )
-
-    def _after_verify(self, node: NodeProcess, service: str) -> list[str]:
-        self.nacos.verify_to_all()
-        listed = node.request("GET", f"{INSTANCE}/list", params={"serviceName": service}).json()
-        return sorted(host["ip"] for host in listed["hosts"])
 
 
 @pytest.fixture(scope="module")
@@ -89,10 +26,6 @@ def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedCluster]:
     """Yield a cluster that the tests share. Each test uses its own services."""
     with ExitStack() as stack:
         yield MixedCluster(stack, tmp_path_factory.mktemp("mixed")).start_all()
-
-
-def instance_params(service: str, ip: str) -> dict[str, str]:
-    return {"serviceName": service, "ip": ip, "port": "80", "metadata": LONG_LIVED}
 
 
 @pytest.mark.requirement("R9")
@@ -243,25 +176,6 @@ def test_snapshots_load_in_both_directions(tmp_path: Path) -> None:
         mixed.nacos.data.clear()
         mixed.nacos.load_from(mixed.addresses[0])
         assert mixed.nacos.ips(service) == ["10.0.0.1"]
-
-
-@pytest.mark.requirement("R12")
-def test_verify_propagates_a_delete_that_nacos_does_not_support(mixed: MixedCluster) -> None:
-    """The delete must not stay pending, and our next checksums make Nacos drop the key."""
-    node = mixed.nodes[0]
-    service = mixed.service_of(mixed.addresses[0])
-    node.request("POST", INSTANCE, params=instance_params(service, "10.0.0.1"))
-    mixed.wait_ips(service, ["10.0.0.1"])
-    assert node.request("DELETE", "/nacos/v1/ns/service", params={"serviceName": service}).text == "ok"
-    node.await_state("no pending writes", lambda s: s["pending"] == 0)
-    wait_for(
-        "Nacos to receive the delete",
-        lambda: mixed.nacos.requests_to("DELETE", "/nacos/v1/ns/distro/datum"),
-        lambda received: any(service in h.body.decode() for h in received),
-        START_REAL_S,
-    )
-    mixed.wait_ips(service, [])
-    assert key_of(service) not in mixed.nacos.data
 
 
 def wait_health(mixed: MixedCluster, service: str, expected: dict[str, bool]) -> None:
