@@ -104,8 +104,7 @@ class CommandRequest(Struct, frozen=True):
     """The peer that forwarded the command, or None if it comes directly from a client."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Response:
+class Response(Struct, frozen=True, kw_only=True):
     """The result of a request. If `success` is False, `error_message` gives the reason."""
 
     success: bool

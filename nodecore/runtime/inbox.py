@@ -111,8 +111,10 @@ def result_within(future: Future[_Item], timeout_s: float) -> _Item:
         TimeoutError: The future is not done after `timeout_s`.
     """
     deadline_s = time.monotonic() + timeout_s
-    with suppress(TimeoutError):  # Nearly every wait ends here, and needs no sockets.
+    try:  # Nearly every wait ends here, and needs no sockets.
         return future.result(timeout_s)
+    except TimeoutError:
+        pass
     with closing(Inbox[None]()) as done:
         future.add_done_callback(lambda _: done.wake())
         done.wait(deadline_s - time.monotonic())

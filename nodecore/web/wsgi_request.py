@@ -45,7 +45,7 @@ class Request(Struct, frozen=True):
     @property
     def user_agent(self) -> str:
         """The User-Agent header, or an empty string."""
-        return self.header("User-Agent") or ""
+        return self.environ.get("HTTP_USER_AGENT") or ""
 
     @property
     def remote_ip(self) -> str:
@@ -85,6 +85,8 @@ class Request(Struct, frozen=True):
             TooLarge: The body exceeds the node's limit.
         """
         query = self.query_parameters()
+        if self.environ.get("CONTENT_LENGTH") in (None, "", "0"):
+            return query
         content_type = self.environ.get("CONTENT_TYPE") or _FORM_TYPE
         if content_type.partition(";")[0].strip().lower() != _FORM_TYPE:
             return query
@@ -141,6 +143,8 @@ class Request(Struct, frozen=True):
 
 
 def _parse_urlencoded(data: bytes, source: str) -> dict[str, str]:
+    if not data:
+        return {}
     # The Go client does not escape its parameters, so raw UTF-8 is accepted as well as percent-encoding.
     try:
         pairs = parse_qsl(
