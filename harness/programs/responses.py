@@ -1,11 +1,8 @@
-"""Reads `data=` and the like through any HTTP client, and never takes an error for a result.
-
-Nor does it take the response of another node. `own` has the further addresses of the node that is asked.
-"""
+"""Reads `data=` and the like through any HTTP client. An error, or another node's response, is no result."""
 
 import inspect
 import json
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import Any
@@ -13,47 +10,48 @@ from urllib.parse import urlsplit
 
 from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.http.client import ApiError, HttpClient, redirect_error
+from cutheal.harness.programs.protocol import Observed
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
-def get_json(api: Any, path: str, own: Collection[str] = ()) -> Any:
+def get_json(api: Any, path: str, node: Observed | None = None) -> Any:
     """Return the parsed body of a GET request. Raises ApiError unless the node itself has responded 2xx."""
     if isinstance(api, HttpClient):
         return api.document(path)
-    return resolve_awaitable(_checked(resolve_awaitable(api.get(path)), own).json())
+    return resolve_awaitable(_checked(resolve_awaitable(api.get(path)), node).json())
 
 
-def get_text(api: Any, path: str, own: Collection[str]) -> str:
+def get_text(api: Any, path: str, node: Observed | None) -> str:
     """Like `get_json`, but return the body as it is."""
-    return _text_of(_checked(resolve_awaitable(api.get(path)), own))
+    return _text_of(_checked(resolve_awaitable(api.get(path)), node))
 
 
-def call_reader(read: Callable[[Any], Any], api: Any, own: Collection[str]) -> Any:
+def call_reader(read: Callable[[Any], Any], api: Any, node: Observed | None) -> Any:
     """Call a function of `node.api`. Raises ApiError if it returns the body of an error or a redirect.
 
     The function may well handle such a response itself, as when a 404 means that a key is absent.
     """
     with _responses_of(api) as responses:
         result = read(api)
-    if responses and (error := _error_of(responses[-1], own)) and _is_body(result, responses[-1]):
+    if responses and (error := _error_of(responses[-1], node)) and _is_body(result, responses[-1]):
         raise error
     return result
 
 
-def body_if_response(value: Any, own: Collection[str]) -> Any:
+def body_if_response(value: Any, node: Observed | None) -> Any:
     """Replace a response with its body, because the object's own text has only the status."""
     is_response = hasattr(type(value), "raise_for_status")
-    return _text_of(_checked(value, own)) if is_response else value
+    return _text_of(_checked(value, node)) if is_response else value
 
 
-def _checked(response: Any, own: Collection[str]) -> Any:
-    if error := _error_of(response, own):
+def _checked(response: Any, node: Observed | None) -> Any:
+    if error := _error_of(response, node):
         raise error
     return response
 
 
-def _error_of(response: Any, own: Collection[str]) -> ApiError | None:
+def _error_of(response: Any, node: Observed | None) -> ApiError | None:
     status = _status_of(response)
     url = str(getattr(response, "url", ""))
     if status >= HTTPStatus.BAD_REQUEST:
@@ -63,6 +61,7 @@ def _error_of(response: Any, own: Collection[str]) -> ApiError | None:
         return redirect_error(status, getattr(response, "headers", {}), url)
     # The client may have followed a redirect to the leader, whose data all nodes would then share.
     for first in list(getattr(response, "history", ()))[:1]:
+        own = (node.plan.address, node.plan.client_address, *node.plan.ports.values()) if node else ()
         if _address_in(url) not in (_address_in(str(first.url)), *own):
             return redirect_error(_status_of(first), {"location": url}, str(first.url))
     return None
