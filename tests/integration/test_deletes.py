@@ -172,6 +172,7 @@ def test_deletes_win_over_an_earlier_change_that_fails_after_them(cluster: Clust
         cluster.wait_until(lambda: calls_in_flight(s1), 1, within_s=60)
         for service in services:
             s1.api.delete_service(service)
+        cluster.run_for(1)  # After this delay, all deletes are due, and so they form one batch.
         mark = s1.log.mark()
         with cluster.isolate(s2, cut="refuse"):
             silence.heal()
