@@ -39,6 +39,12 @@ and nothing else                      | -   | -  | s1 write a; all a; s1 delete;
 an empty node has shown nothing       | ab  | b  | s1 write a; all a; wipe s1; s1 write b
 all copies are lost in turn           | a-  | a- | s1 write a; all a; wipe s1; wipe s2; wipe s3
 unless a node has refilled itself     | a   | a  | s1 write a; all a; wipe s1; all a; wipe s2; wipe s3
+an agreed delete outlasts all wipes   | -   | -  | s1 write a; all a; s1 delete; all -; wipe s1; wipe s2; wipe s3
+also if no node has shown the value   | -   | -  | s1 write a; s1 delete; all -; wipe s3
+an agreed write replaces for good     | b-  | b- | s1 write a; s1 write b; all b; wipe s1; wipe s2; wipe s3
+and shows that it was not lost        | b   | b  | s1 write a; s1 write b; wipe s1; all b
+two nodes are no agreement            | a-  | a- | s1 write a; s1 delete; all - -; wipe s1
+nor are reads during a fault          | a-  | a- | s1 write a; s1 delete; begin cut; all -; heal; wipe s1
 a change after the wipe counts        | -   | -  | s1 write a; wipe s3; s2 read a; s2 delete
 """
 """A name, the legal values with conflicts="any" and with "latest", and the script."""
@@ -54,6 +60,13 @@ def test_exactly_the_legal_values_pass(if_any, if_latest, script):
         histories = {value: history_of(f"{script}; end {value}", conflicts=conflicts) for value in "abc-"}
         verdicts = {value: check_eventual(history).verdict for value, history in histories.items()}
         assert verdicts == {value: "yes" if value in legal else "no" for value in "abc-"}, conflicts
+
+
+@pytest.mark.parametrize("script", [pytest.param(script, id=name) for name, *_, script in ROWS])
+def test_the_order_of_the_lines_stands_in_for_missing_times(script):
+    for value in "abc-":
+        timed, untimed = (history_of(f"{script}; end {value}", has_times=flag) for flag in (True, False))
+        assert check_eventual(untimed).verdict == check_eventual(timed).verdict, value
 
 
 @pytest.mark.parametrize("value", [1, 2])
@@ -94,6 +107,8 @@ def test_no_verdict_without_an_acknowledged_change_and_a_final_read_of_every_nod
     [
         (['conflicts="any"'], "latest", "s1 write a; s2 write b; end a"),
         (['conflicts="avoid"'], "any", "s1 write a; s2 write b; end a b b"),
+        ([], "any", "s1 write a; s1 write b other; kill s1; end -; end b other"),
+        ([], "any", "s1 write a; all a; s1 delete; kill s1; end a"),
         (["durable=False"], "any", "s1 write a; kill s1; end -"),
         ([], "latest", "s1 write a; all a; kill s3; s2 delete; end a"),
     ],
@@ -102,6 +117,24 @@ def test_only_a_promise_that_would_excuse_a_finding_is_named(arguments, conflict
     history = history_of(script, conflicts=conflicts)
     excuses = excuses_for(check_eventual(history).findings, history)
     assert re.findall(r'\w+=[\w"]+', " ".join(excuses)) == arguments
+
+
+@pytest.mark.parametrize(
+    ("remedy", "conflicts", "script"),
+    [
+        ("Refused", "latest", "s1 write a; s2 delete; end a"),
+        ("delete=", "any", "s1 write a; s2 delete!; end -"),
+        (None, "latest", "s1 write a; s2 read a; s2 delete; end a"),
+        (None, "any", "s1 write a; s2 read a; s2 delete!; end -"),
+        (None, "any", "s1 write a; s1 delete!; end -"),
+    ],
+)
+def test_the_delete_of_a_missing_key_is_named_if_it_explains_a_finding(remedy, conflicts, script):
+    history = history_of(script, conflicts=conflicts)
+    findings = check_eventual(history).findings
+    assert findings
+    explanations = [excuse for excuse in excuses_for(findings, history) if '"k"' in excuse]
+    assert [remedy in excuse and "s2" in excuse for excuse in explanations] == ([True] if remedy else [])
 
 
 def test_a_history_with_an_unknown_promise_is_refused():
@@ -119,5 +152,23 @@ def test_the_story_of_a_new_key_begins_with_the_last_time_that_its_node_was_empt
     history = history_of("kill s3; kill s3; kill s2; s3 write a; end - - a")
     (write,) = narrate(history, history.operations)
     losses = [DataLoss(fault.since_ns, *fault.facts.nodes) for fault in history.faults]
-    phrases = narrate(replace(history, losses=losses), history.operations)
+    phrases = narrate(replace(history, losses=losses, wipes=losses), history.operations)
     assert phrases == ["s3 is killed", "s3 restarts empty", write]
+    assert "s3 restarts" in narrate(replace(history, losses=losses), history.operations)
+
+
+def test_a_story_shows_that_a_change_was_pending_across_a_fault():
+    history = history_of("s1 write a; cut; end -")
+    write, *reads = history.operations
+    write = replace(write, returned_ns=history.faults[0].until_ns + 1)
+    assert narrate(history, [write, *reads])[:3] == ['s1 write "a" (sent)', "cut", "heal"]
+
+
+def test_a_story_gives_the_time_between_two_changes_only_if_they_conflict():
+    history = history_of("s1 write a; s2 write b; s3 read b; s3 delete; end a")
+    assert ["ms later" in phrase for phrase in narrate(history, history.operations)] == [
+        False,
+        True,
+        False,
+        False,
+    ]

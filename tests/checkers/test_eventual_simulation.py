@@ -107,8 +107,11 @@ def schedules(actions):
     return st.lists(st.tuples(st.sampled_from(actions), st.permutations(NODES)), min_size=3, max_size=25)
 
 
-def simulate(design, schedule):
-    """Return the history of a schedule, at whose end every node hears from every other."""
+def simulate(design, schedule, ending=None):
+    """Return the history of a schedule, at whose end every node hears from every other.
+
+    `ending` replaces the result of the final reads.
+    """
     store, script, under_way = design(), [], []
     for time, (action, (node, other, _)) in enumerate(schedule, start=1):
         value = ABSENT if action.startswith("delete") else "same" if action == "repeat" else f"v{time}"
@@ -126,7 +129,7 @@ def simulate(design, schedule):
             store.send(node, other)
         else:
             script.append(observe_or_break(store, action, node, other))
-    return history_of("; ".join([*script, f"end {settle(store)}"]), conflicts=design.conflicts)
+    return history_of("; ".join([*script, f"end {ending or settle(store)}"]), conflicts=design.conflicts)
 
 
 def observe_or_break(store, action, node, other):
@@ -154,6 +157,21 @@ def settle(store):
 @given(schedules([*USUAL, "wipe"]))
 def test_eventual_accepts_a_correct_store(design, schedule):
     assert check_eventual(simulate(design, schedule)).findings == ()
+
+
+@pytest.mark.parametrize("design", DESIGNS)
+@settings(deadline=None)
+@given(
+    schedules([*USUAL, "wipe"]), schedules(["wipe", "wipe", "read", "send", "settle", "cut"]), st.booleans()
+)
+def test_no_loss_of_data_excuses_the_return_of_a_value_that_all_nodes_have_shown_deleted(
+    design, earlier, later, was_shown
+):
+    deletion = ["write", *["settle"] * was_shown, "delete", "settle"]
+    schedule = [*earlier, ("settle", NODES), *((action, NODES) for action in deletion), *later]
+    assert check_eventual(simulate(design, schedule)).findings == ()
+    (finding,) = check_eventual(simulate(design, schedule, ending=f"v{len(earlier) + 2}")).findings
+    assert finding.kind == "resurrected"
 
 
 @settings(deadline=None)

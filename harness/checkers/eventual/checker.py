@@ -27,12 +27,11 @@ def check_eventual(history: History) -> Conclusion:
     """Check that all nodes end with one legal value for each key, under the promises in the history."""
     subhistories = group_map_operations(history.operations)
     circumstances = Circumstances.of(history)
-    replicas = replicas_of(history)
     findings, unread = [], []
     checked = 0
     for key, subhistory in subhistories.items():
         finals = final_reads(subhistory)
-        if missing := [node for node in replicas if node not in finals]:
+        if missing := [node for node in circumstances.replicas if node not in finals]:
             unread.append((key, missing))
             continue
         checked += len(successful(subhistory, "write", "delete"))
@@ -52,11 +51,6 @@ def legal_values_by_key(history: History) -> dict[Value, list[Value]]:
     circumstances = Circumstances.of(history)
     subhistories = group_map_operations(history.operations)
     return {key: ChangeOrder(subhistories[key], circumstances).legal_values() for key in subhistories}
-
-
-def replicas_of(history: History) -> Sequence[str]:
-    """Return the names of the nodes that have to agree."""
-    return history.promises.replicas or sorted({operation.node for operation in history.operations})
 
 
 def describe_value(value: Value) -> str:

@@ -1,31 +1,35 @@
-"""Finds the weaker promises under which some findings would be none."""
+"""Finds the weaker promises, and the habits of a store, under which some findings would be none.
 
-from collections.abc import Sequence
+Advice that is followed hides the finding, so each kind is given only with evidence from the history.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
-from cutheal.harness.checkers.grouping import final_reads, group_map_operations
+from cutheal.harness.checkers.formatting import abbreviate
+from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful
 from cutheal.harness.checkers.history import History
+from cutheal.harness.checkers.operation import Operation, Outcome, Value
 from cutheal.harness.checkers.promises import DataLoss
-from cutheal.harness.checkers.verdict import Finding
+from cutheal.harness.checkers.verdict import Anomaly, Finding
 from cutheal.harness.faults.facts import FaultKind
+
+Subhistory = Sequence[Operation]
 
 
 def excuses_for(findings: Sequence[Finding], history: History) -> list[str]:
-    """Return one sentence for each argument that would excuse all of these findings."""
+    """Return the advice for some findings. An argument is named only if it would excuse all of them."""
+    if not findings:
+        return []
     by_key = group_map_operations(history.operations)
     subhistories = [by_key[finding.key] for finding in findings]
     stated = Circumstances.of(history)
     any_wins = stated._replace(latest_wins=False)
 
-    def are_legal(circumstances: Circumstances) -> bool:
-        for subhistory in subhistories:
-            value, *others = {read.result for read in final_reads(subhistory).values()}
-            if others or value not in ChangeOrder(subhistory, circumstances).legal_values():
-                return False
-        return True
-
-    excuses = []
-    if are_legal(any_wins):
+    explanations = (text for subhistory in subhistories for text in _misleading_deletes(subhistory, stated))
+    excuses = list(filter(None, [next(explanations, None)]))
+    if all(_is_legal(subhistory, any_wins) for subhistory in subhistories):
         excuses.append('If either of two writes that did not see each other may win, pass conflicts="any".')
     elif history.promises.conflicts != "avoid" and all(
         ChangeOrder(subhistory, any_wins).has_conflict() for subhistory in subhistories
@@ -33,9 +37,75 @@ def excuses_for(findings: Sequence[Finding], history: History) -> list[str]:
         excuses.append(
             'If your application never changes a key on two nodes at once, pass conflicts="avoid".'
         )
-    if are_legal(stated._replace(losses=sorted([*stated.losses, *_exits(history)]))):
+    if history.promises.durable and _were_never_saved(findings, by_key, history):
         excuses.append("If a node is not meant to keep its data when it is killed, pass durable=False.")
     return excuses
+
+
+def _is_legal(subhistory: Subhistory, circumstances: Circumstances) -> bool:
+    value, *others = {read.result for read in final_reads(subhistory).values()}
+    return not others and value in ChangeOrder(subhistory, circumstances).legal_values()
+
+
+def _misleading_deletes(subhistory: Subhistory, circumstances: Circumstances) -> Iterator[str]:
+    """Explain a finding that is none if the response to the delete of a missing key was misleading."""
+    for delete in _deletes_of_missing_key(subhistory):
+        unsure = replace(delete, outcome=Outcome.INFO, returned=None)
+        if not _is_legal([unsure if other is delete else other for other in subhistory], circumstances):
+            continue
+        request = f"the delete of {abbreviate(delete.key)}, for which it had shown no value"
+        if delete.outcome is Outcome.OK:
+            yield (
+                f"{delete.node} acknowledged {request}, but the delete had no effect. If your store does "
+                "nothing for a missing key, make that delete fail, with status 404 or by raising Refused."
+            )
+        else:
+            yield (
+                f"{delete.node} refused {request}, but the delete took effect. If your store leaves a "
+                "tombstone for a missing key, make that delete succeed, or let delete= ignore its error."
+            )
+
+
+def _deletes_of_missing_key(subhistory: Subhistory) -> Iterator[Operation]:
+    """Yield the deletes whose node had no value, as far as its own responses have shown."""
+    last_values: dict[str, Value] = {}
+    for operation in subhistory:
+        if operation.f == "delete" and last_values.get(operation.node) is None:
+            yield operation
+        if operation.outcome is Outcome.OK:
+            last_values[operation.node] = operation.result if operation.f == "read" else operation.value
+
+
+def _were_never_saved(
+    findings: Sequence[Finding], by_key: Mapping[Value, Subhistory], history: History
+) -> bool:
+    """Return whether killed nodes have lost the last writes that they took, and kept no later one.
+
+    A node that has kept a later write does save its data, so something else is wrong.
+    """
+    exits = _exits(history)
+    stated = Circumstances.of(history)
+    # A node may return with an old snapshot, so that no earlier agreement of the replicas counts.
+    forgetful = stated._replace(losses=sorted([*stated.losses, *exits]), replicas=())
+    lost = [finding.operations[0] for finding in findings if finding.kind is Anomaly.LOST]
+    if not lost or not all(_is_legal(by_key[finding.key], forgetful) for finding in findings):
+        return False
+    kept = [write for subhistory in by_key.values() for write in _winning_writes(subhistory)]
+
+    def has_kept_later_write(write: Operation) -> bool:
+        next_exit_ns = min((time_ns for time_ns, _ in exits if time_ns > write.invoked_ns), default=0)
+        return any(
+            other.node == write.node and write.ended_before(other) and other.invoked_ns < next_exit_ns
+            for other in kept
+        )
+
+    return not any(map(has_kept_later_write, lost))
+
+
+def _winning_writes(subhistory: Subhistory) -> list[Operation]:
+    """Return the write whose value all nodes have in the end, unless an earlier write had that value too."""
+    finals = {read.result for read in final_reads(subhistory).values()}
+    return [write for write in successful(subhistory, "write") if {write.value} == finals][:1]
 
 
 def _exits(history: History) -> list[DataLoss]:

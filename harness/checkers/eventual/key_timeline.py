@@ -5,12 +5,14 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from cutheal.excerpt import join_words
-from cutheal.harness.checkers.eventual.checker import describe_value, replicas_of
+from cutheal.harness.checkers.eventual.checker import describe_value
+from cutheal.harness.checkers.eventual.legal_values import replicas_of
 from cutheal.harness.checkers.history import FaultSpan, History
+from cutheal.harness.checkers.models import value_written
 from cutheal.harness.checkers.operation import Operation, Outcome, Value
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 
-_OUTCOMES = {Outcome.OK: "", Outcome.FAIL: " (refused)", Outcome.INFO: " (outcome unknown)"}
+_OUTCOMES = {Outcome.OK: "acknowledged", Outcome.FAIL: "refused", Outcome.INFO: "outcome unknown"}
 
 
 class Step(NamedTuple):
@@ -23,12 +25,13 @@ class Step(NamedTuple):
 
 def key_timeline(history: History, subhistory: Sequence[Operation]) -> list[Step]:
     """Return the steps from a key's first change to its last read. Reads without news share a step."""
-    steps = [step for operation in subhistory for step in _steps_of_operation(operation)]
+    fault_steps: list[Step] = []
     since_ns, until_ns = subhistory[0].invoked_ns, subhistory[-1].invoked_ns
     earlier_loss_ns = _last_loss_before(subhistory[0], history)
     for fault in history.faults:
         if fault.until_ns is None or fault.until_ns > since_ns or fault.since_ns == earlier_loss_ns:
-            steps += [step for step in _steps_of_fault(fault, history) if step.time_ns < until_ns]
+            fault_steps += [step for step in _steps_of_fault(fault, history) if step.time_ns < until_ns]
+    steps = [*fault_steps, *_steps_of_operations(subhistory, [step.time_ns for step in fault_steps])]
     merged: list[Step] = []
     for step in sorted(steps, key=lambda step: step.time_ns):
         last = merged[-1].shown if merged else {}
@@ -60,17 +63,55 @@ def narrate(history: History, subhistory: Sequence[Operation]) -> list[str]:
 
 
 def _last_loss_before(operation: Operation, history: History) -> int | None:
-    """Return when the operation's node was last emptied. That can break even keys that it creates later."""
+    """Return when the operation's node last lost its data. That can break even keys that it creates later."""
     times_ns = [loss.time_ns for loss in history.losses if loss.node == operation.node]
     return max((time_ns for time_ns in times_ns if time_ns < operation.invoked_ns), default=None)
 
 
-def _steps_of_operation(operation: Operation) -> Iterator[Step]:
-    if operation.f != "read":
-        call = "delete" if operation.f == "delete" else f"write {describe_value(operation.value)}"
-        yield Step(operation.invoked_ns, f"{operation.node} {call}{_OUTCOMES[operation.outcome]}".lstrip())
-    elif operation.outcome is Outcome.OK:
-        yield Step(operation.invoked_ns, shown={operation.node: operation.result})
+def _steps_of_operations(subhistory: Sequence[Operation], fault_times_ns: Sequence[int]) -> Iterator[Step]:
+    shown: dict[str, Value] = {}
+    previous: Operation | None = None
+    for operation in subhistory:
+        if operation.f != "read":
+            yield from _steps_of_change(operation, _describe_gap(previous, operation, shown), fault_times_ns)
+            if operation.outcome is not Outcome.FAIL:
+                previous = operation
+                shown.clear()
+        elif operation.outcome is Outcome.OK:
+            shown[operation.node] = operation.result
+            yield Step(operation.invoked_ns, shown={operation.node: operation.result})
+
+
+def _describe_gap(previous: Operation | None, change: Operation, shown: Mapping[str, Value]) -> str | None:
+    """Return the time since a conflicting change. A store that orders changes by a clock depends on it."""
+    if previous is None or previous.node == change.node:
+        return None
+    if change.node in shown and shown[change.node] == value_written(previous):
+        return None
+    if previous.returned_ns is not None and change.invoked_ns < previous.returned_ns:
+        return "at the same time"
+    gap_ms = (change.invoked_ns - (previous.returned_ns or previous.invoked_ns)) / 1e6
+    if gap_ms >= 1000:
+        return f"{gap_ms / 1000:.1f} s later"
+    return f"{gap_ms:.0f} ms later" if gap_ms >= 10 else f"{gap_ms:.1f} ms later"
+
+
+def _steps_of_change(change: Operation, gap: str | None, fault_times_ns: Sequence[int]) -> Iterator[Step]:
+    """A change that was pending when a fault began or ended gets a second step for its response."""
+    call = "delete" if change.f == "delete" else f"write {describe_value(change.value)}"
+
+    def step(time_ns: int, *details: str | None) -> Step:
+        listed = ", ".join(filter(None, details))
+        return Step(time_ns, f"{change.node} {call}{f' ({listed})' if listed else ''}".lstrip())
+
+    ended_ns = change.returned_ns or change.invoked_ns
+    if any(change.invoked_ns < time_ns < ended_ns for time_ns in fault_times_ns):
+        yield step(change.invoked_ns, gap, "sent")
+        yield step(ended_ns, _OUTCOMES[change.outcome])
+    else:
+        yield step(
+            change.invoked_ns, gap, None if change.outcome is Outcome.OK else _OUTCOMES[change.outcome]
+        )
 
 
 def _steps_of_fault(fault: FaultSpan, history: History) -> Iterator[Step]:
@@ -78,7 +119,7 @@ def _steps_of_fault(fault: FaultSpan, history: History) -> Iterator[Step]:
         case FaultFacts(kind=FaultKind.PROCESS, nodes=[node], state="paused"):
             start, end = f"{node} is paused", f"{node} resumes"
         case FaultFacts(kind=FaultKind.PROCESS, nodes=[node], state=state):
-            is_empty = (fault.since_ns, node) in history.losses
+            is_empty = (fault.since_ns, node) in history.wipes
             start, end = f"{node} is {state}", f"{node} restarts{' empty' if is_empty else ''}"
         case _:
             start = fault.name or fault.description

@@ -23,7 +23,8 @@ Under time dilation, the first line records the factor and the time at which it 
     {"index": 0, "process": "nemesis", "type": "info", "f": "speed", "value": 10, "time_ns": 1100}
 
 For the model "eventual", further `info` lines of the nemesis record the store's `Promises` under `promises`,
-and the name of each node that has lost its data under `data-loss`.
+and the name of each node that has lost its data under `data-loss`. A store that is not durable has such a
+line for every start of a node, with `"wiped": true` if the node's files were removed.
 
 Each line is written at once and unbuffered, so a writer that is killed loses at most its last line.
 """
@@ -137,6 +138,7 @@ class History:
         pace: The time dilation of the nodes. All times in the history are on their clock.
         promises: What the store promises, for the model "eventual".
         losses: When a node has lost its data, for the same model.
+        wipes: Those losses in which the node's files were removed, as opposed to its memory alone.
     """
 
     operations: Sequence[Operation]
@@ -145,6 +147,7 @@ class History:
     pace: Pace = REAL_PACE
     promises: Promises = field(default_factory=Promises)
     losses: tuple[DataLoss, ...] = ()
+    wipes: tuple[DataLoss, ...] = ()
 
     def in_flight(self, time_ns: int) -> int:
         """Return how many operations had been invoked but not completed at a given time.

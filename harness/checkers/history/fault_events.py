@@ -32,6 +32,7 @@ class FaultEvents:
         self.pace: Pace = REAL_PACE
         self.promises = Promises()
         self.losses: list[DataLoss] = []
+        self.wipes: list[DataLoss] = []
         self._healed: list[FaultSpan] = []
         self._active: dict[Value, FaultSpan] = {}
         self._jepsen_actions: dict[str, bool] = {}
@@ -46,6 +47,8 @@ class FaultEvents:
             self.promises = _convert(PROMISES, value, Promises)
         elif f == DATA_LOSS and isinstance(value, str):
             self.losses.append(DataLoss(time_ns, value))
+            if self.promises.durable or event.get("wiped") is True:
+                self.wipes.append(DataLoss(time_ns, value))
         elif f != FAULT:
             self._add_jepsen_event(f, value, time_ns)
         elif kind == Kind.INVOKE:

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from cutheal.harness.checkers.history import (
+    DATA_LOSS,
+    FAULT,
     NEMESIS,
     BadHistory,
     History,
@@ -137,6 +139,7 @@ class _HistoryBuilder:
             pace=self._faults.pace,
             promises=self._faults.promises,
             losses=tuple(self._faults.losses),
+            wipes=tuple(self._faults.wipes),
         )
 
     def _add_event(self, event: Json, interval: int | None = None) -> None:
@@ -159,7 +162,9 @@ class _HistoryBuilder:
             index = self._next_index(event)
         self._index = index
         if process == NEMESIS:
-            time_ns = _optional_integer(event, "time_ns", _optional_integer(event, "time", self._time_ns))
+            # Without any times, only the order of the lines says which operations an event concerns.
+            default_ns = self._time_ns or (index if f in (FAULT, DATA_LOSS) else 0)
+            time_ns = _optional_integer(event, "time_ns", _optional_integer(event, "time", default_ns))
             self._faults.add(kind, f, event, time_ns)
             return
         if type(time_ns) is not int or time_ns < self._time_ns:

@@ -21,12 +21,14 @@ from cutheal.harness.checkers import (
     Verdict,
 )
 from cutheal.harness.checkers.acknowledged import explain_lost_write
+from cutheal.harness.checkers.eventual.excuses import excuses_for
 from cutheal.harness.checkers.formatting import explain_first, format_operation, format_value
 from cutheal.harness.checkers.history import BadHistory, History, reader
 from cutheal.harness.checkers.linearizable import STATES_MAX, explain_counterexample
 from cutheal.harness.checkers.model_registry import (
     ACKNOWLEDGED,
     BUDGET_REAL_S,
+    EVENTUAL,
     MODEL_NAMES,
     PROPERTY_MODELS,
     PropertyModel,
@@ -181,7 +183,9 @@ def _check_history(
             return _acknowledged_output(checkers.check_acknowledged(history.operations))
         if arguments.model in PROPERTY_MODELS:
             model = PROPERTY_MODELS[arguments.model]
-            return _property_output(model, model.check(history, arguments.bound), history)
+            conclusion = model.check(history, arguments.bound)
+            excuses = excuses_for(conclusion.findings, history) if arguments.model == EVENTUAL else []
+            return _property_output(model, conclusion, history, excuses)
         result = checkers.check_linearizable(
             history.operations,
             MODELS[arguments.model],
@@ -240,7 +244,9 @@ def _acknowledged_output(result: AcknowledgedResult) -> _Output:
     return _Output(result.verdict, document, str(result))
 
 
-def _property_output(model: PropertyModel, result: Conclusion, history: History) -> _Output:
+def _property_output(
+    model: PropertyModel, result: Conclusion, history: History, advice: list[str]
+) -> _Output:
     document = {
         "operations": result.checked,
         "open": result.open,
@@ -264,6 +270,7 @@ def _property_output(model: PropertyModel, result: Conclusion, history: History)
             result.findings,
             lambda finding: explain_finding(finding) + _active_faults(history, finding.operations[-1]),
         )
+        lines += map(printable, advice)
     else:
         lines = [f"inconclusive: {result.open}"]
     lines += [f"  {printable(name)}: {value:.3g}" for name, value in result.figures.items()]

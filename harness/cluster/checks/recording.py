@@ -23,7 +23,7 @@ from cutheal.harness.checkers.history import (
     Kind,
 )
 from cutheal.harness.checkers.history.reader import read_history
-from cutheal.harness.checkers.promises import Promises
+from cutheal.harness.checkers.promises import DataLoss, Promises
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.cluster.parts import ClusterParts
@@ -56,6 +56,7 @@ class Recording:
         self._downtimes: dict[str, tuple[int, str]] = {}
         """The fault number and description of each node that is not running."""
         self._followed: list[Node] = []
+        self._losses: set[DataLoss] = set()
         self.writer = HistoryWriter(self.path, cluster.deployment.pace)
         """Pass this to a workload, or write the events of your own client to it."""
         self._is_durable = promises is None or promises.durable
@@ -110,12 +111,14 @@ class Recording:
             self._downtimes[node.name] = (number, description)
 
     def _on_reset(self, node: NodeState, is_wipe: bool) -> None:
-        """Record a loss of data. A node that is not durable has one at each start, and so needs no wipe."""
-        if is_wipe == self._is_durable:
-            since_s, _ = node.conditions[-1]
-            time_s = monotonic() if node.is_running else since_s  # `restart=` does not change the state.
+        """Record a loss of data. A node that is not durable has one at each start, wiped or not."""
+        since_s, _ = node.conditions[-1]
+        time_s = monotonic() if node.is_running else since_s  # `restart=` does not change the state.
+        loss = DataLoss(round(time_s * _NS_PER_S), node.name)
+        if (is_wipe or not self._is_durable) and loss not in self._losses:
+            self._losses.add(loss)
             call = Call(f=DATA_LOSS, value=node.name)
-            self.writer.write(NEMESIS, Kind.INFO, call, time_ns=round(time_s * _NS_PER_S))
+            self.writer.write(NEMESIS, Kind.INFO, call, time_ns=loss.time_ns, wiped=is_wipe)
 
     def _write_start(self, description: str, facts: FaultFacts, time_s: float) -> int:
         number = next(self._fault_numbers)
