@@ -10,8 +10,9 @@ import pytest
 from cutheal.fixtures.configuration.settings import SETTINGS
 from cutheal.fixtures.loads.load_summary import LoadSummary
 from cutheal.fixtures.reporting.result_table import ResultTable
-from cutheal.fixtures.reporting.summary import OPEN_CLIENT, UNCHECKED, NoteSummary
+from cutheal.fixtures.reporting.summary import RemarkSummary
 from cutheal.fixtures.workers.notes import NOTES
+from cutheal.remarks import RemarkKind
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -22,8 +23,10 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object
     """
     result = yield
     for kind, text in item.stash.get(NOTES, ()):
-        is_incomplete = kind == UNCHECKED and text.startswith("wait_converged")
-        if kind == OPEN_CLIENT or (is_incomplete and item.nodeid.startswith("tests/integration")):
+        is_incomplete = kind == RemarkKind.UNCHECKED.stored_name and text.startswith("wait_converged")
+        if kind == RemarkKind.OPEN_CLIENT.stored_name or (
+            is_incomplete and item.nodeid.startswith("tests/integration")
+        ):
             pytest.fail(text, pytrace=False)
     return result
 
@@ -46,7 +49,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         return
     for plugin in config.pluginmanager.get_plugins():
         settings = config.stash[SETTINGS] if isinstance(plugin, LoadSummary) else None
-        if isinstance(plugin, NoteSummary | ResultTable) or (
+        if isinstance(plugin, RemarkSummary | ResultTable) or (
             settings and not (settings.load_json or settings.load_charts)
         ):
             config.pluginmanager.unregister(plugin)

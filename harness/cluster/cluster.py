@@ -862,6 +862,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         within_s: float | None = None,
         connect: Callable[[NodePlan], Any] | None = None,
         no_answer: Sequence[type[Exception]] = (),
+        stories: Sequence[str] | Callable[[str], object] | None = None,
         **functions: Callable[..., Any],
     ) -> "lazy_types.ReplicationResult":
         """Write and delete keys during a fault, and check that all nodes end with the same, correct data.
@@ -884,13 +885,15 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             within_s: How long the nodes then get to agree. The default is 30 s on their clocks.
             connect: As in `check`.
             no_answer: As in `check`.
+            stories: The names of the stories to play, or a predicate on a name. The default is all.
             functions: `write`, `delete` and `read` in place of a store, as in `check`.
 
         Returns:
-            A result whose `notes` say what could not be staged. The summary of the run has them too.
+            A result with the `verdict`, such as "passed" or "not tested", and `notes` on what was not staged.
 
         Raises:
-            AssertionError: The nodes differ, a deleted value is back, or a write is lost.
+            AssertionError: The nodes differ, a value is back or lost, or a key cannot be changed.
+            FaultNotApplied: The verdict is "not tested", under `--cutheal-strict`.
             ValueError: An argument is wrong, or the functions do not work even without a fault.
             Unsupported: The store has fewer than three nodes, or cannot go through the scenario.
             NodeDied: A node exited unexpectedly.
@@ -898,9 +901,19 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         from cutheal.harness.cluster.replication import preparation  # noqa: PLC0415 - loaded on first use
 
         plan = preparation.ReplicationPlan(
-            scenario, store, functions, conflicts, durable, nodes, for_s, within_s, connect, no_answer
+            scenario,
+            store,
+            functions,
+            conflicts,
+            durable,
+            nodes,
+            for_s,
+            within_s,
+            connect,
+            no_answer,
+            stories,
         )
-        return preparation.check_replication(self, plan)
+        return preparation.check_replication(self.parts, plan)
 
     def record(self) -> "lazy_types.Recording":
         """Record a history of client operations, faults and downtimes for the duration of a `with` block.

@@ -17,6 +17,7 @@ from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.operation import MethodCall
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
+from cutheal.remarks import Remark, RemarkKind, Remarks
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
     from cutheal.harness.cluster.checks.recording import Recording
     from cutheal.harness.cluster.drills.results import DrillRecord
     from cutheal.harness.cluster.nemesis.factory import NemesisFactory
-    from cutheal.harness.cluster.replication.results import ReplicationResult
     from cutheal.harness.cluster.systems.failover_audit import PastFailover
     from cutheal.harness.cluster.systems.running_system import RunningSystem
     from cutheal.harness.cluster.triggers.armed_fault import ArmedFault
@@ -58,7 +58,9 @@ class ClusterParts:
         self._created_at = monotonic()
         self.faults = ClusterFaults(deployment, is_strict=mode.strict)
         self.node_warnings = deployment.node_warnings
-        self.waits = Waits(deployment)
+        self.remarks = Remarks()
+        """The reasons why the test shows less than it seems to."""
+        self.waits = Waits(deployment, self.remarks)
         self.leaders = deployment.leaders = self.waits.leaders
         self.leaders.faults = self.faults.injected
         self.histories: list[Path] = []
@@ -69,12 +71,10 @@ class ClusterParts:
         """The faults that the test has tied to an event."""
         self.failovers: list[PastFailover] = []
         self.drills: list[DrillRecord] = []
-        self.replication_results: list[ReplicationResult] = []
-        """The results that no summary has yet."""
+        self.replication_rows: list[list[str]] = []
+        """The table's row for each replication check that no summary has yet."""
         self.workloads: list[Workload] = []
         """The clients of the checks that are in progress."""
-        self.doubts: list[str] = []
-        """The reasons why the test shows less than it seems to, as far as no summary has them yet."""
 
     @cached_property
     def triggers(self) -> "Triggers":
@@ -149,21 +149,32 @@ class ClusterParts:
         return [drill for drill in self.drills if drill.since_ns >= since * 1e9]
 
     def settle_failovers(self) -> None:
-        """Add a doubt for each failover that has not tested the clients. In strict mode, it is an error."""
+        """Add a remark for each failover that has not tested the clients. In strict mode, it is an error."""
         for failover in [failover for failover in self.failovers if failover.audit]:
             with suppress(LinkServerDied):  # That fails the test by itself.
                 failover.settle()
             if failover.doubt:
                 doubt = f"fail_over() from {failover.old} to {failover.new}: {failover.doubt}"
-                self.doubts.append(doubt)
+                self.remarks.add(RemarkKind.IDLE_FAILOVER, doubt)
                 if self.mode.strict:
                     self.faults.untested[doubt] = f"{doubt} (--cutheal-strict)"
 
-    def take_doubts(self) -> list[str]:
-        """Return the doubts about a test that has ended, and forget them."""
+    def review(self, since: float) -> None:
+        """Add the remarks that show only when a test has ended. It began at the CLOCK_MONOTONIC time."""
         self.settle_failovers()
-        doubts, self.doubts = self.doubts, []
-        return doubts
+        self.node_warnings.look()
+        self.remarks.add(RemarkKind.DEAD_THREAD, *self.node_warnings.take_dead_threads())
+        self.remarks.add(RemarkKind.SHARED_FILE, *self.node_warnings.shared_files())
+        self.remarks.add(RemarkKind.UNCHECKED, *self.waits.empty_data.describe(since))
+        for drill in self.drills_since(since):
+            self.remarks.add(RemarkKind.DRILL_WARNING, *(f"{drill.title}: {text}" for text in drill.warnings))
+
+    def take_remarks(self) -> list[Remark]:
+        """Return the remarks that no summary has yet, and forget them."""
+        for node in (*self.deployment.nodes, *self.deployment.removed):
+            if restarts := node.lifecycle.restarts.take_summary():
+                self.remarks.add(RemarkKind.RESTARTED, restarts)
+        return self.remarks.take()
 
     @property
     def nodes(self) -> list[Node]:

@@ -1,6 +1,7 @@
 """A snapshot of a cluster for failure reports: its nodes, their disagreements, and the active cuts."""
 
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
@@ -14,8 +15,14 @@ from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.roster import ClientProcess, Roster
 from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements, log_differences
 from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.waits.interruption import CallBlocked
+from cutheal.harness.machine.waits.watchdog import TimedCalls
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.programs.protocol import Capability, View, metrics_of, ports_of, version_of
+from cutheal.stacks import describe_blocked
+
+VIEW_WITHIN_REAL_S = 15.0
+"""A function of the user's that blocks must not keep a failure from being reported."""
 
 LAST_LINES = 12
 MAX_DIFFERENCES = 3
@@ -139,7 +146,8 @@ def take_snapshot(roster: Roster, *, in_full: bool = False, lists_keys: bool = T
     for node in roster.nodes if in_full else ():  # A server may have died while nothing waited for it.
         node.lifecycle.crashes.settle()
     running = [node for node in roster.nodes if node.is_running and node.process.is_alive]
-    views = {node.name: _view_or_problem(node) for node in running}
+    with closing(TimedCalls(VIEW_WITHIN_REAL_S)) as calls:
+        views = {node.name: _view_or_problem(node, calls) for node in running}
     converges = Capability.CONVERGENCE in roster.spec.program.capabilities
     differences = disagreements(views, {node.name: node.address for node in running}) if converges else []
     differences += log_differences(views)
@@ -174,10 +182,12 @@ def _node_report(node: Node, views: NodeViews, roster: Roster, *, with_metrics: 
     return replace(report, misplaced=misplaced, metrics=_metrics(node) if has_metrics else "")
 
 
-def _view_or_problem(node: Node) -> View | str:
+def _view_or_problem(node: Node, calls: TimedCalls) -> View | str:
     """Return a node's view. It may come from the user's code, whose errors must not prevent the report."""
     try:
-        return node.view_or_reason()
+        return calls.call(node.view_or_reason)
+    except CallBlocked as blocked:
+        return f"cannot read its state: the call was {describe_blocked(blocked.stack)}"
     except Exception as error:  # noqa: BLE001 - it is shown instead of the view
         return f"cannot read its state: {type(error).__name__}: {error}"
 

@@ -39,7 +39,7 @@ and nothing else                      | -   | -  | s1 write a; all a; s1 delete;
 an empty node has shown nothing       | ab  | b  | s1 write a; all a; wipe s1; s1 write b
 all copies are lost in turn           | a-  | a- | s1 write a; all a; wipe s1; wipe s2; wipe s3
 unless a node has refilled itself     | a   | a  | s1 write a; all a; wipe s1; all a; wipe s2; wipe s3
-an agreed delete outlasts all wipes   | -   | -  | s1 write a; all a; s1 delete; all -; wipe s1; wipe s2; wipe s3
+an agreed delete outlasts all wipes   | -   | -  | s1 write a; s1 delete; all -; wipe s1; wipe s2; wipe s3
 also if no node has shown the value   | -   | -  | s1 write a; s1 delete; all -; wipe s3
 an agreed write replaces for good     | b-  | b- | s1 write a; s1 write b; all b; wipe s1; wipe s2; wipe s3
 and shows that it was not lost        | b   | b  | s1 write a; s1 write b; wipe s1; all b

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from cutheal import Cluster, ConditionNotMet, Instance, Node
+from tests.remarks import take_unchecked
 
 WITHIN_S = 400.0
 INSTANCE = Instance("127.0.0.1", 9)
@@ -20,7 +21,7 @@ def leader_first(cluster: Cluster) -> list[Node]:
 
 def unchecked_by_wait(cluster: Cluster) -> list[str]:
     cluster.wait_converged(within_s=WITHIN_S)
-    return cluster.parts.waits.take_unchecked()
+    return take_unchecked(cluster)
 
 
 def weights(node: Node) -> list[float]:

@@ -2,12 +2,15 @@
 
 import json
 from dataclasses import dataclass, field, replace
+from functools import partial
+from time import monotonic
 
 import pytest
 import requests
 
 from cutheal import ConditionNotMet, ExternalProgram, HttpOk, Instance, ProgramError, Unsupported, Wsgi
 from cutheal.harness.programs.external import http_client
+from tests.remarks import take_unchecked
 
 
 def make_app(_node):
@@ -118,7 +121,7 @@ def test_data_with_a_cycle_converges_only_if_it_is_equal(cluster_factory, build)
 @pytest.mark.cluster(nodes={"s1": PRIMARY, "s2": PAGES, "s3": PAGES})
 def test_a_node_without_a_peer_gets_a_warning_unless_nodes_are_named(cluster):
     s1, s2, s3 = cluster.nodes
-    take_warnings = cluster.parts.waits.take_unchecked
+    take_warnings = partial(take_unchecked, cluster)
     serve(s1, {"color": "red"})
     assert cluster.wait_converged(within_s=0, nodes=[s2, "s3"]) == [s2, s3]
     assert "s1 has red" in failure_of(cluster, nodes=cluster.nodes)
@@ -200,4 +203,20 @@ def test_named_followers_are_compared_up_to_the_log_of_their_leader(cluster):
     leader = cluster.wait_leader(within_s=60)
     followers = [node for node in cluster.nodes if node is not leader]
     assert cluster.wait_converged(within_s=60, nodes=followers) == followers
-    assert cluster.parts.waits.take_unchecked() == []
+    assert take_unchecked(cluster) == []
+
+
+@pytest.mark.cluster(program=PAGES, nodes=2)
+@pytest.mark.parametrize(
+    ("writes", "has_data", "warns"), [(True, False, True), (True, True, False), (False, False, False)]
+)
+def test_data_that_stays_empty_in_a_test_that_writes_gets_a_remark(cluster, writes, has_data, warns):
+    began = monotonic()
+    for body in ({"a": 1}, {}) if writes else ():
+        for node in cluster.nodes:
+            serve(node, body, path="/data" if has_data else "/elsewhere")
+        cluster.wait_converged(within_s=0)
+    cluster["s1"].api.get("/data")
+    cluster.wait_converged(within_s=0)
+    cluster.parts.review(began)
+    assert ["data=" in remark for remark in take_unchecked(cluster)] == [True] * warns

@@ -1,5 +1,9 @@
-"""Times the replication check on the tutorial's store: `python -m tests.measurements.replication`."""
+"""Times the replication check on the tutorial's store, against another checkout such as a release.
 
+python -m tests.measurements.replication OLD_CHECKOUT
+"""
+
+import os
 import re
 import subprocess
 import sys
@@ -7,8 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from time import monotonic
 
-from cutheal import SCENARIOS
-from tests.pages import DOCS, examples
+from tests.pages import DOCS, ROOT, examples
 
 BACKLOG_TEST = """
 import pytest
@@ -20,34 +23,50 @@ from test_store import STORE
 @pytest.mark.parametrize("keys", [300, 3000])
 def test_backlog(cluster, keys):
     plan = ReplicationPlan("backlog", http_route("/keys/{key}"), {}, durable=False, backlog_keys=keys)
-    assert check_replication(cluster, plan).acknowledged > 2 * keys
+    assert check_replication(cluster.parts, plan).acknowledged > 2 * keys
 """
 
 
-def pytest_s(directory, *arguments):
+CONFTEST = """
+import time
+
+def pytest_sessionfinish(session):
+    with open("cpu_s", "a") as file:
+        print(time.process_time(), file=file)
+"""
+
+
+def measure(directory, checkout, *arguments):
+    """Return the wall-clock seconds of a run, and the CPU seconds of pytest's own processes."""
+    cpu_path = Path(directory, "cpu_s")
+    cpu_path.write_text("")
+    command = [sys.executable, "-m", "pytest", "-q", *arguments]
     began = monotonic()
-    subprocess.run([sys.executable, "-m", "pytest", "-q", *arguments], cwd=directory, check=True)
-    return monotonic() - began
+    subprocess.run(command, cwd=directory, env={**os.environ, "PYTHONPATH": str(checkout)}, check=True)
+    return monotonic() - began, sum(map(float, cpu_path.read_text().split()))
 
 
 def main():
-    store, test, fix, scenarios, _adapter = examples(DOCS / "first-test.md", "py")
+    old_checkout = Path(sys.argv[1]).resolve()
+    store, test, fix, scenarios, *_ = examples(DOCS / "first-test.md", "py")
     store = re.sub(r"TOMBSTONE_LIFETIME_S = .*\n", fix, store)
     files = {"store": store, "test_store": test, "test_scenarios": scenarios, "test_backlog": BACKLOG_TEST}
     with TemporaryDirectory() as directory:
-        for name, text in files.items():
+        for name, text in (files | {"conftest": CONFTEST}).items():
             Path(directory, f"{name}.py").write_text(text)
-        pairs = {
-            "all scenarios / as many runs of the partition test, with 4 workers": (
-                pytest_s(directory, "-n4", "test_scenarios.py"),
-                pytest_s(directory, "-n4", f"--cutheal-trials={len(SCENARIOS)}", "test_store.py"),
-            ),
-            "a backlog of 3,000 keys / of 300 keys": tuple(
-                pytest_s(directory, f"test_backlog.py::test_backlog[{keys}]") for keys in (3000, 300)
-            ),
-        }
+        new, old = (
+            measure(directory, checkout, "-n4", "test_scenarios.py") for checkout in (ROOT, old_checkout)
+        )
+        large, usual = (
+            measure(directory, ROOT, f"test_backlog.py::test_backlog[{keys}]") for keys in (3000, 300)
+        )
+    pairs = {
+        "all scenarios with 4 workers / the other checkout": (new[0], old[0]),
+        "the CPU time of the harness in those runs": (new[1], old[1]),
+        "a backlog of 3,000 keys / of 300 keys": (large[0], usual[0]),
+    }
     for name, (measured_s, baseline_s) in pairs.items():
-        print(f"{name}: {measured_s:.0f} s / {baseline_s:.0f} s = {measured_s / baseline_s:.1f}")
+        print(f"{name}: {measured_s:.0f} s / {baseline_s:.0f} s = {measured_s / baseline_s:.2f}")
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProcessDied
 from cutheal.harness.cluster.nodes import lifecycle, server_watch
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.waits.waiting import wait_for
+from tests.remarks import take_doubtful_exits
 
 pytestmark = pytest.mark.takes_long
 
@@ -156,7 +157,7 @@ def test_a_server_may_be_replaced_and_is_watched_afterwards(start, script, path)
     node = cluster["s1"]
     first = node.api.get(path).text
     cluster.wait_until(lambda: node.api.get("/").text, lambda pid: pid != first, within_s=WITHIN_S)
-    assert cluster.parts.waits.final_check() == []
+    assert take_doubtful_exits(cluster) == []
     if path == "/reload":
         end_server(cluster, "/abort")
         with pytest.raises(NodeDied):
@@ -167,14 +168,14 @@ def test_a_server_may_close_its_port(start):
     cluster = start(LEAVES_PROCESSES["a helper outlives a daemon"])
     cluster["s1"].api.get("/close")
     cluster.run_for(2 * IDLE_REAL_S)
-    assert cluster.parts.waits.final_check() == []
+    assert take_doubtful_exits(cluster) == []
 
 
 def test_a_manager_may_stop_its_server_which_is_only_noted(start):
     cluster = start(MANAGER)
     end_server(cluster, "/exit")
     cluster.run_for(2 * IDLE_REAL_S)
-    [doubt] = cluster.parts.waits.final_check()
+    [doubt] = take_doubtful_exits(cluster)
     assert "s1" in doubt
 
 

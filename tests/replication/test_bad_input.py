@@ -5,6 +5,7 @@ import threading
 import pytest
 
 from cutheal import Capability, Unsupported, WorkloadStuck, http_route
+from cutheal.harness.cluster import snapshot
 from cutheal.harness.cluster.checks import replicas
 from tests.replication.stores import last_writer_wins, quirks
 from tests.replication.subjects import KEYS, on_store, program
@@ -19,6 +20,9 @@ MISTAKES = {
     "latest.*'newest'": {"conflicts": "newest"},
     "durable.*'no'": {"durable": "no"},
     "for_s.*0": {"for_s": 0},
+    "stories.*'both-update'.*'both_update'": {"stories": ["both_update"]},
+    r"stories.*\[\]": {"stories": []},
+    "stories.*7": {"stories": 7},
     "s9": {"nodes": ["s9"]},
     "write=.*404": {"store": http_route("/items/{key}")},
     "no value.*read=": {"write": lambda *_: None, "within_s": 0.2},
@@ -65,6 +69,26 @@ def test_a_function_that_hangs_is_interrupted(store, monkeypatch, functions):
     monkeypatch.setattr(replicas, "STOP_TIMEOUT_REAL_S", 2.0)
     with pytest.raises(WorkloadStuck, match="timeout"):
         store.check_replication("unusual_data", KEYS, **functions)
+
+
+def is_ready_unless_told_to_hang(api):
+    return threading.Event().wait() if HANGING else api.get("/keys").ok
+
+
+HANGING = []
+
+
+@on_store(ready=is_ready_unless_told_to_hang)
+def test_a_readiness_check_that_hangs_after_a_restart_is_interrupted(cluster, monkeypatch):
+    monkeypatch.setattr(replicas, "STOP_TIMEOUT_REAL_S", 2.0)
+    monkeypatch.setattr(snapshot, "VIEW_WITHIN_REAL_S", 0.5)
+    cluster["s3"].watchers.append(HANGING.append)
+    try:
+        with pytest.raises(WorkloadStuck, match="ready="):
+            cluster.check_replication("crash_in_partition", KEYS, stories=["delete"], for_s=0.3)
+    finally:
+        cluster["s3"].watchers.remove(HANGING.append)
+        HANGING.clear()
 
 
 @on_store(nodes=2)

@@ -5,6 +5,7 @@ from collections import defaultdict
 import pytest
 
 from cutheal import Inconclusive, WorkloadPlan
+from tests.remarks import take_unchecked
 from tests.replication.stores import add_wins, quirks
 from tests.replication.subjects import KEYS, on_store, program
 
@@ -45,6 +46,16 @@ def test_a_store_that_ignores_deletes_fails(cluster, model):
         wait_for_changes(cluster, clients, 300)
 
 
+@on_store(quirks.RetriesAWriteLate)
+def test_the_nodes_have_to_agree_for_a_while(cluster):
+    check = cluster.check("eventual", KEYS, within_s=3)
+    with pytest.raises(AssertionError, match="revived"), check as clients:  # noqa: PT012
+        wait_for_changes(cluster, clients)
+        clients.stop()
+        cluster.wait_converged(within_s=10)
+        cluster["s1"].api.post("/arm", json={})
+
+
 @on_store()
 def test_a_node_that_is_still_down_is_never_taken_for_correct(cluster):
     cluster["s3"].kill()
@@ -52,7 +63,7 @@ def test_a_node_that_is_still_down_is_never_taken_for_correct(cluster):
         wait_for_changes(cluster, clients, 1)
     with cluster.check("deletes", KEYS) as clients:
         wait_for_changes(cluster, clients, 300)
-    assert any("s3 is killed" in note for note in cluster.parts.waits.take_unchecked())
+    assert any("s3 is killed" in note for note in take_unchecked(cluster))
 
 
 @on_store(quirks.InMemory)

@@ -2,12 +2,14 @@
 
 import re
 import time
+from contextlib import suppress
+from uuid import uuid4
 
 import pytest
 
-from cutheal import Refused, read_history
+from cutheal import ApiError, HttpClient, Refused, read_history
 from cutheal.harness.checkers.model_registry import check_history
-from cutheal.harness.cluster.replication.agreement import Agreement
+from cutheal.harness.cluster.replication import agreement
 from tests.replication.stores import quirks
 from tests.replication.subjects import KEYS, on_store, program
 
@@ -90,15 +92,15 @@ def test_a_node_that_takes_changes_late_gets_no_conflict_that_the_application_av
 
 @on_store()
 def test_the_nodes_have_to_keep_agreeing(cluster, monkeypatch):
-    hold = Agreement.hold
+    hold = agreement._hold
 
-    def lose_a_key_and_hold(agreement):
+    def lose_a_key_and_hold(*arguments, **keywords):
         DELETE(cluster["s1"].api, "first-write-1-1")
         cluster.wait_converged(within_s=30)
-        hold(agreement)
+        hold(*arguments, **keywords)
         pytest.fail("the hold has passed")
 
-    monkeypatch.setattr(Agreement, "hold", lose_a_key_and_hold)
+    monkeypatch.setattr(agreement, "_hold", lose_a_key_and_hold)
     with pytest.raises(AssertionError, match="first-write-1-1"):
         cluster.check_replication("no_fault", KEYS, **BRIEFLY)
 
@@ -121,7 +123,7 @@ def test_a_primary_passes_with_the_arguments_that_its_failure_names(cluster_fact
 
 
 @on_store(quirks.Silent)
-def test_a_pass_admits_that_its_fault_has_met_no_write_and_no_traffic(cluster):
+def test_a_check_whose_cuts_have_met_no_traffic_has_tested_nothing(cluster):
     def unless_cut(change):
         def refusing(*arguments):
             if any(fault.ended is None for fault in cluster.faults):
@@ -132,15 +134,181 @@ def test_a_pass_admits_that_its_fault_has_met_no_write_and_no_traffic(cluster):
 
     functions = {"write": unless_cut(WRITE), "delete": unless_cut(DELETE)}
     result = cluster.check_replication("partition", KEYS, for_s=0.3, **functions)
-    assert (result.verdict, result.acknowledged) == ("passed", 0)
+    assert (result.verdict, result.acknowledged) == ("not tested", 0)
     assert result.sent < 100
-    for phrase in ("no write was acknowledged", "no traffic", "nodes=['s1']"):
+    for phrase in ("no write was acknowledged", "traffic", "nodes=['s1']"):
         assert phrase in " ".join(result.notes)
 
 
 @on_store(quirks.PlainKeysOnly)
-def test_unusual_data_is_used_only_if_it_works_without_a_fault(cluster):
+def test_unusual_data_is_left_out_if_the_node_that_is_sent_it_refuses_it(cluster):
     result = cluster.check_replication("unusual_data", KEYS, for_s=0.3)
     (note,) = [note for note in result.notes if "key-with-colon" in note]
     assert "404" in note
     assert "" in cluster["s1"].api.get("/keys").json().values()
+
+
+@pytest.mark.parametrize(
+    "story",
+    [
+        pytest.param("value-with-lines", marks=on_store(quirks.CorruptsReplicas)),
+        pytest.param("delete-key-with-colon", marks=on_store(quirks.KeepsDeletesWithAColonToItself)),
+    ],
+)
+def test_replication_has_to_keep_unusual_data_intact(cluster, story):
+    with pytest.raises(AssertionError, match=story):
+        cluster.check_replication("unusual_data", KEYS, for_s=0.3, within_s=1.5)
+    assert conclusion_of(cluster).verdict == "no"
+
+
+@pytest.mark.parametrize(
+    "expected",
+    [
+        pytest.param("(?s)refuses to delete.*404", marks=on_store(quirks.DeletesOnlyItsOwn)),
+        pytest.param("(?s)refuses to delete.*restarted.*404", marks=on_store(quirks.NoDeletesAfterARestart)),
+        pytest.param("(?s)No node.*restarted.*503", marks=on_store(quirks.NoUpdatesAfterARestart)),
+    ],
+)
+def test_every_key_has_to_be_changeable_without_a_fault(cluster, expected):
+    with pytest.raises(AssertionError, match=expected):
+        cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=2)
+
+
+@on_store(quirks.OnlyTheOwnerChangesAKey)
+def test_a_node_may_refuse_both_the_update_and_the_delete_of_a_key(cluster):
+    assert cluster.check_replication("no_fault", KEYS, for_s=0.3).verdict == "passed"
+
+
+@on_store(quirks.RevivesValuesAfterTheLastRestart)
+def test_a_deleted_value_must_not_return_after_every_node_has_lost_its_data(cluster):
+    with pytest.raises(AssertionError, match=r"(?s)\A[^\n]*s1 had restarted.*last-delete") as failure:
+        cluster.check_replication("no_fault", KEYS, durable=False, **BRIEFLY)
+    assert {finding.kind for finding in conclusion_of(cluster).findings} == {"resurrected"}
+    assert "empty" not in str(failure.value)
+    assert "nodes=" not in str(failure.value)
+
+
+@pytest.mark.parametrize("scenario", ["partition", "bridge"])
+def test_a_value_that_crosses_a_partition_means_that_nothing_was_tested(cluster_factory, tmp_path, scenario):
+    """Under a bridge, a value may rightly take a detour."""
+    shared = program(quirks.make_app, {"QUIRK": "SharesOneDirectory", "SHARED": str(tmp_path)})
+    result = cluster_factory(program=shared, nodes=3).check_replication(
+        scenario, KEYS, stories=["update"], for_s=0.5
+    )
+    is_crossed = scenario == "partition"
+    assert result.verdict == ("not tested" if is_crossed else "passed")
+    assert ["update-1-" in note for note in result.notes] == [True] * is_crossed
+
+
+def first_node_of(cluster):
+    return lambda _node: HttpClient(cluster["s1"].api.url)
+
+
+@pytest.mark.parametrize(
+    "verdict",
+    [pytest.param("not tested", marks=on_store(data=None)), pytest.param("passed", marks=on_store())],
+)
+def test_functions_that_all_reach_one_node_test_nothing_unless_there_is_data(cluster, verdict):
+    """Such a client also shows each value on the far side of the partition, which proves nothing."""
+    result = cluster.check_replication(
+        "partition", KEYS, connect=first_node_of(cluster), stories=["update"], for_s=0.5
+    )
+    assert result.verdict == verdict
+
+
+def own_write(api, key, value):
+    WRITE(api, key, value)
+
+
+@on_store(quirks.Sharded)
+@pytest.mark.parametrize("functions", [{}, {"write": own_write}], ids=["ours", "user"])
+def test_a_sharded_store_is_sent_the_stories_of_the_keys_that_it_can_take(cluster, functions):
+    result = cluster.check_replication("partition", KEYS, for_s=1, **functions)
+    assert result.acknowledged > 60
+
+
+@on_store(quirks.ListsDeletedKeys)
+def test_deleted_keys_that_stay_in_the_contents_get_a_note(cluster):
+    (note,) = cluster.check_replication("no_fault", KEYS, stories=["delete"], for_s=0.3).notes
+    assert "stale" in note
+
+
+@on_store(data=lambda _api: {})
+def test_contents_that_never_change_get_a_note(cluster):
+    (note,) = cluster.check_replication("no_fault", KEYS, stories=["delete"], for_s=0.3).notes
+    assert "data=" in note
+
+
+@on_store(quirks.RenewsLeases)
+def test_unrelated_entries_may_keep_changing(cluster):
+    result = cluster.check_replication("partition", KEYS, stories=["delete"], for_s=0.5, within_s=20)
+    assert result.verdict == "passed"
+    assert [note for note in result.notes if "again" in note] == []
+
+
+@on_store(quirks.RenewsLeases, data=lambda api: {"all": api.get("/keys").json()})
+def test_an_entry_that_keeps_changing_and_has_our_keys_gets_a_note(cluster):
+    result = cluster.check_replication("no_fault", KEYS, stories=["delete"], for_s=0.3, within_s=20)
+    assert [note for note in result.notes if note.endswith(": all")]
+
+
+@on_store(quirks.KeepsItsNameToItself)
+def test_an_unrelated_entry_must_not_differ_for_good(cluster):
+    with pytest.raises(AssertionError, match="index: s1"):
+        cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=1.5)
+
+
+def refuse_if_missing(api, key):
+    if KEYS["eventual"]["read"](api, key) is None:
+        raise Refused("no such key")
+    DELETE(api, key)
+
+
+def ignore_404(api, key):
+    with suppress(ApiError):
+        DELETE(api, key)
+
+
+@pytest.mark.parametrize(
+    ("advice", "delete"),
+    [
+        pytest.param("Refused", refuse_if_missing, marks=on_store(quirks.IgnoresTheDeleteOfAMissingKey)),
+        pytest.param("delete=", ignore_404, marks=on_store(quirks.LeavesATombstoneAndRefuses)),
+    ],
+)
+def test_a_misleading_delete_of_a_missing_key_gets_advice_that_works(cluster, advice, delete):
+    arguments = {"conflicts": "latest", "stories": ["create-here-delete-there"], "for_s": 0.5}
+    with pytest.raises(AssertionError, match=advice):
+        cluster.check_replication("partition", KEYS, within_s=2, **arguments)
+    assert cluster.check_replication("partition", KEYS, delete=delete, **arguments).verdict == "passed"
+
+
+def records_of(api, key):
+    """Return the value of each record with a key, by the ID that its writer has made up."""
+    return {name: value for name, (title, value) in api.get("/keys").json().items() if title == key}
+
+
+def write_all_records(api, key, value):
+    for name in records_of(api, key) or [uuid4().hex]:
+        WRITE(api, name, [key, value])
+
+
+def delete_all_records(api, key):
+    for name in records_of(api, key):
+        DELETE(api, name)
+
+
+@on_store()
+def test_records_with_assigned_ids_pass_if_every_node_reads_the_same_one(cluster):
+    def check(choose):
+        def read(api, key):
+            records = records_of(api, key)
+            return records[choose(records)] if records else None
+
+        functions = {"write": write_all_records, "delete": delete_all_records, "read": read}
+        stories = ["both-create", "both-delete-create", "update-here-delete-there"]
+        return cluster.check_replication("partition", stories=stories, for_s=0.3, within_s=3, **functions)
+
+    assert check(min).verdict == "passed"
+    with pytest.raises(AssertionError, match="data= is equal"):
+        check(lambda records: next(iter(records)))

@@ -11,6 +11,7 @@ import sqlalchemy
 
 from cutheal import BadLoad
 from cutheal.systems import Postgres, Redis, RedisSentinel
+from tests.remarks import take_failover_doubts
 from tests.systems.contract import require, wait_for_writes, within_s
 from tests.systems.test_in_a_cluster import Files
 
@@ -27,7 +28,7 @@ def formed_afterwards(cluster):
 
 
 def only_doubt(cluster):
-    (doubt,) = cluster.parts.take_doubts()
+    (doubt,) = take_failover_doubts(cluster)
     return doubt
 
 
@@ -62,7 +63,7 @@ class TestPostgres:
             wait_for_writes(cluster, clients)
             clients.stop()
             cluster.fail_over()
-        assert cluster.parts.take_doubts()[0].startswith("check('set')")
+        assert take_failover_doubts(cluster)[0].startswith("check('set')")
 
     def test_a_c_client_that_uses_the_isolated_primary_is_named(self, cluster):
         old = cluster.leader()
@@ -82,7 +83,7 @@ class TestPostgres:
                 connection.execute("SELECT 1")
         psycopg.connect(url).close()
         assert not old.api.is_primary()
-        assert cluster.parts.take_doubts() == []
+        assert take_failover_doubts(cluster) == []
 
     def test_a_wait_and_a_load_go_on_after_an_error_that_an_orm_has_wrapped(self, cluster, load):
         engine = sqlalchemy.create_engine(
@@ -143,7 +144,7 @@ class TestSentinel:
         client.set("color", "red")
         cluster.fail_over()
         cluster.wait_until(lambda: client.get("color"), b"red", within_s=within_s(cluster))
-        assert cluster.parts.take_doubts() == []
+        assert take_failover_doubts(cluster) == []
 
     def test_a_client_that_stays_on_the_isolated_primary_is_named_after_the_heal_too(self, cluster, client):
         client.set("color", "red")
@@ -166,7 +167,7 @@ class TestSentinel:
 @pytest.mark.cluster(program=Redis())
 def test_a_request_through_the_api_tests_a_failover_only_if_there_is_no_other_client(cluster):
     cluster.fail_over().api.call("GET", "color")
-    assert cluster.parts.take_doubts() == []
+    assert take_failover_doubts(cluster) == []
     cluster.restore()
     new = cluster.fail_over()
     with redis.Redis(new.host, new.port) as client:

@@ -3,6 +3,7 @@
 import pytest
 
 from cutheal import WorkloadPlan, http_route
+from tests.remarks import take_unchecked
 from tests.replication.subjects import on_store
 
 ROUTE = http_route("/keys/{key}")["deletes"]
@@ -18,7 +19,7 @@ def run_clients(cluster, keys, functions, last="write"):
         for key in keys if last == "write" else ():
             ROUTE["write"](cluster["s1"].api, key, "last")
         data = cluster["s1"].view().data
-    return data, cluster.parts.waits.take_unchecked()
+    return data, take_unchecked(cluster)
 
 
 @on_store(nodes=1)

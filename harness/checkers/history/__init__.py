@@ -230,7 +230,10 @@ class HistoryWriter(AbstractContextManager["HistoryWriter"]):
             }
             event |= {name: value for name, value in more.items() if value}
             self._index += 1
-            _write_all(self._fd, (json.dumps(event) + "\n").encode())
+            self._append(event)
+
+    def _append(self, event: dict[str, Json]) -> None:
+        _write_all(self._fd, (json.dumps(event) + "\n").encode())
 
     def close(self) -> None:
         """Close the file. Closing it again has no effect."""

@@ -56,7 +56,7 @@ def read_history(path: Path, watch: Callable[[int], None] = lambda _: None) -> H
     Raises:
         BadHistory: The file cannot be read, or a line is invalid or exceeds a limit.
     """
-    builder, file = _HistoryBuilder(), path
+    builder, file = HistoryBuilder(), path
     try:
         for file in etcd_client_files(path) or [path]:
             builder.add_lines(text_lines(file, max_line_mib=MAX_LINE_MIB), watch)
@@ -78,12 +78,12 @@ def etcd_client_files(directory: Path) -> list[Path]:
     return sorted(directory.glob("client-*/operations.json"))
 
 
-class _HistoryBuilder:
+class HistoryBuilder:
     """Validates events, and pairs each invocation with its completion."""
 
     def __init__(self) -> None:
         self.is_from_etcd = False
-        self._operations = OperationTable()
+        self.operations = OperationTable()
         self._faults = FaultEvents()
         self._intervals: list[intervals.Interval] = []
         """Interval records may come in any order, so they become events only at the end."""
@@ -110,7 +110,7 @@ class _HistoryBuilder:
                     if has_intervals:
                         self._intervals.append(intervals.parse_interval(line_number, record))
                     else:
-                        self._add_event(record)
+                        self.add_event(record)
                 except _INPUT_ERRORS as error:
                     raise BadHistory(f"line {line_number}: {error}") from None
                 if line_number % PROGRESS_INTERVAL == 0:
@@ -122,18 +122,18 @@ class _HistoryBuilder:
         """Return the history. Operations that were never completed are indeterminate."""
         for line_number, interval, event in intervals.events_of(self._intervals):
             try:
-                self._add_event(event, interval)
+                self.add_event(event, interval)
             except _INPUT_ERRORS as error:
                 raise BadHistory(f"line {line_number}: {error}") from None
         if self._all_values_are_pairs and not self._has_keys:
-            self._operations.split_key_value_pairs()
-        self._operations.default_missing_values()
+            self.operations.split_key_value_pairs()
+        self.operations.default_missing_values()
         faults = self._faults.spans()
         if self._unreplicated_rows:
-            at_risk = rows_that_may_be_lost(self._unreplicated_rows, self._operations, faults)
-            self._operations.rows_that_may_be_lost = at_risk
+            at_risk = rows_that_may_be_lost(self._unreplicated_rows, self.operations, faults)
+            self.operations.rows_that_may_be_lost = at_risk
         return History(
-            operations=self._operations,
+            operations=self.operations,
             faults=faults,
             is_torn=self._is_torn,
             pace=self._faults.pace,
@@ -142,7 +142,7 @@ class _HistoryBuilder:
             wipes=tuple(self._faults.wipes),
         )
 
-    def _add_event(self, event: Json, interval: int | None = None) -> None:
+    def add_event(self, event: Json, interval: int | None = None) -> None:
         """Process one event. `interval` identifies its operation; by default its process does.
 
         This runs millions of times, so each field gets one cheap test, and only odd ones take a slow path.
@@ -197,19 +197,19 @@ class _HistoryBuilder:
     def _invoke(self, process: str, f: str, event: Event, interval: int | None) -> None:
         owner = process if interval is None else interval
         if owner in self._pending:
-            pending_index = self._operations[self._pending[owner]].invoked
+            pending_index = self.operations[self._pending[owner]].invoked
             raise BadOperation(
                 f"process {process} invokes {f!r} while its operation at index {pending_index} is pending; "
                 "complete that one first, with info if its outcome is unknown"
             )
         key, value = self._key(event), _hashable_field(event, "value")
         has_key = key is not ABSENT
-        if has_key != self._has_keys and self._operations:
+        if has_key != self._has_keys and self.operations:
             raise BadOperation("key: expected in each operation or in none")
         self._has_keys = has_key
         self._all_values_are_pairs = self._all_values_are_pairs and _is_key_value_pair(f, value)
         node = sys.intern(str(event.get("node", "")))
-        self._pending[owner] = self._operations.invoke(
+        self._pending[owner] = self.operations.invoke(
             process, f, key, value, index=self._index, time_ns=self._time_ns, node=node
         )
 
@@ -217,7 +217,7 @@ class _HistoryBuilder:
         row = self._pending.pop(process if interval is None else interval, None)
         if row is None:
             raise BadOperation(f"process {process} ends {f!r}: expected an invoke of it before")
-        invoked_f, invoked_key = self._operations.function_and_key(row)
+        invoked_f, invoked_key = self.operations.function_and_key(row)
         key = self._key(event) if "key" in event else invoked_key
         if (f, key) != (invoked_f, invoked_key):
             raise BadOperation(
@@ -228,11 +228,11 @@ class _HistoryBuilder:
         if outcome is Outcome.OK:
             result = _hashable_field(event, "value")
             self._all_values_are_pairs = self._all_values_are_pairs and _is_pair(result)
-        self._operations.complete(row, outcome, result, index=self._index, time_ns=self._time_ns)
+        self.operations.complete(row, outcome, result, index=self._index, time_ns=self._time_ns)
         if "node" in event or "error" in event:
-            self._operations.annotate(row, node=str(event.get("node", "")), error=str(event.get("error", "")))
+            self.operations.annotate(row, node=str(event.get("node", "")), error=str(event.get("error", "")))
         if "served_by" in event:
-            self._operations.set_served_by(row, sys.intern(str(event["served_by"])))
+            self.operations.set_served_by(row, sys.intern(str(event["served_by"])))
         if event.get("unreplicated") is True:
             self._unreplicated_rows.append(row)
 

@@ -44,7 +44,12 @@ class Recording:
     """
 
     def __init__(
-        self, cluster: ClusterParts, model: str | None = None, promises: Promises | None = None
+        self,
+        cluster: ClusterParts,
+        model: str | None = None,
+        promises: Promises | None = None,
+        *,
+        writer_type: type[HistoryWriter] = HistoryWriter,
     ) -> None:
         self.path = _unused_path(cluster.deployment.directory, f"history-{model}" if model else "history")
         """The history file. Its name includes the model, so that the report can check it the same way."""
@@ -57,7 +62,7 @@ class Recording:
         """The fault number and description of each node that is not running."""
         self._followed: list[Node] = []
         self._losses: set[DataLoss] = set()
-        self.writer = HistoryWriter(self.path, cluster.deployment.pace)
+        self.writer = writer_type(self.path, cluster.deployment.pace)
         """Pass this to a workload, or write the events of your own client to it."""
         self._is_durable = promises is None or promises.durable
         if promises:

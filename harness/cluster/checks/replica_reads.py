@@ -6,17 +6,21 @@ from typing import Any, cast
 from cutheal.harness.checkers import Conclusion, Inconclusive, Value, Verdict, check_deletes
 from cutheal.harness.checkers.eventual.checker import check_eventual, legal_values_by_key
 from cutheal.harness.checkers.grouping import successful
-from cutheal.harness.checkers.history import Call, Kind
+from cutheal.harness.checkers.history import Call, History, Kind
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.checks.replicas import Replicas, happens, why_not_whole
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.workload.workload import WorkloadStuck
+from cutheal.remarks import RemarkKind
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 POLL_REAL_S = 0.2
 """The pause between two rounds of reads. Every read is recorded in the history."""
+
+HOLD_MIN_NODE_S = 1.0
+"""The least time on the nodes' clocks between an agreement and the last reads."""
 
 _UNUSED_NUMBERS = range(900_001, 900_021)
 _VALUE = "900000.1"
@@ -39,14 +43,15 @@ class ReplicaReads:
         self._within_real_s = within_real_s
 
     def check_eventual(self) -> Conclusion:
-        """Read each key until all nodes agree on a legal value, or the time is up."""
+        """Read each key until all nodes agree on a legal value, and do that again a little later."""
         if obstacle := self._obstacle():
             raise Inconclusive(
                 f'check("eventual") cannot expect the nodes to agree, because {obstacle}; end all faults '
                 "inside its block, for example with cluster.restore()"
             )
         # The keys stay as the plan has them, because an untyped test may have given integers.
-        legal = cast("dict[str, list[Value]]", legal_values_by_key(self._recording.history()))
+        history = self._recording.history()
+        legal = cast("dict[str, list[Value]]", legal_values_by_key(history))
         pending = list(legal)
 
         def have_all_agreed() -> bool:
@@ -54,13 +59,26 @@ class ReplicaReads:
             return not pending
 
         self._repeat(have_all_agreed)
+        if not pending:  # A retry that is still queued can undo the agreement.
+            happens(self._cluster, "the agreement to last", bool, self._hold_real_s(history), POLL_REAL_S)
+            pending[:] = legal
+            self._repeat(have_all_agreed)
         if self._replicas.errors:
             raise Inconclusive(
                 f"a node did not respond to the final reads: {self._replicas.describe_errors()}"
             )
         for note in self._replicas.describe_stand_ins():
-            self._cluster.waits.note_unchecked(f'check("eventual"): {note}')
+            self._cluster.remarks.add(RemarkKind.UNCHECKED, f'check("eventual"): {note}')
         return check_eventual(self._recording.history())
+
+    def _hold_real_s(self, history: History) -> float:
+        """Return a third of the longest fault, because the pauses between retries grow while one lasts."""
+        real_ns = history.pace.real
+        spans_ns = (
+            real_ns(fault.until_ns) - real_ns(fault.since_ns) for fault in history.faults if fault.until_ns
+        )
+        third_real_s = min(max(spans_ns, default=0) / 3e9, self._within_real_s)
+        return max(HOLD_MIN_NODE_S / self._cluster.deployment.speed, third_real_s)
 
     def check_deletes(self, keys: Sequence[str], *, needs_setup: bool) -> Conclusion:
         """Read all nodes. Then write and delete a further key through each node that has taken deletes.
@@ -126,7 +144,7 @@ class ReplicaReads:
 
     def _note_unconfirmed(self, reason: str) -> None:
         note = f'check("deletes") could not confirm that the deletes reach every node, because {reason}'
-        self._cluster.waits.note_unchecked(note)
+        self._cluster.remarks.add(RemarkKind.UNCHECKED, note)
 
     def _obstacle(self) -> str | None:
         return why_not_whole(self._cluster, map(self._cluster.deployment.node, self._replicas.clients))

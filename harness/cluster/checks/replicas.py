@@ -1,9 +1,12 @@
 """Reads keys on every node of a replicated store, each through a client of its own."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from functools import partial
 from itertools import count
+from threading import current_thread
 from typing import TypeVar
 
 from cutheal.harness.checkers.history import Call, HistoryWriter, Json, Kind
@@ -83,16 +86,36 @@ class Replicas:
     """One thread's clients for the nodes of a store. All that they do is recorded in a history."""
 
     def __init__(
-        self, nodes: Sequence[Node], make_client: Callable[[Node], FunctionClient], writer: HistoryWriter
+        self,
+        nodes: Sequence[Node],
+        make_client: Callable[[Node], FunctionClient],
+        writer: HistoryWriter,
+        *,
+        in_parallel: bool = False,
+        process_suffix: str = "",
     ) -> None:
         self.clients = {node.name: make_client(node) for node in nodes}
         self.errors: dict[str, str] = {}
         """The error of each node whose last operation has failed."""
         self.stand_ins: dict[str, str] = {}
         """For a node whose final reads the client library took elsewhere, the node that served them."""
+        self.can_call_in_parallel = in_parallel
+        """Whether the clients are our own, which share no state and have timeouts."""
+        self._nodes = nodes
+        self._make_client = make_client
         self._writer = writer
+        self._process_suffix = process_suffix
         self._final_numbers = count(1)
+        self._owner = current_thread()
+        self._is_closing = False
         self._calls = TimedCalls(STOP_TIMEOUT_REAL_S)
+        self._pool = (
+            ThreadPoolExecutor(len(nodes), thread_name_prefix="cutheal-reads") if in_parallel else None
+        )
+
+    def for_thread(self, number: int) -> "Replicas":
+        """Return new clients for another thread, which has to create and close them."""
+        return Replicas(self._nodes, self._make_client, self._writer, process_suffix=f"-{number}")
 
     def guarded(self, name: str, function: Callable[[], T]) -> T:
         """Call a function of the test. Raises WorkloadStuck if it does not return."""
@@ -104,51 +127,78 @@ class Replicas:
                 f"It was {describe_blocked(blocked.stack)}"
             ) from None
 
-    def perform(self, node: str, call: Call, process: str | None = None) -> tuple[Kind, Json]:
+    def on_each(self, functions: Mapping[str, Callable[[], T]], name: str) -> dict[str, T]:
+        """Call a function of the test for each node, as `guarded` does, and return the results by node."""
+        return {node: self.guarded(f"{name} on {node}", function) for node, function in functions.items()}
+
+    def perform(self, node: str, call: Call) -> tuple[Kind, Json]:
         """Perform an operation on a node, and return its outcome with the result or the error message."""
-        process = process or f"{SCRIPTED_PREFIX}{node}"
+        return self._perform(node, call, self._process_of(node))
+
+    def read(
+        self, keys: Iterable[str], nodes: Iterable[str] | None = None, *, is_final: bool = False
+    ) -> Shown:
+        """Read keys on some nodes, or on all. A node that fails is left alone, as it may cost a timeout."""
+        names = list(self.clients if nodes is None else nodes)
+        shown: Shown = {key: {} for key in keys}
+        final_process = f"{FINAL_READ_PREFIX}{next(self._final_numbers)}"
+
+        def read_on(node: str, key: str) -> bool:
+            process = f"{final_process}-{node}" if is_final else self._process_of(node)
+            kind, result = self._perform(node, Call(f="read", key=key), process)
+            if kind is Kind.OK:
+                shown[key][node] = frozen(result)
+                if is_final and (serving := self.clients[node].served_by) and serving != node:
+                    self.stand_ins[node] = serving
+            return kind is Kind.OK
+
+        def read_all_on(node: str) -> None:
+            all(not self._is_closing and read_on(node, key) for key in shown)
+
+        if self._pool and len(names) > 1 and len(shown) > 1:
+            for future in [self._pool.submit(copy_context().run, read_all_on, node) for node in names]:
+                future.result()
+            return {
+                key: {node: values[node] for node in names if node in values} for key, values in shown.items()
+            }
+        for key in shown:
+            names = [node for node in names if read_on(node, key)]
+        return shown
+
+    def _process_of(self, node: str) -> str:
+        return f"{SCRIPTED_PREFIX}{node}{self._process_suffix}"
+
+    def _perform(self, node: str, call: Call, process: str) -> tuple[Kind, Json]:
         operation = partial(perform, self._writer, process, self.clients[node], call)
-        kind, result = self.guarded(f"a {call.f} on {node}", operation)
+        is_in_pool = current_thread() is not self._owner
+        kind, result = operation() if is_in_pool else self.guarded(f"a {call.f} on {node}", operation)
         if kind is Kind.OK:
             self.errors.pop(node, None)
         else:
             self.errors[node] = result
         return kind, result
 
-    def read(
-        self, keys: Iterable[str], nodes: Iterable[str] | None = None, *, is_final: bool = False
-    ) -> Shown:
-        """Read keys on some nodes, or on all. A node that fails is left alone, as it may cost a timeout."""
-        responding = list(self.clients if nodes is None else nodes)
-        process = f"{FINAL_READ_PREFIX}{next(self._final_numbers)}" if is_final else None
-        shown: Shown = {}
-        for key in keys:
-            shown[key] = {}
-            for node in list(responding):
-                kind, result = self.perform(node, Call(f="read", key=key), process)
-                if kind is not Kind.OK:
-                    responding.remove(node)
-                    continue
-                shown[key][node] = frozen(result)
-                if is_final and (serving := self.clients[node].served_by) and serving != node:
-                    self.stand_ins[node] = serving
-        return shown
+    @property
+    def nodes_reached(self) -> set[str]:
+        """The nodes to which any client was seen to connect."""
+        return {node for client in self.clients.values() for node in client.nodes_used}
+
+    @property
+    def do_clients_roam(self) -> bool:
+        """Whether a client has connected to another node than its own, as after a redirect."""
+        return any(client.nodes_used - {node} for node, client in self.clients.items())
 
     def unsettled(
-        self,
-        keys: Iterable[str],
-        legal: Mapping[str, Collection[Value]],
-        nodes: Collection[str] | None = None,
-        *,
-        is_final: bool,
+        self, keys: Iterable[str], legal: Mapping[str, Collection[Value]], *, is_final: bool
     ) -> list[str]:
-        """Read keys, and return those for which not all nodes return one and the same legal value."""
+        """Read keys, and return those for which not all nodes return the same legal value."""
 
         def is_settled(key: str, values: Collection[Value]) -> bool:
-            have_all_responded = len(values) == len(nodes or self.clients)
-            return have_all_responded and len(set(values)) == 1 and set(values) <= set(legal[key])
+            return (
+                len(values) == len(self.clients) and len(set(values)) == 1 and set(values) <= set(legal[key])
+            )
 
-        shown = self.read(keys, nodes, is_final=is_final)
+        shown = self.read(keys, is_final=is_final)
         return [key for key in shown if not is_settled(key, shown[key].values())]
 
     def describe_errors(self) -> str:
@@ -166,6 +216,9 @@ class Replicas:
 
     def close(self) -> None:
         """Close all connections."""
+        self._is_closing = True  # After Ctrl-C, reads may still be under way.
+        if self._pool:
+            self._pool.shutdown()
         self._calls.close()
         for client in self.clients.values():
             client.close()

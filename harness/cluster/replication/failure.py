@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from textwrap import wrap
-from typing import NamedTuple
 
 from cutheal.excerpt import LINE_CHARS_MAX, WRAP_COLUMNS, excerpt, pluralize
 from cutheal.failure_facts import with_facts
@@ -13,9 +12,10 @@ from cutheal.harness.checkers.eventual.excuses import excuses_for
 from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
 from cutheal.harness.checkers.formatting import abbreviate, explain_first
-from cutheal.harness.checkers.grouping import final_reads, group_map_operations
+from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful
 from cutheal.harness.checkers.history import History
-from cutheal.harness.cluster.replication.setting import Setting
+from cutheal.harness.cluster.replication.store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.stories import PROBE
 
 STORIES_TOLD = 3
 """For each kind of finding, so many stories are told in full. The others are named."""
@@ -24,49 +24,109 @@ PHRASES_MAX = 30
 _COLUMNS = WRAP_COLUMNS - len("E       ")
 
 
-class Moment(NamedTuple):
-    """A point of a check, such as "after s3 had been down for 3 s", and what may excuse a failure there."""
-
-    when: str
-    excuse: str | None = None
-
-
-def failure_with_lines(problem: str, moment: Moment, details: Iterable[str], *remarks: str) -> AssertionError:
-    """Return a failure that no key's story explains."""
+def failure_with_lines(
+    store: CheckedStore, problem: str, details: Iterable[str], *remarks: str, key: str | None = None
+) -> AssertionError:
+    """Return a failure that the model has no finding for. `key` names the key that it concerns, if any."""
     lines = [*explain_first(list(details), lambda line: excerpt(line, LINE_CHARS_MAX)), *remarks]
-    return _failure([f"{problem} {moment.when}", *(f"  {line}" for line in lines)], moment)
+    headline = f"{problem} {store.moment}"
+    return _failure(store, headline, [headline, *(f"  {line}" for line in lines)], [key] if key else [])
 
 
 def failure_with_stories(
-    setting: Setting, history: History, findings: Sequence[Finding], moment: Moment, key_count: int
+    store: CheckedStore, history: History, findings: Sequence[Finding], *, do_contents_differ: bool
 ) -> AssertionError:
     """Return a failure with one paragraph for each kind of finding. They are sorted by kind."""
     subhistories = group_map_operations(history.operations)
+    headline = f"{PROBLEMS[findings[0].kind].capitalize()} {store.moment}"
     lines: list[str] = []
     for kind, group in groupby(findings, lambda finding: finding.kind):
         of_kind = list(group)
-        share = f"{len(of_kind)} of {pluralize(key_count, 'key')}"
-        problem = f"Also, {PROBLEMS[kind]}" if lines else f"{PROBLEMS[kind].capitalize()} {moment.when}"
-        lines.append(f"{problem} ({share})")
-        keys_by_story: dict[str, Value] = {}
-        for finding in of_kind:
-            keys_by_story.setdefault(setting.cases.by_key[str(finding.key)].story.name, finding.key)
-        for key in list(keys_by_story.values())[:STORIES_TOLD]:
-            lines += _tell(history, subhistories[key])
-        if untold := list(keys_by_story)[STORIES_TOLD:]:
-            lines += _paragraph(f"These stories fail in the same way: {', '.join(untold)}.")
+        problem = f"Also, {PROBLEMS[kind]}" if lines else headline
+        lines.append(f"{problem} ({len(of_kind)} of {pluralize(len(store.keys.stories), 'key')})")
+        lines += _tell_stories(store, history, [str(finding.key) for finding in of_kind])
         if kind is Anomaly.DIVERGED:
-            waited = setting.format_duration(setting.within_real_s)
-            lines.append(f"  The nodes had {waited} to agree; within_s= changes that.")
-        lines += [f"  {excuse}" for excuse in excuses_for(of_kind, history)]
+            lines += _paragraph(_explain_divergence(store, do_contents_differ=do_contents_differ))
+        for excuse in excuses_for(of_kind, history):
+            lines += _paragraph(excuse)
     if _fails_only_with_deletes(findings, subhistories):
         lines.append("  Keys that were only written are correct.")
-    return _failure(lines, moment)
+    for excuse in (*_only_some_nodes_replicate(store, subhistories), *_primary_stays_empty(store, history)):
+        lines += _paragraph(excuse)
+    return _failure(store, headline, lines, [str(finding.key) for finding in findings])
 
 
-def _failure(lines: Sequence[str], moment: Moment) -> AssertionError:
-    excuse = _paragraph(moment.excuse) if moment.excuse else []
-    return with_facts(AssertionError("\n".join([*lines, *excuse])), headline=lines[0])
+def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence[str]) -> AssertionError:
+    scenario = store.verdict.result.scenario
+    store.verdict.fail(problem)
+    if store.verdict.has_scenario_passed:
+        lines += _paragraph(
+            f'The scenario "{scenario}" itself had passed. This is {store.progress.step}, '
+            "which follows every scenario."
+        )
+    if stories := store.keys.select(store.keys.stories[key] for key in keys):
+        arguments = ", ".join([f'"{scenario}"', "...", *store.arguments, f'stories=["{stories[0].name}"]'])
+        lines += ["  To play only one failing story:", f"    cluster.{CALL}({arguments})"]
+    return with_facts(AssertionError("\n".join(lines)), headline=lines[0])
+
+
+def _tell_stories(store: CheckedStore, history: History, keys: Sequence[str]) -> Iterator[str]:
+    """Yield the lines for the first key of each story."""
+    keys_by_story: dict[str, str] = {}
+    for key in keys:
+        keys_by_story.setdefault(store.keys.stories[key].name, key)
+    for key in list(keys_by_story.values())[:STORIES_TOLD]:
+        subhistory = store.history.subhistory(key)
+        yield from _tell(history, subhistory)
+        if skipped := store.keys.skipped.get(key):
+            yield f"      {skipped}"
+        legal = ChangeOrder(subhistory, Circumstances.of(history)).legal_values()
+        yield f"      {describe_ending(legal, final_reads(subhistory))}"
+    if untold := list(keys_by_story)[STORIES_TOLD:]:
+        yield from _paragraph(f"These stories fail in the same way: {', '.join(untold)}.")
+
+
+def _explain_divergence(store: CheckedStore, *, do_contents_differ: bool) -> str:
+    if do_contents_differ or not store.contents.show_changes:
+        return f"The nodes had {store.format_duration(store.within_real_s)} to agree; within_s= changes that."
+    return (
+        "data= is equal on all nodes, and only the reads differ. Either a read uses a cache or an index that "
+        "data= does not, or several records have this key, and read= has to choose the same on every node."
+    )
+
+
+def _only_some_nodes_replicate(
+    store: CheckedStore, subhistories: Mapping[Value, Sequence[Operation]]
+) -> Iterator[str]:
+    """Yield advice if, before any fault, only the writes of some nodes have reached all others."""
+    if store.verdict.result.sent or store.history.snapshot().faults:
+        return
+    have_arrived = {}
+    for key, story in store.keys.stories.items():
+        for write in successful(subhistories.get(key, ()), "write") if story is PROBE else ():
+            have_arrived[write.node] = {read.result for read in final_reads(subhistories[key]).values()} == {
+                write.value
+            }
+    if set(have_arrived.values()) == {True, False}:
+        good = [node for node, has_arrived in have_arrived.items() if has_arrived]
+        yield f"If only some nodes are meant to take writes, name them, as in nodes={good!r}."
+
+
+def _primary_stays_empty(store: CheckedStore, history: History) -> Iterator[str]:
+    """Yield advice if the first node has lost its data last, and has none of the earlier values back."""
+    name = store.writers[0]
+    if len(store.writers) == 1 or not history.losses or history.losses[-1].node != name:
+        return
+    shown = []
+    for key, value in store.keys.agreed_values.items():
+        subhistory = store.history.subhistory(key)
+        is_unchanged = (
+            value is not None and store.history.change_counts[key] == store.keys.agreed_changes[key]
+        )
+        if is_unchanged and subhistory[0].invoked_ns < history.losses[-1].time_ns:
+            shown += [read.result for node, read in final_reads(subhistory).items() if node == name]
+    if set(shown) == {None}:
+        yield f"If {name} is a primary that cannot refill itself, pass nodes=[{name!r}]."
 
 
 def _paragraph(text: str) -> list[str]:
@@ -85,8 +145,6 @@ def _tell(history: History, subhistory: Sequence[Operation]) -> Iterator[str]:
             line = "   "
         line += f"   {phrase}"
     yield line
-    legal = ChangeOrder(subhistory, Circumstances.of(history)).legal_values()
-    yield f"      {describe_ending(legal, final_reads(subhistory))}"
 
 
 def _fails_only_with_deletes(

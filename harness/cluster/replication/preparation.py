@@ -1,11 +1,12 @@
 """Validates the arguments of `cluster.check_replication`, and runs the check with its clients and history."""
 
-from collections.abc import Mapping, Sequence
-from contextlib import closing
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import cast
 
 from cutheal.excerpt import join_words
+from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks.client_choice import ClientChoice, Connect, choose_clients
 from cutheal.harness.cluster.checks.recording import Recording
@@ -13,18 +14,20 @@ from cutheal.harness.cluster.checks.replicas import Replicas, nodes_of_store, wh
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.cluster.replication.check import ReplicationCheck
-from cutheal.harness.cluster.replication.results import ReplicationResult
+from cutheal.harness.cluster.replication.check import run_check
+from cutheal.harness.cluster.replication.contents import Contents
+from cutheal.harness.cluster.replication.keys import Keys
+from cutheal.harness.cluster.replication.progress import Progress
+from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
 from cutheal.harness.cluster.replication.scenarios import BY_NAME, SCENARIOS
-from cutheal.harness.cluster.replication.setting import CALL, Setting
+from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
-from cutheal.harness.cluster.replication.stories import Cases
+from cutheal.harness.cluster.replication.store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.stories import LAST_DELETE
 from cutheal.harness.cluster.replication.trial import set_up
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.workload.clients import Functions, Store
-
-if TYPE_CHECKING:
-    from cutheal.harness.cluster.cluster import Cluster
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -50,38 +53,32 @@ class ReplicationPlan:
     within_s: float | None = None
     connect: Connect | None = None
     no_answer: Sequence[type[Exception]] = ()
+    stories: Selection | None = None
     backlog_keys: int = BACKLOG_KEYS
 
 
-def check_replication(cluster: "Cluster", plan: ReplicationPlan) -> ReplicationResult:
+def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> ReplicationResult:
     """Run a check. `Cluster.check_replication` documents what it promises and raises."""
-    parts = cluster.parts
     parts.deployment.require(CALL)
     if plan.scenario not in SCENARIOS:
         raise ValueError(
             f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(SCENARIOS)}"
         )
+    scenario, verdict = BY_NAME[plan.scenario], ResultBuilder(plan.scenario)
     clients = _choose_clients(parts, plan)
-    setting = _open(parts, plan, clients)
-    result = setting.result
-    check = ReplicationCheck(Stage(cluster, setting, plan.backlog_keys), BY_NAME[plan.scenario])
-    parts.replication_results.append(result)
-    parts.faults.recordings.append(check)
-    try:
-        with outside_hosts(), setting.recording, closing(setting.replicas):
-            if "setup" in clients.functions:
-                set_up(setting, clients.functions["setup"])
-            check.run()
-    except AssertionError:
-        result.verdict = "failed"
-        raise
-    finally:
-        parts.faults.recordings.remove(check)
-        result.keys = len(setting.cases.by_key)
-    if others := [node.name for node in parts.nodes if node not in setting.nodes]:
-        setting.note(f"not compared, because they do not seem to belong to the store: {join_words(others)}")
-    result.verdict = "passed"
-    return result
+    with outside_hosts(), _open(parts, plan, clients, verdict) as store:
+        if not store.keys.select((*scenario.stories, LAST_DELETE)):
+            verdict.rule_out("stories= selects no story that this scenario plays under the store's promises")
+            return verdict.result
+        if "setup" in clients.functions:
+            set_up(store, clients.functions["setup"])
+        run_check(Stage(store, plan.backlog_keys), scenario)
+        verdict.conclude()
+    if parts.mode.strict and (reasons := verdict.reasons_not_tested):
+        raise FaultNotApplied.because(
+            f"{CALL}({plan.scenario!r}) has tested nothing (--cutheal-strict): {reasons[0]}"
+        )
+    return verdict.result
 
 
 def _choose_clients(parts: ClusterParts, plan: ReplicationPlan) -> ClientChoice:
@@ -105,40 +102,88 @@ def _choose_clients(parts: ClusterParts, plan: ReplicationPlan) -> ClientChoice:
     return clients
 
 
-def _open(parts: ClusterParts, plan: ReplicationPlan, clients: ClientChoice) -> Setting:
-    """Create the history and the clients, unless the cluster cannot go through the scenario."""
+@contextmanager
+def _open(
+    parts: ClusterParts, plan: ReplicationPlan, clients: ClientChoice, verdict: ResultBuilder
+) -> Iterator[CheckedStore]:
+    """Create the history and the clients for a block, and pass the verdict to the summary however it ends."""
     promises = clients.promises(parts.deployment, plan.conflicts, plan.durable)
+    selected = selected_names(plan.stories, promises.conflicts)
     for_real_s = _real_s(parts, "for_s", plan.for_s, FOR_NODE_S)
     within_real_s = _real_s(parts, "within_s", plan.within_s, WITHIN_NODE_S)
     nodes = nodes_of_store(parts.deployment, clients.nodes)
+    _require_fit(parts, plan.scenario, nodes)
+
+    parts.keys.replication_checks += 1
+    keys = Keys(parts.keys.replication_checks, selected)
+    recording = Recording(parts, EVENTUAL, promises, writer_type=LiveHistory)
+    client_for = clients.factory(parts, plan.no_answer)
+    replicas = Replicas(nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, clients, nodes))
+    try:
+        with recording, closing(replicas):
+            yield CheckedStore(
+                parts=parts,
+                nodes=nodes,
+                writers=list(dict.fromkeys(node.name for node in clients.nodes)),
+                promises=promises,
+                replicas=replicas,
+                contents=Contents(nodes, replicas, keys, restless_after_real_s=for_real_s),
+                history=cast("LiveHistory", recording.writer),
+                keys=keys,
+                for_real_s=for_real_s,
+                within_real_s=within_real_s,
+                verdict=verdict,
+                progress=Progress(plan.scenario, nodes[0].state.on_progress),
+                arguments=_describe_arguments(plan),
+            )
+    except AssertionError as error:
+        if verdict.result.verdict != "failed":  # A wait for a node has failed, or a function of the test.
+            verdict.fail(str(error).partition("\n")[0])
+        raise
+    finally:
+        verdict.result.keys = len(keys.stories)
+        parts.replication_rows.append(verdict.row)
+        for kind, text in verdict.remarks:
+            parts.remarks.add(kind, text)
+
+
+def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> None:
+    """Raise Unsupported unless the nodes of a store can go through a scenario."""
     if len(nodes) < MIN_NODES:
         raise Unsupported(
             f"the scenarios need {MIN_NODES} nodes or more, and the store has {len(nodes)}; "
             f"create the cluster with nodes={MIN_NODES}",
             call=CALL,
         )
-    for capability in BY_NAME[plan.scenario].needs:
+    for capability in BY_NAME[scenario].needs:
         is_of_cluster = capability is Capability.DIAL_MAP
         for program in [parts.deployment.spec.program] if is_of_cluster else [node.program for node in nodes]:
-            require(program, capability, f"{CALL}({plan.scenario!r})")
+            require(program, capability, f"{CALL}({scenario!r})")
     if obstacle := why_not_whole(parts, nodes):
         raise Unsupported(f"{obstacle}; call cluster.restore() first", call=CALL)
-    recording = Recording(parts, EVENTUAL, promises)
-    client_for = clients.factory(parts, plan.no_answer)
-    parts.keys.replication_checks += 1
-    return Setting(
-        parts=parts,
-        nodes=nodes,
-        writers=list(dict.fromkeys(node.name for node in clients.nodes)),
-        promises=promises,
-        client_for=client_for,
-        replicas=Replicas(nodes, client_for, recording.writer),
-        recording=recording,
-        cases=Cases(parts.keys.replication_checks),
-        for_real_s=for_real_s,
-        within_real_s=within_real_s,
-        result=ReplicationResult(plan.scenario),
-    )
+
+
+def _are_our_own(plan: ReplicationPlan, clients: ClientChoice, nodes: Sequence[Node]) -> bool:
+    """Return whether no code of the test takes part in a call, so that calls cannot share any state."""
+
+    def is_ours(value: object) -> bool:
+        return str(getattr(getattr(value, "func", value), "__module__", "")).startswith("cutheal.harness.")
+
+    connects = [getattr(node.program.connect, "function", node.program.connect) for node in nodes]
+    return plan.connect is None and all(map(is_ours, [*clients.functions.values(), *connects]))
+
+
+def _describe_arguments(plan: ReplicationPlan) -> list[str]:
+    """Return the arguments that are plain values, and that differ from their defaults."""
+    listed = [plan.nodes] if isinstance(plan.nodes, str | Node) else plan.nodes
+    values = {
+        "conflicts": None if plan.conflicts == "any" else plan.conflicts,
+        "durable": plan.durable,
+        "nodes": [node.name if isinstance(node, Node) else node for node in listed] or None,
+        "for_s": plan.for_s,
+        "within_s": plan.within_s,
+    }
+    return [f"{name}={value!r}".replace("'", '"') for name, value in values.items() if value is not None]
 
 
 def _real_s(parts: ClusterParts, name: str, scaled_s: float | None, default_node_s: float) -> float:

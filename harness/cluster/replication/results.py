@@ -1,6 +1,9 @@
-"""The result of a replication check, which is also its row in the summary of a run."""
+"""The result of a replication check, and what the summary of a run says about it."""
 
 from dataclasses import dataclass, field
+
+from cutheal.excerpt import pluralize
+from cutheal.remarks import Remark, RemarkKind
 
 
 @dataclass(slots=True)
@@ -8,15 +11,16 @@ class ReplicationResult:
     """What one call of `cluster.check_replication` has staged.
 
     Example:
-        assert cluster.check_replication("partition", STORE).notes == []
+        assert cluster.check_replication("partition", STORE).verdict == "passed"
 
     Args:
         scenario: The name of the scenario.
-        verdict: "passed", "failed", or "not finished" after any other error.
+        verdict: "passed"; "not tested" if the faults have not reached the replication; or "not applicable"
+            if the arguments rule the scenario out. The summary also has "failed" and "not finished".
         keys: The number of keys that were checked.
         sent: The number of writes and deletes during the faults.
         acknowledged: How many of those were acknowledged.
-        notes: What could not be staged or compared.
+        notes: What could not be staged or compared, and the reason for a verdict other than "passed".
     """
 
     scenario: str
@@ -25,3 +29,66 @@ class ReplicationResult:
     sent: int = 0
     acknowledged: int = 0
     notes: list[str] = field(default_factory=list)
+
+
+class ResultBuilder:
+    """Builds the result of a check, and its remarks."""
+
+    def __init__(self, scenario: str) -> None:
+        self.result = ReplicationResult(scenario)
+        self.has_scenario_passed = False
+        self._remarks: dict[str, Remark] = {}
+
+    def note(self, text: str, evidence: str | None = None) -> None:
+        """Say that the check shows less than it seems to. Only the first evidence is kept."""
+        self._add(RemarkKind.CHECK_NOTE, text, evidence)
+
+    def note_limit(self, text: str) -> None:
+        """Like `note`, for a fact that follows from the arguments. The summary says it once for a run."""
+        self._add(RemarkKind.CHECK_LIMIT, text)
+
+    def note_not_tested(self, text: str, evidence: str | None = None) -> None:
+        """Give a reason why the check cannot pass, although it has found nothing wrong."""
+        self._add(RemarkKind.CHECK_NOT_TESTED, text, evidence)
+
+    def fail(self, problem: str) -> None:
+        """End the check with a failure. The summary groups checks with the same problem."""
+        self.result.verdict = "failed"
+        self._remarks[problem] = Remark(RemarkKind.CHECK_FAILURE, problem)
+
+    def rule_out(self, reason: str) -> None:
+        """End the check before it has begun."""
+        self.result.verdict = "not applicable"
+        self.note_limit(reason)
+
+    def conclude(self) -> None:
+        """End a check in which every step has passed."""
+        self.result.verdict = "not tested" if self.reasons_not_tested else "passed"
+
+    @property
+    def reasons_not_tested(self) -> list[str]:
+        """Why the check cannot pass."""
+        return self._texts(RemarkKind.CHECK_NOT_TESTED)
+
+    @property
+    def remarks(self) -> list[Remark]:
+        """The remarks for the summary."""
+        return [Remark(kind, f"{self.result.scenario}: {text}") for kind, text in self._remarks.values()]
+
+    @property
+    def row(self) -> list[str]:
+        """The cells of the check in the summary's table."""
+        result, verdict = self.result, self.result.verdict
+        if verdict == "failed" and self.has_scenario_passed:
+            verdict += " after the scenario"
+        if notes := self._texts(RemarkKind.CHECK_NOTE):
+            verdict += f", with {pluralize(len(notes), 'note')}"
+        return [result.scenario, verdict, str(result.keys), f"{result.acknowledged} of {result.sent}"]
+
+    def _add(self, kind: RemarkKind, text: str, evidence: str | None = None) -> None:
+        if text not in self._remarks:
+            self._remarks[text] = Remark(kind, f"{text}: {evidence}" if evidence else text)
+            self.result.notes.append(self._remarks[text].text)
+
+    def _texts(self, kind: RemarkKind) -> list[str]:
+        return [remark.text for remark in self._remarks.values() if remark.kind is kind]

@@ -5,14 +5,13 @@
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from cutheal.harness.faults.topology import Grudge
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.stage import Stage
+from cutheal.harness.cluster.replication.stories import BULK_STORIES, STORIES, STREAM_STORIES, Story
+from cutheal.harness.cluster.replication.unusual_data import UNUSUAL_STORIES
 from cutheal.harness.programs.protocol import Capability
-
-if TYPE_CHECKING:
-    from cutheal.harness.cluster.nodes.node import Node
-    from cutheal.harness.cluster.replication.stage import Stage
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -21,7 +20,7 @@ REFILL_KEYS = 120
 
 
 def _play_both_ways(
-    stage: "Stage", inject: Callable[[], AbstractContextManager[object]], situation: str, x: "Node", y: "Node"
+    stage: Stage, inject: Callable[[], AbstractContextManager[object]], situation: str, x: Node, y: Node
 ) -> None:
     first, second = stage.prepare()
     with stage.during(inject(), situation):
@@ -29,66 +28,58 @@ def _play_both_ways(
         stage.play(second, y, x)
 
 
-def _edges_from(stage: "Stage", a: "Node") -> list[tuple[str, str]]:
-    return [(a.name, other.name) for other in stage.cluster.nodes if other is not a]
-
-
-def _no_fault(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
+def _no_fault(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     _play_both_ways(stage, nullcontext, "the nodes had run without any fault", a, b)
 
 
-def _node_down(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _node_down(stage: Stage, a: Node, b: Node, c: Node) -> None:
     _play_both_ways(stage, lambda: stage.down(a), f"{a.name} had been down", b, c)
 
 
-def _node_paused(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _node_paused(stage: Stage, a: Node, b: Node, c: Node) -> None:
     _play_both_ways(stage, lambda: stage.paused(a), f"{a.name} had been paused", b, c)
 
 
-def _partition(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """The largest minority is cut off."""
-    nodes = stage.setting.nodes
+    nodes = stage.nodes
     minority = [a, *(node for node in nodes if node not in (a, b, c))][: (len(nodes) - 1) // 2]
     names = " and ".join(node.name for node in minority)
     _play_both_ways(stage, lambda: stage.separate(*minority), f"{names} had been cut off", a, b)
 
 
-def _bridge(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
+def _bridge(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     """Two nodes hear of each other's changes only through a third."""
     situation = f"the link between {a.name} and {b.name} had been cut"
-    _play_both_ways(stage, lambda: stage.cluster.partition([a], [b]), situation, a, b)
+    _play_both_ways(stage, lambda: stage.partition([a], [b]), situation, a, b)
 
 
-def _one_way(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
-    def inject() -> AbstractContextManager[object]:
-        return stage.cluster.grudge(
-            Grudge(tuple(_edges_from(stage, a))), "lose_requests", f"cut from {a.name}"
-        )
-
-    _play_both_ways(stage, inject, f"the requests of {a.name} had been lost", a, b)
+def _one_way(stage: Stage, a: Node, b: Node, _c: Node) -> None:
+    situation = f"the requests of {a.name} had been lost"
+    _play_both_ways(stage, lambda: stage.cut_from(a, "lose_requests"), situation, a, b)
 
 
-def _lost_replies(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
+def _lost_replies(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     """A sender cannot tell what has arrived, and may repeat it after a newer change."""
     situation = f"the replies from and to {a.name} had been lost"
     _play_both_ways(stage, lambda: stage.separate(a, cut="lose_replies"), situation, a, b)
 
 
-def _late_messages(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _late_messages(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """The changes of `b` reach `a` only after those with which `c` has replaced them."""
     situation = f"the messages from {b.name} to {a.name} had been held back"
     first, second = stage.prepare()
-    with stage.during(stage.cluster.cut(b, a, "hold"), situation):
+    with stage.during(stage.cut(b, a, "hold"), situation):
         stage.play(first, b, c)
         stage.play(second, c, b)
         if not stage.finish_stories():
-            stage.setting.note(
+            stage.store.verdict.note(
                 f"some changes did not pass between {b.name} and {c.name} in time to be overtaken; "
                 "raise for_s="
             )
 
 
-def _moving_partition(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _moving_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """A node returns while the source of what it has missed is away, and clients read its old values."""
     first, second = stage.prepare()
     with ExitStack() as next_cut:
@@ -101,11 +92,11 @@ def _moving_partition(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
             stage.play(second, a, b)
 
 
-def _three_way_partition(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _three_way_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """Three sides take writes, and then meet one pair at a time."""
     first, second = stage.prepare()
-    partition = stage.cluster.partition
-    rest = [node for node in stage.cluster.nodes if node not in (a, b)]
+    partition = stage.partition
+    rest = stage.others(a, b)
     with partition([a], rest):
         with partition([b], rest):
             with stage.during(partition([a], [b]), f"{a.name}, {b.name} and {c.name} had been separated"):
@@ -115,54 +106,54 @@ def _three_way_partition(stage: "Stage", a: "Node", b: "Node", c: "Node") -> Non
         stage.run_for(1 / 4)
 
 
-def _flapping(stage: "Stage", a: "Node", _b: "Node", _c: "Node") -> None:
+def _flapping(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
     """Faults begin and end while writes are under way."""
-    first, second = stage.prepare()
-    with stage.during(stage.streaming(first + second), f"{a.name} had come and gone"):
+    batch = stage.prepare_stream()
+    with stage.during(stage.streaming(batch), f"{a.name} had come and gone"):
         for cut in ("reset", "blackhole", "hold"):
             stage.run_for(0.1)
             with stage.separate(a, cut=cut):
                 stage.run_for(0.15)
-        if stage.setting.promises.durable:  # Otherwise the kill would excuse every lost write so far.
+        if stage.is_durable:  # Otherwise the kill would excuse every lost write so far.
             stage.restart(a)
         stage.run_for(0.1)
 
 
-def _crash_in_partition(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _crash_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """Nodes restart while they still owe changes to the other side."""
     first, second = stage.prepare()
-    is_durable = stage.setting.promises.durable
+    is_durable = stage.is_durable
     who = "all nodes" if is_durable else a.name
     with stage.during(stage.separate(a), f"{who} had restarted while {a.name} was cut off"):
         stage.play(first, a, b)
         stage.play(second, b, a if is_durable else c)
         if is_durable:
-            stage.restart(*stage.setting.nodes)
+            stage.restart(*stage.nodes)
         else:
             stage.read(first + second, b, c)
             stage.restart(a)
         stage.run_for(1 / 3)
 
 
-def _empty_node(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _empty_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """A node returns empty, refills itself, and then changes what it has fetched."""
     first, second = stage.prepare()
     stage.play(stage.prepare_bulk(REFILL_KEYS), a, b)
-    stage.settle(holds=False)
+    stage.settle()
     with stage.during(stage.down(a, wipe=True), f"{a.name} had been down"):
         stage.play(first, b, c)
     stage.note_emptied(a)
-    stage.settle(holds=False)
+    stage.settle()
     stage.await_writers()
     stage.play(second, a, b)
     stage.finish_stories()
 
 
-def _empty_node_in_partition(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _empty_node_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """An empty node takes writes before it has refilled itself."""
     first, second = stage.prepare()
-    if stage.setting.promises.conflicts == "avoid":
-        first = [case for case in first if case.story.is_new]
+    if stage.store.promises.conflicts == "avoid":
+        first = stage.only_new(first)
     with stage.during(stage.separate(a), f"{a.name} had been cut off"):
         stage.restart(a, wipe=True)
         stage.play(first, a, b)
@@ -170,7 +161,7 @@ def _empty_node_in_partition(stage: "Stage", a: "Node", b: "Node", c: "Node") ->
     stage.note_emptied(a, " inside a partition")
 
 
-def _empty_node_meets_stale_node(stage: "Stage", a: "Node", b: "Node", c: "Node") -> None:
+def _empty_node_meets_stale_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """An empty node meets a node that has missed deletes, before it meets one that knows of them."""
     first, second = stage.prepare()
     with ExitStack() as next_cut:
@@ -185,7 +176,7 @@ def _empty_node_meets_stale_node(stage: "Stage", a: "Node", b: "Node", c: "Node"
     stage.note_emptied(a, f" and met the outdated {c.name}")
 
 
-def _backlog(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
+def _backlog(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     """A node misses more changes than fit into one message, or into a bounded queue."""
     first, second = stage.prepare()
     bulk = stage.prepare_bulk(stage.backlog_keys)
@@ -195,18 +186,17 @@ def _backlog(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
         stage.play(second, a, b)
 
 
-def _everything_deleted(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
+def _everything_deleted(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     """A store in which everything was deleted must not be taken for a new one."""
     first, _ = stage.prepare()
     stage.play(first, a, b)
     stage.finish_stories()
-    stage.settle(holds=False)
+    stage.settle()
     with stage.during(stage.separate(a), f"{a.name} had been cut off from the deletion of all keys"):
-        for case in stage.cases:
-            stage.player.send(b.name, case.key, [None])
+        stage.delete_all(b)
 
 
-def _unusual_data(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
+def _unusual_data(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     """A partition with unusual keys and values in place of the stories."""
     first, second = stage.prepare_unusual()
     with stage.during(stage.separate(a), f"{a.name} had been cut off"):
@@ -215,10 +205,11 @@ def _unusual_data(stage: "Stage", a: "Node", b: "Node", _c: "Node") -> None:
 
 
 class Scenario(NamedTuple):
-    """A function that stages faults, what it needs of a program, and whether it always empties `a`."""
+    """A function that stages faults, what it needs, the stories that it plays, and what it does to `a`."""
 
-    run: Callable[["Stage", "Node", "Node", "Node"], None]
+    run: Callable[[Stage, Node, Node, Node], None]
     needs: tuple[Capability, ...]
+    stories: tuple[Story, ...] = STORIES
     wipes: bool = False
     kills: bool = False
 
@@ -237,14 +228,14 @@ BY_NAME = {
     "late_messages": Scenario(_late_messages, _CUTS),
     "moving_partition": Scenario(_moving_partition, _CUTS),
     "three_way_partition": Scenario(_three_way_partition, _CUTS),
-    "flapping": Scenario(_flapping, _CUTS + RESTARTS),
+    "flapping": Scenario(_flapping, _CUTS + RESTARTS, STORIES + STREAM_STORIES),
     "crash_in_partition": Scenario(_crash_in_partition, _CUTS + RESTARTS, kills=True),
-    "empty_node": Scenario(_empty_node, RESTARTS, wipes=True),
+    "empty_node": Scenario(_empty_node, RESTARTS, STORIES + BULK_STORIES, wipes=True),
     "empty_node_in_partition": Scenario(_empty_node_in_partition, _CUTS + RESTARTS, wipes=True),
     "empty_node_meets_stale_node": Scenario(_empty_node_meets_stale_node, _CUTS + RESTARTS, wipes=True),
-    "backlog": Scenario(_backlog, _CUTS),
+    "backlog": Scenario(_backlog, _CUTS, STORIES + BULK_STORIES),
     "everything_deleted": Scenario(_everything_deleted, _CUTS),
-    "unusual_data": Scenario(_unusual_data, _CUTS),
+    "unusual_data": Scenario(_unusual_data, _CUTS, UNUSUAL_STORIES),
 }
 
 SCENARIOS = tuple(BY_NAME)

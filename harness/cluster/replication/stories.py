@@ -1,8 +1,6 @@
 """The stories that every scenario plays. A story is a few writes and deletes of one key."""
 
-from collections.abc import Iterable
 from enum import Enum, auto
-from itertools import count
 from typing import NamedTuple
 
 
@@ -79,6 +77,9 @@ BULK_STORIES = (
 )
 """A backlog repeats these."""
 
+BULK_FILLER = BULK_STORIES[1]
+"""It gives a backlog its size if the test has selected none of those."""
+
 STREAM_STORIES = (
     Story("stream-create", (WRITE,), is_new=True),
     Story("stream-create-delete", (WRITE, DELETE), is_new=True),
@@ -86,41 +87,8 @@ STREAM_STORIES = (
 )
 """A stream of writes repeats these."""
 
+LAST_DELETE = Story("last-delete", is_new=True)
+"""Its key is written and deleted just before the nodes restart."""
+
 PROBE = Story("first-write", (WRITE,), is_new=True)
 """It shows whether a node takes writes."""
-
-
-class Case(NamedTuple):
-    """A story with its own key, and the value that the key has or gets first."""
-
-    story: Story
-    key: str
-    first_value: str
-
-
-class Cases:
-    """Names the keys and values of one check, whose number among the checks of its cluster is `series`."""
-
-    def __init__(self, series: int) -> None:
-        self._series = series
-        self._key_numbers, self._value_numbers = count(1), count(1)
-        self.by_key: dict[str, Case] = {}
-
-    def new(self, story: Story, *, suffix: str = "", first_value: str | None = None) -> Case:
-        """Return a story with an unused key."""
-        key = self.new_key(story.name) + suffix
-        self.by_key[key] = Case(story, key, self.new_value() if first_value is None else first_value)
-        return self.by_key[key]
-
-    def new_key(self, name: str) -> str:
-        """Return an unused key that is not checked."""
-        return f"{name}-{self._series}-{next(self._key_numbers)}"
-
-    def new_value(self) -> str:
-        """Return an unused value."""
-        return f"v{next(self._value_numbers)}"
-
-    def values(self, case: Case, actions: Iterable[Action]) -> list[str | None]:
-        """Return what each action writes. None stands for a delete."""
-        fixed = {RESTORE: case.first_value, DELETE: None}
-        return [self.new_value() if action is WRITE else fixed[action] for action in actions]

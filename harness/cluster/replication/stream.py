@@ -3,15 +3,13 @@
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
+from functools import partial
 from itertools import chain, cycle
 
-from cutheal.harness.checkers.history import Call, Kind
-from cutheal.harness.checkers.operation import SCRIPTED_PREFIX
-from cutheal.harness.cluster.checks.replicas import Replicas
-from cutheal.harness.cluster.replication.player import change_of
-from cutheal.harness.cluster.replication.setting import Setting
-from cutheal.harness.cluster.replication.stories import STREAM_STORIES, Case
+from cutheal.harness.cluster.replication.player import Player, with_own_player
+from cutheal.harness.cluster.replication.store import CheckedStore
+from cutheal.harness.cluster.replication.stories import STREAM_STORIES
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -20,43 +18,31 @@ STORIES_PER_FAULT = 150
 
 
 @contextmanager
-def streaming(setting: Setting, prepared: Sequence[Case]) -> Iterator[None]:
-    """Play the prepared stories and new ones during a block, with one thread for each node."""
+def streaming(store: CheckedStore, prepared: Sequence[str]) -> Iterator[None]:
+    """Play the stories of the prepared keys and of new ones during a block, with one thread for each node."""
     stopping = threading.Event()
-    writers = setting.writers
-    pause_real_s = setting.for_real_s / STORIES_PER_FAULT * len(writers)
+    writers = store.writers
+    pause_real_s = store.for_real_s / STORIES_PER_FAULT * len(writers)
 
-    def stream(number: int) -> None:
+    def stream(number: int, player: Player) -> None:
         here, there = writers[number], writers[(number + 1) % len(writers)]
-        fresh = map(setting.cases.new, cycle(STREAM_STORIES))
+        fresh = map(store.keys.new, cycle(store.keys.select(STREAM_STORIES) or STREAM_STORIES[:1]))
         alternating = chain.from_iterable(zip(prepared[number :: len(writers)], fresh, strict=False))
-        with closing(Replicas(setting.nodes, setting.client_for, setting.recording.writer)) as replicas:
-            for case in chain(alternating, fresh):
-                _play(setting, replicas, case, here, there)
-                if stopping.wait(pause_real_s):
-                    return
+        for key in chain(alternating, fresh):
+            player.begin_phase()  # The faults come and go, so no node is given up.
+            player.play([key], here, there)
+            player.play_waiting_stories()
+            if stopping.wait(pause_real_s):
+                return
 
     with ThreadPoolExecutor(len(writers), thread_name_prefix="cutheal-stream") as pool:
         try:
-            streams = [pool.submit(stream, number) for number in range(len(writers))]
+            streams = [
+                pool.submit(with_own_player, store, number + 1, partial(stream, number))
+                for number in range(len(writers))
+            ]
             yield
         finally:
             stopping.set()
     for finished in streams:
         finished.result()
-
-
-def _play(setting: Setting, replicas: Replicas, case: Case, here: str, there: str) -> None:
-    process = f"{SCRIPTED_PREFIX}{here}-stream"
-
-    def send(node: str, values: Sequence[str | None]) -> bool:
-        return all(
-            replicas.perform(node, change_of(case.key, value), process)[0] is Kind.OK for value in values
-        )
-
-    values = setting.cases.values(case, case.story.here)
-    if not send(here, values) or not case.story.there:
-        return
-    read = Call(f="read", key=case.key)
-    if not case.story.waits or replicas.perform(there, read, process) == (Kind.OK, values[-1]):
-        send(there, setting.cases.values(case, case.story.there))

@@ -7,10 +7,10 @@ from cutheal.excerpt import excerpt, join_words
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.checkers.operation import frozen
+from cutheal.harness.cluster.replication.agreement import await_changes
 from cutheal.harness.cluster.replication.player import change_of
-from cutheal.harness.cluster.replication.setting import CALL, Setting
-from cutheal.harness.cluster.replication.stage import WITHOUT_FAULT, Stage
-from cutheal.harness.cluster.replication.stories import PROBE, Case, Story
+from cutheal.harness.cluster.replication.store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.stories import PROBE, Story
 from cutheal.harness.workload.workload import Indeterminate, Refused
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -24,9 +24,9 @@ _REMEDIES = {
 }
 
 
-def set_up(setting: Setting, setup: Callable[..., object]) -> None:
+def set_up(store: CheckedStore, setup: Callable[..., object]) -> None:
     """Call the store's `setup` on the first node that takes it. The keys are not known yet."""
-    replicas, errors = setting.replicas, []
+    replicas, errors = store.replicas, []
 
     def is_done_on(node: str) -> bool:
         try:
@@ -36,86 +36,78 @@ def set_up(setting: Setting, setup: Callable[..., object]) -> None:
             return False
         return True
 
-    if not setting.happens("setup=", lambda: any(map(is_done_on, setting.writers)), setting.within_real_s):
+    if not store.happens("setup=", lambda: any(map(is_done_on, store.writers)), store.within_real_s):
         raise _mistake("setup= has failed on every node", errors[-1])
 
 
-def try_functions(stage: Stage) -> None:
+def try_functions(store: CheckedStore) -> None:
     """Write, read and delete without a fault, and learn which nodes take writes."""
-    setting = stage.setting
-    written = _write_through_each_node(stage)
-    node, case = next(iter(written.items()))
-    _read_back(setting, node, case)
+    store.contents.ignore_present_differences()
+    node, key = next(iter(_write_through_each_node(store).items()))
+    _read_back(store, node, key)
 
-    doomed = setting.cases.new(Story("first-delete", is_new=True))
-    if (found := _insist(setting, node, Call(f="read", key=doomed.key))) is not None:
-        raise _mistake(f"the unused key {doomed.key!r} reads as {found!r}; return None for a missing key")
-    _insist(setting, node, change_of(doomed.key, doomed.first_value))
-
-    if len(setting.writers) > 1:
-        excuse = f"If only some nodes are meant to take writes, name them, as in nodes=[{node!r}]."
-        stage.moment = WITHOUT_FAULT._replace(excuse=excuse)
-    stage.settle(holds=False)
-    stage.moment = WITHOUT_FAULT
-    _insist(setting, node, change_of(doomed.key, None))
-    stage.settle(holds=False)
+    doomed = store.keys.new(Story("first-delete", is_new=True))
+    if (found := _insist(store, node, Call(f="read", key=doomed))) is not None:
+        raise _mistake(f"the unused key {doomed!r} reads as {found!r}; return None for a missing key")
+    _insist(store, node, change_of(doomed, store.keys.first_values[doomed]))
+    await_changes(store)
+    _insist(store, node, change_of(doomed, None))
+    await_changes(store)
 
 
-def _write_through_each_node(stage: Stage) -> dict[str, Case]:
-    setting = stage.setting
-    refusing = {name: setting.cases.new(PROBE) for name in setting.writers}
-    written: dict[str, Case] = {}
+def _write_through_each_node(store: CheckedStore) -> dict[str, str]:
+    """Return the key that each node has taken."""
+    refusing = {name: store.keys.new(PROBE) for name in store.writers}
+    written: dict[str, str] = {}
     outcomes: set[Kind] = set()
 
     def have_all_written() -> bool:
         outcomes.clear()
-        for name, case in list(refusing.items()):
-            kind, _ = setting.replicas.perform(name, change_of(case.key, case.first_value))
+        for name, key in list(refusing.items()):
+            kind, _ = store.replicas.perform(name, change_of(key, store.keys.first_values[key]))
             outcomes.add(kind)
             if kind is Kind.OK:
                 written[name] = refusing.pop(name)
         return not refusing
 
-    setting.happens("all nodes to take writes", have_all_written, setting.for_real_s)
+    store.happens("all nodes to take writes", have_all_written, store.for_real_s)
     if not written and Kind.INFO in outcomes:  # The nodes may still be looking for each other.
-        setting.happens("a node to take writes", lambda: have_all_written() or written, setting.within_real_s)
+        store.happens("a node to take writes", lambda: have_all_written() or written, store.within_real_s)
         have_all_written()
     if not written:
-        error = setting.replicas.errors[setting.writers[0]]
+        error = store.replicas.errors[store.writers[0]]
         raise _mistake(f"no node takes a write without any fault; {_REMEDIES['write']}", error)
     if refusing:
-        stage.do_all_take_writes = False
-        setting.note(
+        store.do_all_take_writes = False
+        store.verdict.note(
             f"{join_words(list(refusing))} took no write even without a fault; if that never changes, pass "
             f"nodes={list(written)!r}"
         )
     return written
 
 
-def _read_back(setting: Setting, node: str, case: Case) -> None:
+def _read_back(store: CheckedStore, node: str, key: str) -> None:
     """A node that forwards writes may show them late, but it never shows another value."""
-    read = Call(f="read", key=case.key)
-    setting.happens(
-        "a write to show", lambda: _insist(setting, node, read) is not None, setting.within_real_s
-    )
-    if (found := _insist(setting, node, read)) != case.first_value:
-        written, read_back = describe_value(case.first_value), describe_value(frozen(found))
+    read = Call(f="read", key=key)
+    store.happens("a write to show", lambda: _insist(store, node, read) is not None, store.within_real_s)
+    if (found := _insist(store, node, read)) != store.keys.first_values[key]:
+        written, read_back = describe_value(store.keys.first_values[key]), describe_value(frozen(found))
         raise _mistake(
-            f"{node} took the write of {written} to {case.key!r} without any fault, but a read returns "
+            f"{node} took the write of {written} to {key!r} without any fault, but a read returns "
             f"{read_back}; the route or read= has to return the value as it was written"
         )
 
 
-def _insist(setting: Setting, node: str, call: Call) -> object:
+def _insist(store: CheckedStore, node: str, call: Call) -> object:
     """Return the result of an operation on a node that has just taken a write."""
     results = []
 
     def succeeds() -> bool:
-        kind, result = setting.replicas.perform(node, call)
+        kind, result = store.replicas.perform(node, call)
         results.append(result)
         return kind is Kind.OK
 
-    if not setting.happens(f"a {call.f} on {node}", succeeds, setting.for_real_s) and not succeeds():
+    if not store.happens(f"a {call.f} on {node}", succeeds, store.for_real_s) and not succeeds():
         raise _mistake(f"a {call.f} fails without any fault; {_REMEDIES[call.f]}", results[-1])
     return results[-1]
 

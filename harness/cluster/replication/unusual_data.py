@@ -1,81 +1,97 @@
 """Keys and values that the repair of a replica may encode differently from an ordinary write."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import NamedTuple
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call
 from cutheal.harness.checkers.operation import frozen
 from cutheal.harness.cluster.replication.player import change_of
-from cutheal.harness.cluster.replication.setting import Setting
-from cutheal.harness.cluster.replication.stories import DELETE, RESTORE, WRITE, Case, Story
+from cutheal.harness.cluster.replication.store import CheckedStore
+from cutheal.harness.cluster.replication.stories import DELETE, RESTORE, WRITE, Story
 from cutheal.harness.workload.workload import WorkloadStuck
 
 _REASON_CHARS_MAX = 120
 
+KEY_SUFFIXES = {
+    "key-with-colon": ":a:b",
+    "key-with-capitals": "Ab",
+    "key-with-punctuation": ".a,b=c&d+e|f",
+    "key-with-space": " a",
+    "key-with-accent": "é",
+}
 
-class Oddity(NamedTuple):
-    """The end of a key, or a value."""
+VALUES = {
+    "empty-value": "",
+    "value-with-punctuation": ' a:b,"c"\\é|=',
+    "value-with-lines": "a\tb\nc",
+    "long-value": "x" * 10_000,
+}
 
-    name: str
-    suffix: str = ""
-    value: str | None = None
-
-
-ODDITIES = (
-    Oddity("key-with-colon", suffix=":a:b"),
-    Oddity("key-with-capitals", suffix="Ab"),
-    Oddity("key-with-punctuation", suffix=".a,b=c&d+e|f"),
-    Oddity("key-with-space", suffix=" a"),
-    Oddity("key-with-accent", suffix="é"),
-    Oddity("empty-value", value=""),
-    Oddity("value-with-punctuation", value=' a:b,"c"\\é|='),
-    Oddity("value-with-lines", value="a\tb\nc"),
-    Oddity("long-value", value="x" * 10_000),
-)
-
-_STORIES = (
+PLAIN_STORIES = (
     Story("create", (RESTORE,), is_new=True),
     Story("update", (WRITE,)),
     Story("delete", (DELETE,)),
     Story("untouched"),
 )
 
+_STORIES_BY_KIND = {
+    kind: [story._replace(name=f"{story.name}-{kind}") for story in PLAIN_STORIES]
+    for kind in (*KEY_SUFFIXES, *VALUES)
+}
 
-def unusual_cases(setting: Setting, writer: str) -> tuple[list[Case], list[Case]]:
-    """Return two batches with the oddities that reach every node, and can be deleted, without a fault."""
-    ordinary = Oddity("ordinary")
-    keys = {oddity: setting.cases.new_key("trial") + oddity.suffix for oddity in (*ODDITIES, ordinary)}
-    values = {keys[oddity]: "v0" if oddity.value is None else oddity.value for oddity in keys}
-    of_writes = _failures(setting, writer, list(values.items()))
-    failures = _failures(setting, writer, [(key, None) for key in values]) | of_writes
-    handled = [oddity for oddity in ODDITIES if keys[oddity] not in failures]
-    for oddity in ODDITIES:
-        if failure := failures.get(keys[oddity]):
-            reason = excerpt(" ".join(failure.split()), _REASON_CHARS_MAX)
-            setting.note(f"{oddity.name} was not staged, because it fails even without a fault", reason)
+UNUSUAL_STORIES = tuple(story for stories in _STORIES_BY_KIND.values() for story in stories)
+"""Each plain story with each kind of unusual data, such as `delete-key-with-colon`."""
 
-    def batch() -> list[Case]:
+
+def unusual_batches(store: CheckedStore, writers: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Return two batches with the kinds of data that some node stores unchanged, and deletes again.
+
+    What the other nodes then show is a matter of replication, and so excuses nothing.
+    """
+    kinds = [kind for kind, stories in _STORIES_BY_KIND.items() if store.keys.select(stories)]
+    failures = _try_kinds(store, writers[0], kinds)
+    for writer in writers[1:]:  # A node that forwards writes shows only what replication has brought back.
+        still_failing = _try_kinds(store, writer, list(failures))
+        failures = {kind: failure for kind, failure in failures.items() if kind in still_failing}
+    for kind, failure in failures.items():
+        reason = excerpt(" ".join(failure.split()), _REASON_CHARS_MAX)
+        store.verdict.note(
+            f"{kind} was not staged, because the node that is sent it refuses or alters it", reason
+        )
+    store.contents.ignore_present_differences()
+
+    def batch() -> list[str]:
         return [
-            setting.cases.new(story._replace(name=f"{story.name}-{name}"), suffix=suffix, first_value=value)
-            for name, suffix, value in handled
-            for story in _STORIES
+            store.keys.new(story, suffix=KEY_SUFFIXES.get(kind, ""), first_value=VALUES.get(kind))
+            for kind in kinds
+            if kind not in failures
+            for story in store.keys.select(_STORIES_BY_KIND[kind])
         ]
 
     return batch(), batch()
 
 
-def _failures(setting: Setting, writer: str, changes: Sequence[tuple[str, str | None]]) -> dict[str, str]:
-    """Make changes outside the history. For each key whose change some node does not show, return why.
+def _try_kinds(store: CheckedStore, node: str, kinds: Sequence[str]) -> dict[str, str]:
+    """Write and delete a key of each kind through one node. For each kind that fails there, return why."""
+    if not kinds:
+        return {}
+    keys = {kind: store.keys.new_unchecked(KEY_SUFFIXES.get(kind, "")) for kind in (*kinds, "ordinary")}
+    of_writes = _try_changes(store, node, {key: VALUES.get(kind, "v0") for kind, key in keys.items()})
+    failures = _try_changes(store, node, dict.fromkeys(keys.values())) | of_writes
+    return {kind: failures[keys[kind]] for kind in kinds if keys[kind] in failures}
 
-    The last change is an ordinary one. Once it has arrived, the others get only a little more time.
+
+def _try_changes(store: CheckedStore, node: str, changes: Mapping[str, str | None]) -> dict[str, str]:
+    """Make changes outside the history. For each key whose change the node does not show, return why.
+
+    The last change is an ordinary one. Once it shows, the others get only a little more time.
     """
     failures: dict[str, str] = {}
 
-    def succeeds(node: str, call: Call, expected: str | None = None) -> bool:
-        replicas = setting.replicas
+    def succeeds(call: Call, expected: str | None = None) -> bool:
+        replicas = store.replicas
         try:
             result = replicas.guarded(f"a {call.f} on {node}", partial(replicas.clients[node].do, call))
         except WorkloadStuck:
@@ -88,16 +104,16 @@ def _failures(setting: Setting, writer: str, changes: Sequence[tuple[str, str | 
             return False
         return True
 
-    pending = {key: value for key, value in changes if succeeds(writer, change_of(key, value))}
+    pending = {key: value for key, value in changes.items() if succeeds(change_of(key, value))}
 
     def poll() -> Sequence[str]:
         for key, value in list(pending.items()):
-            if all(succeeds(node, Call(f="read", key=key), value) for node in setting.replicas.clients):
+            if succeeds(Call(f="read", key=key), value):
                 del pending[key]
                 failures.pop(key, None)
         return list(pending)
 
-    last_key, _ = changes[-1]
-    setting.happens("an ordinary change to arrive", lambda: last_key not in poll(), setting.within_real_s)
-    setting.happens("unusual data to arrive", lambda: not poll(), setting.for_real_s / 3)
+    *_, last_key = changes
+    store.happens("an ordinary change to show", lambda: last_key not in poll(), store.within_real_s)
+    store.happens("unusual data to show", lambda: not poll(), store.for_real_s / 3)
     return failures

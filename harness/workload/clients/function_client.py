@@ -102,6 +102,11 @@ class FunctionClient:
         """The node that served the last operation, if that is known."""
         return self._tracker.node if self._tracker else None
 
+    @property
+    def nodes_used(self) -> set[str]:
+        """All nodes to which its functions were seen to connect."""
+        return self._tracker.nodes_used if self._tracker else set()
+
     def invoke(self, function: Callable[..., Any], *arguments: Json) -> Any:
         """Call a function with the connection, and return its result."""
         try:

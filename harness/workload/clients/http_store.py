@@ -8,6 +8,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
+from weakref import WeakSet
 
 from cutheal.harness.checkers.history import Json
 from cutheal.harness.http.client import ACCEPT_ANY, ApiError, HttpClient
@@ -16,6 +17,9 @@ from cutheal.harness.workload.workload import Refused
 
 _MOVED = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
 """These ask the client to repeat its request elsewhere. Other redirects may follow a successful write."""
+
+_JSON_REQUEST = {**ACCEPT_ANY, "Content-Type": "application/json"}
+_HAVE_CHANGED: WeakSet[HttpClient] = WeakSet()
 
 
 def http_route(path: str) -> Store:
@@ -55,10 +59,15 @@ def http_route(path: str) -> Store:
         _require_handled(api.delete(path.format(key=key)))
 
     register: Functions = {"read": read, "write": write, "delete": delete}
+    eventual: Functions = {
+        "read": partial(read, get=_get_quickly),
+        "write": partial(_change_quickly, write, path),
+        "delete": partial(_change_quickly, delete, path),
+    }
     elements: Functions = {"read": read_set, "add": add}
     return {
         **dict.fromkeys(REGISTER_MODELS, register),
-        "eventual": {**register, "read": partial(read, get=_get_quickly)},
+        "eventual": eventual,
         "set": elements,
         "counter": {"read": read, "add": add},
     }
@@ -76,6 +85,22 @@ def _get_quickly(api: HttpClient, target: str) -> Json:
             with suppress(ValueError):
                 return json.loads(reply.body)
     return _get(api, target)
+
+
+def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key: str, *values: Json) -> None:
+    """Write a value, or delete without one. Bypass `requests` once a change has brought no cookie."""
+    target = path.format(key=key)
+    if type(api) is not HttpClient or api.has_cookies or quote(target) != target:
+        change(api, key, *values)
+    elif api not in _HAVE_CHANGED:
+        change(api, key, *values)
+        _HAVE_CHANGED.add(api)
+    else:
+        request = ("PUT", _JSON_REQUEST, json.dumps(values[0])) if values else ("DELETE", ACCEPT_ANY, "")
+        method, headers, body = request
+        reply = api.ask(method, target, {}, headers, body)
+        if reply.status in _MOVED:
+            raise Refused(f"{reply.status}, a redirect to {reply.headers.get('location')}")
 
 
 def _json_header(api: object) -> dict[str, Any]:

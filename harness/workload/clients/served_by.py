@@ -38,6 +38,8 @@ class ServingNodeTracker:
         self._connections: list[_Connection] = []
         self.node: str | None = None
         """The node that served the last operation, or None if that is unknown."""
+        self.nodes_used: set[str] = set()
+        """All nodes to which the client was seen to connect."""
 
     @contextmanager
     def operation(self) -> Iterator[None]:
@@ -64,6 +66,7 @@ class ServingNodeTracker:
         node = self._names_by_address.get(":".join(map(str, address[:2])))
         if node is not None:
             self._connections.append(_Connection(node, ref(connecting)))
+            self.nodes_used.add(node)
 
     def _newest_responding_node(self) -> str | None:
         """Return the node of the newest connection that has received data since the last call."""

@@ -71,7 +71,7 @@ def test_an_excused_difference_is_noted_once_instead_of_failing(roster, waits):
     for node in roster.nodes:
         node.views = {0: with_log(node.name, is_leader=False)}
     assert waits.wait_converged(within_s=1) == roster.nodes
-    assert [len(waits.take_unchecked()), len(waits.take_unchecked())] == [1, 0]
+    assert [len(waits.remarks.take()), len(waits.remarks.take())] == [1, 0]
 
 
 def test_a_poll_that_does_not_finish_has_no_excuse(roster, waits):

@@ -1,6 +1,11 @@
 """Variants of one store, each of which calls for a particular message or note."""
 
+import json
 import os
+import threading
+import time
+import zlib
+from pathlib import Path
 
 from tests.replication.stores.last_writer_wins import LastWriterWins
 from tests.replication.stores.replica import NoSuchKey, Unavailable
@@ -129,6 +134,181 @@ class DropsDeletesWhenAlone(GoesOnAlone):
     def change_alone(self, key, value):
         if value is not None:
             super().change_alone(key, value)
+
+
+class DeletesOnlyItsOwn(LastWriterWins):
+    def change(self, key, value):
+        if value is None and self.entries.get(key, {}).get("stamp", [0, None])[1] != self.name:
+            raise NoSuchKey
+        super().change(key, value)
+
+
+class NoDeletesAfterARestart(ReadOnlyAfterARestart):
+    def change(self, key, value):
+        if value is None and self.is_read_only:
+            raise NoSuchKey
+        LastWriterWins.change(self, key, value)
+
+
+class NoUpdatesAfterARestart(ReadOnlyAfterARestart):
+    def change(self, key, value):
+        if key in self.entries and self.is_read_only:
+            raise Unavailable
+        LastWriterWins.change(self, key, value)
+
+
+class OnlyTheOwnerChangesAKey(LastWriterWins):
+    """This is correct. Any node creates a key, but only one updates or deletes it."""
+
+    def change(self, key, value):
+        if key in self.entries and self.name != owner_of(key):
+            raise NoSuchKey
+        super().change(key, value)
+
+
+class CorruptsReplicas(LastWriterWins):
+    def merge(self, entry):
+        is_copied_text = entry["value"] and entry["stamp"][1] != self.name
+        super().merge({**entry, "value": entry["value"].partition("\n")[0]} if is_copied_text else entry)
+
+
+class KeepsDeletesWithAColonToItself(LastWriterWins):
+    def merge(self, entry):
+        if entry["value"] is not None or entry["stamp"][1] == self.name or ":" not in entry["key"]:
+            super().merge(entry)
+
+
+class RevivesValuesAfterTheLastRestart(InMemory):
+    """When s1 restarts, it writes a value again that it had seen deleted. It has noted that elsewhere."""
+
+    def start(self):
+        self.hint = Path(f"{self.directory}.hint")
+        hint = json.loads(self.hint.read_text()) if self.name == "s1" and self.hint.exists() else None
+        super().start()
+        if hint:
+            self.change(*hint)
+        return self
+
+    def apply(self, entry):
+        if entry["value"] is None and (value := self.value(entry["key"])) and "last-delete" in entry["key"]:
+            self.hint.write_text(json.dumps([entry["key"], value]))
+        super().apply(entry)
+
+
+class RetriesAWriteLate(LastWriterWins):
+    """Once it is armed, the node changes the first key that is read, half a second later."""
+
+    is_armed = False
+
+    def on_arm(self):
+        self.is_armed = True
+
+    def read(self, key):
+        if self.is_armed:
+            self.is_armed = False
+            threading.Timer(0.5, self.change, [key, "revived"]).start()
+        return super().read(key)
+
+
+class FirstNodeNeverRefills(LastWriterWins):
+    """After a wipe, s1 takes nothing from the others."""
+
+    def start(self):
+        marker = Path(f"{self.directory}.started")
+        self.is_wiped = self.name == "s1" and marker.exists() and not self.journal.tell()
+        marker.touch()
+        return super().start()
+
+    def sync(self, peer):
+        if not self.is_wiped:
+            super().sync(peer)
+
+
+class FirstNodeDropsDeletesAfterAWipe(FirstNodeNeverRefills):
+    """It refills itself, but then ignores the deletes of its clients."""
+
+    sync = LastWriterWins.sync
+
+    def change(self, key, value):
+        if value is not None or not self.is_wiped:
+            super().change(key, value)
+
+
+class SharesOneDirectory(LastWriterWins):
+    """The nodes poll each other, but all keep their data in one place."""
+
+    def path_of(self, key):
+        return Path(os.environ["SHARED"], key)
+
+    def change(self, key, value):
+        draft = self.path_of(f".{self.name}.{key}")
+        draft.write_text(json.dumps(value))
+        draft.replace(self.path_of(key))
+
+    def value(self, key):
+        return json.loads(self.path_of(key).read_text()) if self.path_of(key).exists() else None
+
+    def keys(self):
+        return [path.name for path in Path(os.environ["SHARED"]).glob("[!.]*")]
+
+
+def owner_of(key):
+    return f"s{zlib.crc32(key.encode()) % 3 + 1}"
+
+
+class Sharded(LastWriterWins):
+    """A node forwards a change to the key's owner, and fails after a timeout if it cannot reach that."""
+
+    def change(self, key, value):
+        if owner_of(key) == self.name:
+            self.on_change(key, value)
+        else:
+            self.call(owner_of(key), "change", key=key, value=value)
+
+    def on_change(self, key, value):
+        super().change(key, value)
+
+
+class ListsDeletedKeys(LastWriterWins):
+    def contents(self):
+        with self.lock:
+            return {key: self.value(key) or "stale" for key in self.entries}
+
+
+class RenewsLeases(LastWriterWins):
+    """Each node renews a key of its own, faster than that reaches the others."""
+
+    def start(self):
+        super().start()
+        threading.Thread(target=self.renew_forever, daemon=True).start()
+        return self
+
+    def renew_forever(self):
+        while not threading.Event().wait(0.03):
+            if self.entries:  # The nodes have to agree once, for the cluster to start.
+                self.change(f"lease-{self.name}", str(time.monotonic()))
+
+
+class KeepsItsNameToItself(LastWriterWins):
+    """Once a key has been deleted, the contents differ in an entry that does not belong to any key."""
+
+    def contents(self):
+        has_tombstone = any(entry["value"] is None for entry in list(self.entries.values()))
+        return super().contents() | ({"index": self.name} if has_tombstone else {})
+
+
+class IgnoresTheDeleteOfAMissingKey(LastWriterWins):
+    def change(self, key, value):
+        if value is not None or self.read(key) is not None:
+            super().change(key, value)
+
+
+class LeavesATombstoneAndRefuses(LastWriterWins):
+    def change(self, key, value):
+        is_missing = value is None and self.read(key) is None
+        super().change(key, value)
+        if is_missing:
+            raise NoSuchKey
 
 
 def make_app(node):

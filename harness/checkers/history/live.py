@@ -1,0 +1,47 @@
+"""A history that is kept in memory while it is written, for a check that judges it again and again."""
+
+from collections import Counter, defaultdict
+from pathlib import Path
+
+from cutheal.clock import REAL_PACE, Pace
+from cutheal.harness.checkers.history import NEMESIS, History, HistoryWriter, Json, Kind
+from cutheal.harness.checkers.history.reader import HistoryBuilder
+from cutheal.harness.checkers.operation import Operation, Value
+
+
+class LiveHistory(HistoryWriter):
+    """Passes each event to the code that reads files, so that the file and the memory cannot disagree."""
+
+    def __init__(self, path: Path, pace: Pace = REAL_PACE) -> None:
+        self._builder = HistoryBuilder()
+        self._rows_by_key: defaultdict[Value, list[int]] = defaultdict(list)
+        self.change_counts: Counter[Value] = Counter()
+        """How many operations other than reads each key has had."""
+        super().__init__(path, pace)
+
+    def _append(self, event: dict[str, Json]) -> None:
+        super()._append(event)
+        if event["type"] is Kind.INVOKE and event["process"] != NEMESIS:
+            self._rows_by_key[event["key"]].append(self.operation_count)
+            self.change_counts[event["key"]] += event["f"] != "read"
+        self._builder.add_event({**event, "type": str(event["type"])})
+
+    @property
+    def operation_count(self) -> int:
+        """The number of operations that have been invoked."""
+        return len(self._builder.operations)
+
+    def operations_since(self, count: int) -> tuple[Operation, ...]:
+        """Return the operations that were invoked after an earlier `operation_count`."""
+        with self._lock:
+            return self._builder.operations[count:]
+
+    def subhistory(self, key: Value) -> list[Operation]:
+        """Return the operations on one key, in invocation order."""
+        with self._lock:
+            return [self._builder.operations[row] for row in self._rows_by_key.get(key, ())]
+
+    def snapshot(self) -> History:
+        """Return the whole history. It is valid until the next event."""
+        with self._lock:
+            return self._builder.finish()

@@ -1,0 +1,126 @@
+"""Looks for evidence that a check has not tested the replication, although it has found nothing wrong."""
+
+from collections.abc import Iterable, Sequence
+from itertools import permutations
+
+from cutheal.excerpt import LINE_CHARS_MAX, excerpt, join_words
+from cutheal.harness.checkers import Operation
+from cutheal.harness.checkers.eventual.checker import describe_value
+from cutheal.harness.checkers.formatting import abbreviate
+from cutheal.harness.checkers.grouping import successful
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.store import CheckedStore
+from cutheal.harness.faults.active import ActiveCut
+from cutheal.harness.faults.cut import CutKind
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+_NAMED_MAX = 3
+
+
+def look_across_partition(
+    store: CheckedStore, cuts: Iterable[ActiveCut], earlier_count: int, readers: Iterable[Node]
+) -> None:
+    """Read a new value on the far side of a partition. Nodes that show it do not depend on their links.
+
+    Args:
+        store: Its verdict gets the evidence.
+        cuts: Those that were active before the operations in question.
+        earlier_count: The number of operations before those.
+        readers: The nodes that can be expected to respond.
+    """
+    sides = _sides(store, [cut for cut in cuts if cut.ended is None and cut.cut.kind is CutKind.BLACKHOLE])
+    if len(set(sides.values())) == 1 or store.replicas.do_clients_roam:
+        return
+    writes = successful(store.history.operations_since(earlier_count), "write")
+    first_writes = {(write.key, write.value): write for write in writes if _is_new_value(store, write)}
+    lasting = [write for write in first_writes.values() if _changes_of(store, write)[-1] == write]
+    for reader in (node.name for node in readers if node.is_running):
+        far_keys = [str(write.key) for write in lasting if sides[write.node] != sides[reader]]
+        store.replicas.read(far_keys[:1], [reader])
+    for read in successful(store.history.operations_since(earlier_count), "read"):
+        write = first_writes.get((read.key, read.result))
+        if write and sides[write.node] != sides[read.node] and not store.replicas.do_clients_roam:
+            store.verdict.note_not_tested(
+                "a new value crossed a partition, so the nodes share their storage or bypass their links, or "
+                "your functions reach another node than the one that they are given",
+                f"{read.node} showed {describe_value(read.result)} for {abbreviate(read.key)}, which was "
+                f"written on {write.node} while the two were cut off from each other",
+            )
+            return
+
+
+def _sides(store: CheckedStore, cuts: Sequence[ActiveCut]) -> dict[str, frozenset[str]]:
+    """Return for each node those with which it can exchange anything, even indirectly or in one direction."""
+    blocked = {edge for cut in cuts for edge in cut.edges}
+    sides = {node.name: frozenset({node.name}) for node in store.parts.nodes}
+    for source, target in set(permutations(sides, 2)) - blocked:
+        joined = sides[source] | sides[target]
+        sides.update(dict.fromkeys(joined, joined))
+    return sides
+
+
+def _changes_of(store: CheckedStore, operation: Operation) -> list[Operation]:
+    return [other for other in store.history.subhistory(operation.key) if other.f != "read"]
+
+
+def _is_new_value(store: CheckedStore, write: Operation) -> bool:
+    return sum(change.value == write.value for change in _changes_of(store, write)) == 1
+
+
+def account_for_cuts(store: CheckedStore, rounds: Sequence[Sequence[ActiveCut]]) -> None:
+    """Say which rounds have had no cut that met traffic. If none has had one, nothing was tested."""
+    cuts = [cut for of_round in rounds for cut in of_round]
+    if cuts and all(cut.had_no_effect for cut in cuts):
+        described = join_words(list(dict.fromkeys(cut.description for cut in cuts)))
+        store.verdict.note_not_tested(
+            "no cut met any traffic; make the nodes use their links, or raise for_s= above the interval of "
+            "replication",
+            described,
+        )
+        return
+    for of_round in rounds:
+        if any(cut.had_no_effect is False for cut in of_round):
+            continue
+        for cut in of_round:
+            doubt = (
+                "met no traffic" if cut.had_no_effect else f"may have met no traffic: {cut.why_not_counted}"
+            )
+            store.verdict.note(f"{cut.description} {doubt}")
+
+
+def account_for_comparisons(store: CheckedStore) -> None:
+    """Say which nodes and which data the check has not really compared."""
+    verdict, contents = store.verdict, store.contents
+    reached = store.replicas.nodes_reached
+    if len(reached) == 1 and not contents.show_changes:
+        verdict.note_not_tested(
+            f"all functions reach {reached.pop()}, so no other node was compared; use the client that each "
+            "function receives, pass a connect= that stays with its node, or give the program data="
+        )
+    for note in store.replicas.describe_stand_ins():
+        verdict.note(note)
+    if contents.have_stood_still:
+        verdict.note("data= or digest= never changed with the writes, so only the reads were compared")
+    if contents.ignored:
+        verdict.note(
+            "not compared, because the nodes' contents differed without any fault", _some(contents.ignored)
+        )
+    if contents.restless:
+        verdict.note("not compared, because the nodes' contents kept changing", _some(contents.restless))
+    deleted = [key for key, value in store.keys.agreed_values.items() if value is None]
+    if listed := [contents.entries_by_key[key] for key in deleted if key in contents.entries_by_key]:
+        verdict.note(
+            "data= still lists deleted keys on all nodes, although reads find no value; if those entries are "
+            "tombstones, leave them out of data=",
+            excerpt(listed[0].removesuffix("; "), LINE_CHARS_MAX),
+        )
+    if others := [node.name for node in store.parts.nodes if node not in store.nodes]:
+        verdict.note_limit(
+            f"not compared, because they do not seem to belong to the store: {join_words(others)}"
+        )
+
+
+def _some(entries: Iterable[str]) -> str:
+    listed = sorted(entries)
+    return join_words(listed[:_NAMED_MAX]) + (", among others" if listed[_NAMED_MAX:] else "")

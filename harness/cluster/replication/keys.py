@@ -1,0 +1,80 @@
+"""Names the keys and values of one check, and remembers which story each key belongs to."""
+
+import re
+from collections.abc import Collection, Hashable, Iterable
+from itertools import count
+
+from cutheal.harness.cluster.replication.stories import (
+    BULK_STORIES,
+    DELETE,
+    RESTORE,
+    STREAM_STORIES,
+    WRITE,
+    Action,
+    Story,
+)
+
+_VALUE = re.compile(r"\bv\d+\b")
+
+
+class Keys:
+    """The keys of a check, whose number among the checks of its cluster is `series`.
+
+    Args:
+        series: It keeps the keys of two checks apart.
+        selected: The names of the stories that the test wants to be played.
+    """
+
+    def __init__(self, series: int, selected: Collection[str]) -> None:
+        self.selected = selected
+        self.stories: dict[str, Story] = {}
+        self.first_values: dict[str, str] = {}
+        self.skipped: dict[str, str] = {}
+        """For a key whose story was not played to its end, a sentence that says so."""
+        self.agreed_values: dict[str, Hashable] = {}
+        """The value of each key when the nodes last agreed on it."""
+        self.agreed_changes: dict[str, int] = {}
+        """How many changes each key had had by then."""
+        self._series = series
+        self._key_numbers, self._value_numbers = count(1), count(1)
+        self._by_number: dict[str, str] = {}
+        self._number_pattern = re.compile(rf"[a-z]-{series}-(\d+)")
+
+    def new(self, story: Story, *, suffix: str = "", first_value: str | None = None) -> str:
+        """Return an unused key for a story."""
+        number = str(next(self._key_numbers))
+        key = self._by_number[number] = f"{story.name}-{self._series}-{number}{suffix}"
+        self.first_values[key] = self.new_value() if first_value is None else first_value
+        self.stories[key] = story
+        return key
+
+    def new_unchecked(self, suffix: str) -> str:
+        """Return an unused key whose value does not matter."""
+        return f"trial-{self._series}-{next(self._key_numbers)}{suffix}"
+
+    def new_value(self) -> str:
+        """Return an unused value."""
+        return f"v{next(self._value_numbers)}"
+
+    def new_values(self, key: str, actions: Iterable[Action]) -> list[str | None]:
+        """Return what each action writes. None stands for a delete."""
+        fixed = {RESTORE: self.first_values[key], DELETE: None}
+        return [self.new_value() if action is WRITE else fixed[action] for action in actions]
+
+    def select(self, stories: Iterable[Story]) -> list[Story]:
+        """Return those stories that are to be played."""
+        return [story for story in stories if story.name in self.selected]
+
+    def without_bulk(self) -> list[str]:
+        """Return all keys but the many of a backlog or a stream."""
+        bulk = {*BULK_STORIES, *STREAM_STORIES}
+        return [key for key, story in self.stories.items() if story not in bulk]
+
+    def named_in(self, text: str) -> str | None:
+        """Return the key that a text contains, as in `/items/delete-1-7`, unless it has several or none."""
+        numbers = self._number_pattern.findall(text)
+        return self._by_number.get(numbers[0]) if len(numbers) == 1 else None
+
+    def are_mentioned_in(self, text: str) -> bool:
+        """Return whether a text has something that looks like one of the keys or values."""
+        return bool(self._number_pattern.search(text) or _VALUE.search(text))

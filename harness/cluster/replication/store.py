@@ -1,0 +1,97 @@
+"""The store that one replication check examines, and what all steps of the check know about it."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from cutheal.harness.checkers.history.live import LiveHistory
+from cutheal.harness.checkers.promises import Promises
+from cutheal.harness.cluster.checks.replicas import Replicas, happens
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.replication.contents import Contents
+from cutheal.harness.cluster.replication.keys import Keys
+from cutheal.harness.cluster.replication.progress import Progress
+from cutheal.harness.cluster.replication.results import ResultBuilder
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+CALL = "check_replication"
+
+POLL_REAL_S = 0.1
+"""A poll reads all data of every node, or adds reads to the history."""
+
+
+@dataclass(slots=True, kw_only=True)
+class CheckedStore:
+    """The nodes of a store with their clients, the keys and the history so far, and the durations.
+
+    Args:
+        parts: The cluster.
+        nodes: The nodes of the store.
+        writers: The names of those that are sent writes.
+        promises: What the store promises.
+        replicas: The clients of the test's own thread.
+        contents: What the nodes hold by their own account.
+        history: All operations and faults so far.
+        keys: The keys so far.
+        for_real_s: How long a fault lasts.
+        within_real_s: How long the nodes get to agree.
+        verdict: What the check has shown so far.
+        progress: Tells the user what a slow check is doing.
+        arguments: The test's arguments other than the store, as source code.
+    """
+
+    parts: ClusterParts
+    nodes: Sequence[Node]
+    writers: Sequence[str]
+    promises: Promises
+    replicas: Replicas
+    contents: Contents
+    history: LiveHistory
+    keys: Keys
+    for_real_s: float
+    within_real_s: float
+    verdict: ResultBuilder
+    progress: Progress
+    arguments: Sequence[str]
+
+    moment: str = "without any fault"
+    """What has happened last. It completes the first line of a failure."""
+    do_all_take_writes: bool = True
+    """False if some nodes refuse writes without a fault, as the followers of a leader may."""
+    restarted: list[Node] = field(default_factory=list)
+    """The nodes that have been started since the last agreement."""
+
+    def happens(
+        self,
+        name: str,
+        condition: Callable[[], object],
+        within_real_s: float,
+        last_seen: Sequence[str] = (),
+    ) -> bool:
+        """Poll a condition, and return whether it came true in time. Raises NodeDied.
+
+        The condition may keep a description of what it has found in `last_seen`, for the lines of progress.
+        """
+
+        def poll() -> object:
+            result = condition()
+            if not result:
+                self.progress.report(": ".join([f"waiting for {name}", *last_seen[:1]]))
+            return result
+
+        return happens(self.parts, name, poll, within_real_s, POLL_REAL_S)
+
+    def run_for(self, real_s: float) -> None:
+        """Let the nodes run, unless the duration is negative."""
+        if real_s > 0:
+            self.happens(f"{self.format_duration(real_s)} to pass", lambda: False, real_s)
+
+    def format_duration(self, real_s: float) -> str:
+        """Format a duration in the unit of `for_s` and `within_s`."""
+        scaled_s = real_s / self.parts.time_scale
+        return f"{scaled_s:.0f} s" if scaled_s >= 2 else f"{scaled_s:.1f} s"
+
+    def is_only_writer(self, node: Node) -> bool:
+        """Return whether no other node takes writes, so that nothing could refill this one."""
+        return [node.name] == list(self.writers)

@@ -1,0 +1,55 @@
+"""Notices that `wait_converged` has compared nothing, because `data=` reads the wrong place."""
+
+from collections.abc import Iterable
+
+from cutheal.excerpt import join_words
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.waiting.convergence import NodeViews
+from cutheal.harness.http.client import HttpClient
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.protocol import View
+
+_READING_METHODS = ("GET ", "HEAD ", "OPTIONS ")
+
+
+class EmptyData:
+    """Follows what the waits of one test have seen of the nodes with `data=`."""
+
+    def __init__(self) -> None:
+        self._compared: dict[str, Node] = {}
+        self._had_data: set[str] = set()
+
+    def note_views(self, views: NodeViews) -> None:
+        """Note which nodes have any data."""
+        self._had_data |= {name for name, view in views.items() if isinstance(view, View) and view.data}
+
+    def note_comparison(self, nodes: Iterable[Node]) -> None:
+        """Note that a wait of the test has found these nodes equal."""
+        for node in nodes:
+            program = node.program
+            if isinstance(program, ExternalProgram) and program.data and not program.digest:
+                self._compared[node.name] = node
+
+    def describe(self, since: float) -> list[str]:
+        """Return a remark if a test, which began at a CLOCK_MONOTONIC time, has written but seen no data."""
+        compared, self._compared = self._compared, {}
+        if self._had_data & compared.keys() or not any(
+            _has_written(node, since) for node in compared.values()
+        ):
+            return []
+        return [
+            f"wait_converged() has only compared empty data: data= returned nothing on "
+            f"{join_words(list(compared))} in every wait, although the test has written. Check data=, and "
+            "wait once while there is data"
+        ]
+
+
+def _has_written(node: Node, since: float) -> bool:
+    """cutheal cannot see what a client of another library has sent, so any use of one counts."""
+    client = node.state.client
+    uses = client.own_requests.since(round(since * 1e9))
+    if not isinstance(client.current, HttpClient):
+        return bool(uses)
+    return any(
+        use.request and not use.request.startswith(_READING_METHODS) and not use.has_failed for use in uses
+    )

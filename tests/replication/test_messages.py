@@ -1,0 +1,125 @@
+"""What a replication check tells the user: its progress, its summary, and how to repeat a failure."""
+
+import re
+
+import pytest
+
+from cutheal import read_history
+from cutheal.harness.cluster.replication import progress
+from tests.fixtures.conftest import inner, link_server
+from tests.replication.stores import quirks
+from tests.replication.subjects import KEYS, on_store
+
+__all__ = ["inner", "link_server"]
+
+pytestmark = pytest.mark.takes_long
+
+INNER_TESTS = """
+import pytest
+from tests.replication.stores import quirks
+from tests.replication.subjects import KEYS, on_store
+
+BRIEFLY = {"stories": ["delete"], "for_s": 0.3}
+
+@on_store(quirks.ReadOnlyAfterARestart)
+@pytest.mark.parametrize("scenario", ["no_fault", "node_paused"])
+def test_restart(cluster, scenario):
+    cluster.check_replication(scenario, KEYS, within_s=1.5, **BRIEFLY)
+
+@on_store(quirks.FirstNodeOnly)
+@pytest.mark.parametrize("scenario", ["no_fault", "node_paused"])
+def test_primary(cluster, scenario):
+    cluster.check_replication(scenario, KEYS, nodes=["s1"], durable=False, **BRIEFLY)
+
+@on_store(quirks.Silent)
+def test_idle(cluster):
+    cluster.check_replication("partition", KEYS, nodes=["s1"], stories=["untouched"], for_s=0.3)
+"""
+
+
+def stories_played(cluster):
+    keys = {operation.key for operation in read_history(cluster.histories[-1]).operations}
+    return {re.sub(r"-\d+-\d+.*", "", key) for key in keys} - {"first-write", "first-delete"}
+
+
+def test_the_summary_says_each_weakness_and_each_limit_once(inner, pytester):
+    pytester.makepyfile(test_store=INNER_TESTS)
+    result = inner("-k", "not idle")
+    result.assert_outcomes(passed=2, failed=2)
+    summary = result.stdout.str().partition("= replication checks =")[2].partition("= short test summary")[0]
+    assert len(re.findall(r"test_restart\S+ +\w+ +failed after", summary)) == 2
+    assert len(re.findall(r"test_primary\S+ +\w+ +passed +\d", summary)) == 2
+    assert re.findall(r"2 checks \((.*)\):\n.*restarted", summary) == ["no_fault, node_paused"]
+    assert summary.count("s1 was never emptied") == 1
+
+
+def test_a_check_that_has_tested_nothing_fails_only_a_strict_run(inner, pytester):
+    pytester.makepyfile(test_store=INNER_TESTS)
+    for options, outcome in (([], "passed"), (["--cutheal-strict"], "failed")):
+        result = inner("-k", "idle", *options)
+        result.assert_outcomes(**{outcome: 1})
+        result.stdout.re_match_lines([r"test_store.py::test_idle +partition +not tested"])
+    result.stdout.fnmatch_lines(["*FaultNotApplied*--cutheal-strict*"])
+
+
+@on_store(quirks.KeepsDeletesToItself)
+def test_a_slow_check_says_what_it_waits_for(cluster, monkeypatch):
+    lines = []
+    monkeypatch.setattr(progress, "FIRST_REPORT_REAL_S", 0.5)
+    monkeypatch.setattr(progress, "REPORT_INTERVAL_REAL_S", 0.5)
+    monkeypatch.setattr(cluster["s1"].state, "on_progress", lines.append)
+    with pytest.raises(AssertionError):
+        cluster.check_replication("bridge", KEYS, within_s=2)
+    assert re.search(r"bridge.*step 1 .*waiting.*first-delete-1-4", lines[-1])
+
+
+@on_store(quirks.DropsDeletesWhenAlone)
+def test_a_failure_prints_the_call_that_plays_only_its_story(cluster):
+    with pytest.raises(AssertionError) as failure:
+        cluster.check_replication("partition", KEYS, for_s=1, within_s=2)
+    call = str(failure.value).splitlines()[-1].strip().replace("...", "KEYS")
+    with pytest.raises(AssertionError, match="deleted value"):
+        eval(call)
+    (story,) = stories_played(cluster)
+    assert f'"{story}-1-' in str(failure.value)
+
+
+@on_store(quirks.KeepsDeletesWithAColonToItself)
+def test_a_predicate_leaves_a_known_bug_out(cluster):
+    result = cluster.check_replication(
+        "unusual_data", KEYS, stories=lambda name: "colon" not in name, for_s=0.3
+    )
+    assert result.verdict == "passed"
+    assert "delete-key-with-space" in stories_played(cluster)
+
+
+@on_store()
+def test_a_scenario_without_any_selected_story_is_not_applicable(cluster):
+    result = cluster.check_replication("partition", KEYS, stories=["both-update"], conflicts="avoid")
+    assert (result.verdict, cluster.faults) == ("not applicable", [])
+
+
+@on_store()
+def test_a_failure_says_that_the_second_part_of_a_story_was_skipped(cluster):
+    def write_unless_cut(api, key, value):
+        if all(fault.ended for fault in cluster.faults):
+            KEYS["eventual"]["write"](api, key, value)
+
+    stories = ["update-then-update-there"]
+    with pytest.raises(AssertionError, match=r"skipped.* s1 "):
+        cluster.check_replication(
+            "partition", KEYS, write=write_unless_cut, stories=stories, for_s=0.3, within_s=2
+        )
+
+
+@pytest.mark.parametrize(
+    "is_advised",
+    [
+        pytest.param(True, marks=on_store(quirks.FirstNodeNeverRefills)),
+        pytest.param(False, marks=on_store(quirks.FirstNodeDropsDeletesAfterAWipe)),
+    ],
+)
+def test_a_fixed_primary_is_advised_only_if_the_node_has_not_refilled_itself(cluster, is_advised):
+    with pytest.raises(AssertionError, match="s1 had returned empty") as failure:
+        cluster.check_replication("empty_node", KEYS, stories=["delete", "untouched"], for_s=0.3, within_s=2)
+    assert ("nodes=['s1']" in str(failure.value)) is is_advised
