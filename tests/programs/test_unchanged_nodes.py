@@ -226,5 +226,6 @@ sys.store = Store()
 """
 
 
+@pytest.mark.needs_linux  # The simulation of macOS has an audit hook that fails there.
 def test_a_finalizer_can_open_a_file_at_the_exit(cluster_factory):
     assert result_of(cluster_factory, [sys.executable, "-c", SAVES_AT_EXIT]) == "saved"
