@@ -76,6 +76,7 @@ def test_removing_a_dead_node_drops_its_pending_changes(cluster: Cluster) -> Non
     cluster.wait_converged(within_s=HEAL_WITHIN_S)
     assert s3.condition is ProcessState.REMOVED
     assert [node.api.members().keys() for node in (s1, s2)] == [{s1.address, s2.address}] * 2
+    cluster.wait_until(lambda: [node.api.state()["pending"] for node in (s1, s2)], [0, 0], within_s=20)
     wait_listed(cluster, "Waiting", [lasting(7)])
 
 
