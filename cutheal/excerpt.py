@@ -3,6 +3,7 @@
 Whenever text is left out, the excerpt says how much.
 """
 
+import re
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from textwrap import wrap
@@ -13,6 +14,8 @@ TEXT_CHARS_MAX = 6000
 UNWRAPPED_CHARS_MAX = 200
 """A line up to this long stays whole, so that a pattern or a search still finds its phrases."""
 WRAP_COLUMNS = 110
+
+_OMISSION = re.compile(r" \[\.\.\. (\d{1,12}) more characters \.\.\.\] ")
 
 
 def excerpt_of_lines(lines: Iterable[str]) -> tuple[str, ...]:
@@ -28,10 +31,15 @@ def excerpt(text: str, chars_max: int = TEXT_CHARS_MAX) -> str:
     if len(text) <= chars_max:
         return _printable_lines(text)
     half = chars_max // 2
-    omission = f" [... {len(text) - 2 * half} more characters ...] "
-    if len(text) <= 2 * half + len(omission):  # The count would take more room than it saves.
+    start, end = half, len(text) - half
+    for earlier in _OMISSION.finditer(text):  # If the text is an excerpt already, the two gaps become one.
+        if earlier.start() < end and start < earlier.end():
+            start, end = min(start, earlier.start()), max(end, earlier.end())
+    count = end - start + sum(int(gap[1]) - len(gap[0]) for gap in _OMISSION.finditer(text, start, end))
+    omission = f" [... {count} more characters ...] "
+    if end - start <= len(omission):  # The count would take more room than it saves.
         return _printable_lines(text)
-    return _printable_lines(text[:half]) + omission + _printable_lines(text[len(text) - half :])
+    return _printable_lines(text[:start]) + omission + _printable_lines(text[end:])
 
 
 def excerpts_at_difference(texts: Sequence[str], chars_max: int) -> list[str]:

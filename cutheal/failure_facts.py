@@ -37,6 +37,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
         node_exit: The node that exited while the test was waiting.
         client_errors: A summary of the error with which most client operations ended.
         headline: The whole headline, if the exception already names the faults that matter.
+        key: The first key that a replication check has found to be wrong.
     """
 
     wait: TimedOutWait | None = None
@@ -44,6 +45,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
     node_exit: NodeExit | None = None
     client_errors: str | None = None
     headline: str | None = None
+    key: str | None = None
 
 
 def with_facts(error: E, **fields: object) -> E:

@@ -107,6 +107,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "effects": _event_rows(fault_effects(record, timeline, operations, outages.describe), timeline),
         "outages": {str(span.since_ns): outages.describe(span) for span in timeline.faults[-MAX_EFFECTS:]},
         "isOfChecker": headline.failed_by_checker(record),
+        "key": record.failure and record.failure.key,
         "command": record.command,
         "seen": error_lines(record.error),
         "code": msgspec.to_builtins(record.code),
@@ -181,8 +182,10 @@ def _node(node: NodeRecord, timeline: Timeline) -> Document:
     document: Document = {"name": node.name, "address": node.address, "isNode": True, "states": states}
     if node.group:
         document["group"] = node.group
-    if any(state.name for state in node.states):  # An event has triggered a kill or a pause.
-        document["stateDescriptions"] = [state.label for state in node.states]
+    if any(state.name or state.is_wiped for state in node.states):  # A name says what has triggered it.
+        document["stateDescriptions"] = [
+            state.label + (", and wiped" if state.is_wiped else "") for state in node.states
+        ]
     return document
 
 
@@ -345,6 +348,7 @@ def _finding(
         "marks": with_rows(headline.operation_marks(finding)),
         "operations": [row_of[identity] for identity in identities if identity in row_of],
         "order": with_rows((step.operation, format_value(step.state)) for step in finding.order),
+        "key": str(finding.culprit.key) if finding.steps else None,
         "steps": [_step_row(step, timeline) for step in finding.steps],
     }
 

@@ -37,8 +37,8 @@ def with_downtimes(faults: Iterable[Span], record: RunRecord) -> list[Span]:
         for state in node.states:
             if state.what != ProcessState.RUNNING and not state.is_maintenance:
                 facts = process_facts(node.name, state.what)
-                name = f"{node.name} {state.label}"
-                span = Span(name, state.since_ns, state.until_ns, fault=facts)
+                name = f"{node.name} {state.label}{', and wiped' if state.is_wiped else ''}"
+                span = Span(name, state.since_ns, state.until_ns, fault=facts, is_wiped=state.is_wiped)
                 if state.since_ns < record.began_ns:
                     span = replace(span, what=name + INHERITED_SUFFIX, name=name, is_inherited=True)
                 spans.append(span)
@@ -106,7 +106,7 @@ def describe_fault(span: Span, it: str | None = None) -> str:
     """Describe one fault. If the sentence is about the node named by `it`, its subject is "it"."""
     if outage := _outage(span.facts):
         node, predicate = outage
-        clause = f"{'it' if node == it else node} {predicate}"
+        clause = f"{'it' if node == it else node} {predicate}{' and wiped' if span.is_wiped else ''}"
     else:
         clause = (
             _describe_cut(span.facts) or _describe_machine_fault(span.facts) or f"{span.label} was active"
@@ -134,7 +134,7 @@ def describe_end(span: Span) -> str:
         case FaultFacts(kind=FaultKind.PROCESS, nodes=[node], state=ProcessState.PAUSED):
             return f"{node} resumed"
         case FaultFacts(kind=FaultKind.PROCESS, nodes=[node]):
-            return f"{node} restarted"
+            return f"{node} restarted{' empty' if span.is_wiped else ''}"
         case _:
             return f"healed: {span.label}"
 

@@ -81,7 +81,8 @@ def headline(
     if not record.doubt or record.is_of_checker:
         return text
     # Some nodes do exit when they miss a deadline, but their own message is the better lead.
-    if record.failure and record.failure.node_exit:
+    # So is the finding of a replication check, which has waited out every stall.
+    if record.failure and (record.failure.node_exit or record.failure.headline):
         return f"{text}; also, {record.doubt}"
     return f"inconclusive: {record.doubt}; {text}"
 
@@ -90,6 +91,8 @@ def failed_by_checker(record: RunRecord) -> bool:
     """Return whether a checker failed the test. If no error was recorded, there is no other candidate."""
     if record.has_passed:
         return False
+    if record.failure and record.failure.key:
+        return True
     return record.is_of_checker or not record.error or mentions_checker(record.error)
 
 

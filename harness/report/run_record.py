@@ -60,6 +60,7 @@ class Span(msgspec.Struct, frozen=True, omit_defaults=True):
         name: The description without remarks on what the fault affected. Read it through `label`.
         is_inherited: Whether an earlier test injected the fault.
         is_maintenance: Whether cutheal itself put the node into this state, which is then no fault.
+        is_wiped: Whether the node's data was removed while it was in this state.
     """
 
     what: str
@@ -72,6 +73,7 @@ class Span(msgspec.Struct, frozen=True, omit_defaults=True):
     name: str | None = None
     is_inherited: bool = False
     is_maintenance: bool = False
+    is_wiped: bool = False
 
     @property
     def facts(self) -> FaultFacts:
@@ -416,6 +418,7 @@ def _node_record(prefix: str, node: Node, group: str) -> NodeRecord:
             end,
             name=f"{condition} {causes[since]}" if since in causes else None,
             is_maintenance=since in own_times,
+            is_wiped=since in node.state.wipe_times,
         )
         for (since, condition), start, end in zip(node.conditions, starts, ends, strict=False)
         if condition is not ProcessState.DONE  # A node that has finished its work is not a fault.

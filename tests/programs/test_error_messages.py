@@ -153,6 +153,13 @@ def test_a_startup_timeout_names_the_port_that_the_server_uses_instead(cluster_f
     assert match_startup_timeout(cluster_factory, listens_there.search, runs=Command(command, netns=netns))
 
 
+def test_a_server_that_is_given_its_port_is_not_told_to_use_it(cluster_factory):
+    """It may open another port long before its own."""
+    command = [sys.executable, "-IS", "-c", LISTENS_SOMEWHERE.format(ip="127.0.0.1", port=0), "{port}"]
+    only_waits = re.compile(r"s1 listens on \S+ but not yet on [\d.:]+$", re.MULTILINE)
+    assert match_startup_timeout(cluster_factory, only_waits.search, runs=Command(command))
+
+
 @pytest.mark.skipif(not HAS_IPV6, reason="::1 is no address of this machine")
 def test_a_startup_timeout_points_out_an_ipv6_listener(cluster_factory):
     """Node.js resolves localhost to ::1."""

@@ -1,8 +1,13 @@
 """The report of the models that compare replicas."""
 
+import re
+
 import pytest
 
+from cutheal.failure_facts import FailureFacts
 from cutheal.harness.report.findings import find_anomalies
+from cutheal.harness.report.headline import headline
+from cutheal.harness.report.run_record import RunRecord
 from tests.checkers.scripts import history_of
 from tests.fixtures.conftest import inner, link_server
 
@@ -12,8 +17,9 @@ FAILING_TEST = """
 from tests.replication.stores import quirks
 from tests.replication.subjects import KEYS, on_store
 
-@on_store(quirks.KeepsDeletesToItself)
+@on_store(quirks.LogsAndKeepsDeletesToItself)
 def test_store(cluster):
+    cluster["s3"].restart(wipe=True)
     cluster.check_replication("partition", KEYS, within_s=3)
 """
 
@@ -37,3 +43,21 @@ def test_a_failed_replication_check_shows_its_key_on_each_node(inner, pytester, 
     value = rows[-1][-1]
     assert rows[0] == ["s1", "s2", "s3"]
     assert rows[-3:] == [[value] * 3, ["s1 delete"], ["no value", value, value]]
+    listed = page.locator("#lines .line").all_inner_texts()
+    assert [line for line in listed if "first-delete-1-4" not in line] == []
+    assert [line for line in listed if "applied first-delete-1-4" in line]
+    result.stdout.re_match_lines([r".* s: s3 killed, and wiped", r"check the history: .*bundles"])
+
+
+def test_a_history_that_is_not_kept_is_not_named(inner, pytester):
+    pytester.makepyfile(test_store=FAILING_TEST.replace("within_s=3", "within_s=1"))
+    result = inner("-p", "no:cacheprovider")
+    result.assert_outcomes(failed=1)
+    assert "history-eventual.jsonl" not in result.stdout.str()
+
+
+def test_a_stall_does_not_displace_the_finding_of_a_replication_check():
+    record = RunRecord(
+        test="test_store", failure=FailureFacts(headline="The nodes differ"), doubt="the machine stalled"
+    )
+    assert re.match(r"The nodes differ.*stalled", headline(record))

@@ -106,5 +106,7 @@ def _wrong_address_locally(node: NodeState) -> str | None:
     if not listening or (plan.host, plan.port) in listening or (ANY, plan.port) in listening:
         return None
     found = ", ".join(f"{ip}:{port}" for ip, port in sorted(listening))
+    if node.is_told_port and all(port != plan.port for _, port in listening):
+        return f"{node.name} listens on {found}, but not yet on {plan.address}"
     advice = "start it with {host} and {port}, or with netns=True and port="
     return f"{node.name} listens on {found}, but not on {plan.address}; {advice}"

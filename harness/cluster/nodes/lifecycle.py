@@ -4,6 +4,7 @@ Every change of the process's state is also applied to the node's links. Otherwi
 an open port, because its proxy would still accept connections.
 """
 
+import re
 import shutil
 import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -115,6 +116,8 @@ class NodeLifecycle:
         node = self._node
         start = node.program.start(self._launch_plan())
         write_files(node.data_dir, start.files)
+        given = repr((start.argv, start.env, start.files))
+        node.is_told_port = re.search(rf"\b{node.local_plan.port}\b", given) is not None
         if start.user:
             start = replace(start, env=(*login_variables(start.user), *start.env))
         if self.is_users and start.inherit_env and not start.engine:
@@ -179,6 +182,8 @@ class NodeLifecycle:
         if node.disk:
             node.disk.forget()
         empty_directory(node.data_dir)
+        since, _ = node.conditions[-1]
+        node.wipe_times.add(since)
         self._announce_reset(is_wipe=True)
 
     def start(self, program: Program) -> None:

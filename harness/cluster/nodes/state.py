@@ -38,6 +38,11 @@ class Outage(NamedTuple):
 class NodeState:
     """The data that a node's lifecycle and its faults share. `Node` shows a part of it to tests."""
 
+    is_command = False
+    """Whether the node runs an external command, whose server may not be the process that we started."""
+    is_told_port = False
+    """Whether the arguments, variables or files of its process have its port."""
+
     def __init__(
         self,
         plan: NodePlan,
@@ -80,6 +85,7 @@ class NodeState:
         self.part = part_of(cluster_program, plan.name)  # the whole system that it belongs to, if any
         self.group = group_of(cluster_program, plan.name)
         """The nodes whose data must agree with this one's have the same group, even after an upgrade."""
+        self.wipe_times: set[float] = set()  # of the changes of state after which its data was removed
         self.upgrade_times: list[float] = []
         """The CLOCK_MONOTONIC times at which the node's program was replaced."""
         self.on_fault = on_fault
@@ -91,8 +97,6 @@ class NodeState:
         """The process that we have begun to stop, whose exit is therefore not a crash."""
         self.closed = Event()
         self.restarting = Lock()  # held while the restart policy checks the state of the node and starts it
-        self.is_command = False
-        """Whether the node runs an external command, whose server may not be the process that we started."""
         self.client = NodeClient()
         self.log_start = log.mark()
         self.log_searches: dict[str, LogFollower | None] = {}
@@ -167,6 +171,7 @@ class NodeState:
         self.conditions[:] = [(monotonic(), self.condition)]
         self.causes.clear()
         self.maintenance_times.clear()
+        self.wipe_times.clear()
         self.power_seeds.clear()
         self.client.own_requests.clear()
         self.client.discard()

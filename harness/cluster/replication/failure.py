@@ -67,7 +67,7 @@ def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence
     if stories := store.keys.select(store.keys.stories[key] for key in keys):
         arguments = ", ".join([f'"{scenario}"', "...", *store.arguments, f'stories=["{stories[0].name}"]'])
         lines += ["  To play only one failing story:", f"    cluster.{CALL}({arguments})"]
-    return with_facts(AssertionError("\n".join(lines)), headline=lines[0])
+    return with_facts(AssertionError("\n".join(lines)), headline=lines[0], key=next(iter(keys), None))
 
 
 def _tell_stories(store: CheckedStore, history: History, keys: Sequence[str]) -> Iterator[str]:

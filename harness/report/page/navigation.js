@@ -65,6 +65,7 @@ function restoreFromUrl(url) {
   } else if (!hasFinding) {
     if (report.findings.length && report.isOfChecker) showFinding(0);
     else showFailure();
+    if (report.key && findingIndex < 0) search(`"${report.key}"`);
   }
 }
 
@@ -128,7 +129,15 @@ const showAllRows = () => filterRows("", []);
 const hideRow = (key) => filterRows("", [...view.hiddenRows, key]);
 
 function showFailureDetails() {
-  detailsPane.replaceChildren(...createEventList(report.moments), report.seen.map(printable).join("\n"));
+  detailsPane.replaceChildren(...createEventList(report.moments), ...report.seen.flatMap(createSeenLine));
+}
+
+// Three spaces separate the steps of a story, and a narrow pane breaks a line only there.
+function createSeenLine(line, index) {
+  const text = printable(line);
+  const parts = report.key && /\S {3}/.test(text) ? text.split(/(?<=\S {3})/) : null;
+  const steps = parts?.map((part) => Object.assign(createTextElement("span", part), { className: "step" }));
+  return [index ? "\n" : "", ...(steps ?? [text])];
 }
 
 // Returns the clickable list of the events that led to a failure, in an array that is empty without events.
@@ -205,7 +214,9 @@ function showFinding(index) {
   view.findingLabels = new Map(finding.marks);
   view.selected = null;
   const culprit = operations[finding.culprit] ?? operations[finding.operations.at(-1)];
-  if (culprit) showOperationsOfFinding(finding, culprit);
+  element("below").classList.toggle("tall", Boolean(finding.key));
+  if (finding.key) showStoryOfKey(finding);
+  else if (culprit) showOperationsOfFinding(finding, culprit);
 
   const text = finding.text.split("\n").map(printable).join("\n");
   let checkerOutput = finding.order.length ? [...createLinearization(finding), text] : [text];
@@ -216,6 +227,18 @@ function showFinding(index) {
     printable(finding.brief),
     ...checkerOutput,
   );
+}
+
+// Shows the time in which a key was changed, and lists its operations and the log lines that name it. The
+// last reads are left out of view, because they come only when the wait for an agreement has timed out.
+function showStoryOfKey(finding) {
+  const eventTimes = finding.steps.filter(([, event]) => event !== null).map(([time]) => time);
+  const times = eventTimes.length ? eventTimes : finding.steps.map(([time]) => time);
+  moveCursor(times[0]);
+  layOut();
+  scroller.scrollTop = 0;
+  search(`"${finding.key}"`);
+  showRangeWithMargin(times[0], times.at(-1));
 }
 
 function showOperationsOfFinding(finding, culprit) {
@@ -277,6 +300,7 @@ function resetView() {
   view.measureFrom = null;
   view.selected = null;
   setFindingIndex(-1);
+  element("below").classList.remove("tall");
   moveCursor(null);
   element("measure").setAttribute("aria-pressed", "false");
   showFailureDetails();

@@ -98,11 +98,21 @@ let searchWords = [];
 function matchesSearch(item) {
   if (!searchWords.length) return false;
   const text = `${ownerOf(item)} ${item.level ?? ""} ${summaryOf(item)}`.toLowerCase();
-  return searchWords.every((word) => text.includes(word));
+  return searchWords.every((word) => text.includes(word) || hasWholeWord(text, word));
+}
+
+// A word in quotes, such as "delete-1-5", also matches without them, but not as a part of a longer name.
+function hasWholeWord(text, quoted) {
+  const word = /^"(.+)"$/.exec(quoted)?.[1];
+  const isPartOfName = (character) => /[\w-]/.test(character ?? "");
+  for (let at = word ? text.indexOf(word) : -1; at >= 0; at = text.indexOf(word, at + 1)) {
+    if (!isPartOfName(text[at - 1]) && !isPartOfName(text[at + word.length])) return true;
+  }
+  return false;
 }
 
 function setSearchWords(text) {
-  searchWords = text.toLowerCase().split(/\s+/).filter(Boolean);
+  searchWords = text.toLowerCase().match(/"[^"]+"(?!\S)|\S+/g) ?? [];
   for (const item of items) item.isHit = matchesSearch(item);
 }
 

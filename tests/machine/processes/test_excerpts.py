@@ -1,5 +1,7 @@
 """Long texts are shortened for messages, with a count of what was left out."""
 
+import re
+
 from cutheal.excerpt import LINES_MAX, TEXT_CHARS_MAX, excerpt
 from cutheal.harness.cluster.waiting.convergence import DisagreementAges
 
@@ -20,6 +22,16 @@ def test_an_excerpt_is_its_text_or_is_shorter() -> None:
             shown = excerpt(text, chars_max)
             assert shown == text or len(shown) < len(text)
             assert len(shown) < chars_max + 40
+
+
+def test_an_excerpt_of_an_excerpt_counts_all_that_is_left_out() -> None:
+    text = "x" * 1000
+    for chars_max in range(0, 260, 7):
+        for prefix in ("", "x" * 30, "x" * 90):
+            shown = excerpt(prefix + excerpt(text, 200), chars_max)
+            counts = re.findall(r" \[\.\.\. (\d+) more characters \.\.\.\] ", shown)
+            assert shown.count("x") + sum(map(int, counts)) == len(prefix + text)
+            assert shown.count("[") == shown.count("]") == len(counts)
 
 
 def test_a_thousand_disagreements_are_cut_to_the_line_limit() -> None:

@@ -32,6 +32,12 @@ class KeepsDeletesToItself(LastWriterWins):
             super().merge(entry)
 
 
+class LogsAndKeepsDeletesToItself(KeepsDeletesToItself):
+    def apply(self, entry):
+        print(f"applied {entry['key']}", flush=True)
+        super().apply(entry)
+
+
 class IgnoresDeletes(LastWriterWins):
     def change(self, key, value):
         if value is not None:
