@@ -58,6 +58,10 @@ def test_a_history_that_is_not_kept_is_not_named(inner, pytester):
 
 def test_a_stall_does_not_displace_the_finding_of_a_replication_check():
     record = RunRecord(
-        test="test_store", failure=FailureFacts(headline="The nodes differ"), doubt="the machine stalled"
+        test="test_store",
+        failed_ns=1,
+        clock_ns=0,
+        failure=FailureFacts(headline="The nodes differ"),
+        doubt="the machine stalled",
     )
     assert re.match(r"The nodes differ.*stalled", headline(record))
