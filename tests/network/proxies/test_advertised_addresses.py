@@ -19,6 +19,7 @@ import pytest
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.control_channel import CommandClient
+from cutheal.harness.machine.kernel.linux import is_stopped
 from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
@@ -170,6 +171,7 @@ def test_an_unidentified_client_is_rejected_only_during_a_cut(advertised: Setup)
     for reject_unidentified in ["s3"], []:
         advertised.set_cuts(reject_unidentified=reject_unidentified)
         advertised.process.send_signal(signal.SIGSTOP)
+        wait_for("all its threads to stop", lambda: is_stopped(advertised.process.pid), bool, TIMEOUT_REAL_S)
         socket.create_connection(socket_address(advertised.address)).close()
         advertised.process.send_signal(signal.SIGCONT)
         assert advertised.s1.ask("call", advertised.address) == "via my link"  # Lookups keep their order.
