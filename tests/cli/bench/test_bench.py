@@ -79,6 +79,8 @@ def test_every_benchmark_runs_and_reports_a_baseline(
     assert {case["bench"] for case in document["cases"]} == {
         name for name in BENCHES if not skipped.get(name)
     }
+    names = [(case["bench"], case["case"], case["unit"]) for case in document["cases"]]
+    assert [name for name in names if names.count(name) > 1] == []
     for case in document["cases"]:
         check_case(case)
 
