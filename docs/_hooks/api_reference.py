@@ -17,6 +17,7 @@ DOCS = Path(__file__).parents[1]
 API_PAGE = "reference/api.md"
 FIRST_CELL = re.compile(r"^\| `[^|]*\|", re.MULTILINE)
 NAME = re.compile(r"`(\w+)`")
+LAZY_PREFIX = re.compile(r'<span class="n">lazy_types</span><span class="o">\.</span>')
 
 PARTLY_PUBLIC = ("Cluster", "Node", "Host")
 """Classes that also have members for cutheal's own use. Only those that the manual mentions are shown."""
@@ -29,6 +30,11 @@ def on_page_markdown(markdown: str, *, page: Page, **_: object) -> str:
     paths = _exported_paths()
     sections = re.split(r"^(?=## )", markdown, flags=re.MULTILINE)
     return "\n".join(_expand(section, paths) for section in sections)
+
+
+def on_page_content(html: str, **_: object) -> str:
+    """Show a type in a signature by its own name, and not by the module that imports it lazily."""
+    return LAZY_PREFIX.sub("", html)
 
 
 def _exported_paths() -> dict[str, str]:
