@@ -874,7 +874,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             cluster.check_replication("partition", http_route("/keys/{key}"), conflicts="latest")
 
         Args:
-            scenario: One of `SCENARIOS`.
+            scenario: One of `SCENARIOS`, or one with short rounds, such as "failover".
             store: `http_route(path)`, `REDIS` or `SQL`. The built-in nodecore needs none.
             conflicts: Of two writes that did not see each other, "any" may win, or the "latest" has to. With
                 "avoid", no key is changed on two nodes at once.

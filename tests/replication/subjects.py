@@ -3,7 +3,15 @@
 import pytest
 
 from cutheal import ExternalProgram, Wsgi, http_route
-from tests.replication.stores import add_wins, last_writer_wins, primary, quirks, quorum, remove_wins
+from tests.replication.stores import (
+    add_wins,
+    elections,
+    last_writer_wins,
+    primary,
+    quirks,
+    quorum,
+    remove_wins,
+)
 
 KEYS = http_route("/keys/{key}")
 
@@ -13,6 +21,7 @@ FACTORIES = {
     "remove_wins": remove_wins.make_app,
     "primary": primary.make_app,
     "quorum": quorum.make_app,
+    "elections": elections.make_app,
 }
 
 CONFLICTS = {design: "any" if design in ("add_wins", "remove_wins") else "latest" for design in FACTORIES}
@@ -20,6 +29,10 @@ CONFLICTS = {design: "any" if design in ("add_wins", "remove_wins") else "latest
 
 def program(make_app, env=None, **options):
     return ExternalProgram(Wsgi(make_app, env=env or {}), **{"data": "/keys", **options})
+
+
+def program_of(design):
+    return program(FACTORIES[design], **({"leader": "/leader"} if design == "elections" else {}))
 
 
 def on_store(quirk=quirks.LastWriterWins, nodes=3, **options):

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import SCENARIOS
-from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, program
+from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, program_of
 
 pytestmark = pytest.mark.takes_long
 
@@ -17,7 +17,7 @@ HARDEST = {
 
 
 def check(cluster_factory, design, scenario):
-    cluster = cluster_factory(program=program(FACTORIES[design]), nodes=3)
+    cluster = cluster_factory(program=program_of(design), nodes=3)
     return cluster.check_replication(scenario, KEYS, conflicts=CONFLICTS[design], for_s=1)
 
 
@@ -27,8 +27,19 @@ def test_a_correct_store_passes(cluster_factory, design, scenario):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("design", FACTORIES)
+@pytest.mark.parametrize("design", HARDEST)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_correct_store_passes_in_every_scenario(cluster_factory, design, scenario):
     has_no_quorum = (design, scenario) == ("quorum", "three_way_partition")
     assert (check(cluster_factory, design, scenario).acknowledged == 0) is has_no_quorum
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("design", FACTORIES)
+@pytest.mark.parametrize("scenario", ["failover", "concurrent_clients", "crash_in_catch_up", "clock_skew"])
+def test_a_correct_store_passes_in_every_scenario_with_short_rounds(cluster_factory, design, scenario):
+    cluster = cluster_factory(program=program_of(design), nodes=3)
+    has_no_successor = (design, scenario) == ("primary", "failover")
+    nodes = ["s1"] if has_no_successor else []
+    result = cluster.check_replication(scenario, KEYS, conflicts=CONFLICTS[design], nodes=nodes)
+    assert result.verdict == ("not applicable" if has_no_successor else "passed")

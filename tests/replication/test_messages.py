@@ -50,7 +50,7 @@ def test_the_summary_says_each_weakness_and_each_limit_once(inner, pytester):
     assert len(re.findall(r"test_restart\S+ +\w+ +failed after", summary)) == 2
     assert len(re.findall(r"test_primary\S+ +\w+ +passed +\d", summary)) == 2
     assert re.findall(r"2 checks \((.*)\):\n.*restarted", summary) == ["no_fault, node_paused"]
-    assert summary.count("s1 was never emptied") == 1
+    assert summary.count("s1 was never emptied") == summary.count("timers") == 1
 
 
 def test_a_check_that_has_tested_nothing_fails_only_a_strict_run(inner, pytester):

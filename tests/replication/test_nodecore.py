@@ -61,3 +61,10 @@ def test_corrected_lets_the_latest_change_win_in_every_scenario(cluster, scenari
 @pytest.mark.parametrize("scenario", [name for name in SCENARIOS if not name.startswith("empty_node")])
 def test_raft_lets_the_latest_change_win_in_every_scenario_without_a_wipe(cluster, scenario):
     assert cluster.check_replication(scenario, conflicts="latest").verdict == "passed"
+
+
+@pytest.mark.slow
+@pytest.mark.cluster(cp=True, **UNHURRIED)
+@pytest.mark.parametrize("scenario", ["failover", "concurrent_clients", "crash_in_catch_up"])
+def test_raft_lets_the_latest_change_win_in_every_scenario_with_short_rounds(cluster, scenario):
+    assert cluster.check_replication(scenario, conflicts="latest").verdict == "passed"

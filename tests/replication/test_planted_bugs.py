@@ -4,7 +4,7 @@ import pytest
 
 from cutheal import read_history
 from cutheal.harness.checkers.model_registry import check_history
-from tests.replication.stores import bugs
+from tests.replication.stores import bugs, unseen_bugs
 from tests.replication.subjects import KEYS, program
 
 EXPOSED_BY = {
@@ -36,4 +36,32 @@ def test_a_scenario_finds_the_bug(cluster_factory, bug, scenarios):
         for scenario in scenarios.split():
             cluster.check_replication(scenario, KEYS, conflicts=conflicts, within_s=8)
     print(failure.value)
+    assert check_history("eventual", read_history(cluster.histories[-1])).verdict == "no"
+
+
+EXPOSED_BY_SHORT_ROUNDS = {
+    unseen_bugs.VoteComparesOnlyLogLength: "failover",
+    unseen_bugs.CommitIndexPrecedesLogRepair: "failover",
+    unseen_bugs.TruncationIsNotJournaled: "failover",
+    unseen_bugs.NumberIsTakenBeforeDiskWrite: "concurrent_clients",
+    unseen_bugs.ChangeCounterRestartsAtZero: "concurrent_clients",
+    unseen_bugs.TimestampIsPlainWallClock: "clock_skew",
+}
+
+ATTEMPTS = 4
+"""Which node wins an election is a matter of chance. Each attempt gets a cluster with a short log."""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(("bug", "scenario"), EXPOSED_BY_SHORT_ROUNDS.items())
+def test_a_scenario_with_short_rounds_finds_the_bug(cluster_factory, bug, scenario):
+    options = {"leader": "/leader"} if issubclass(bug, unseen_bugs.Elections) else {}
+    with pytest.raises(AssertionError):  # noqa: PT012
+        for _ in range(ATTEMPTS):
+            cluster = cluster_factory(
+                program=program(unseen_bugs.make_app, {"BUG": bug.__name__}, **options), nodes=3
+            )
+            cluster.check_replication(scenario, KEYS, within_s=8)
+            cluster.close()
     assert check_history("eventual", read_history(cluster.histories[-1])).verdict == "no"

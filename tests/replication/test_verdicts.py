@@ -10,7 +10,7 @@ import pytest
 from cutheal import ApiError, HttpClient, Refused, read_history
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.cluster.replication import agreement
-from tests.replication.stores import quirks
+from tests.replication.stores import primary, quirks
 from tests.replication.subjects import KEYS, on_store, program
 
 pytestmark = pytest.mark.takes_long
@@ -312,3 +312,11 @@ def test_records_with_assigned_ids_pass_if_every_node_reads_the_same_one(cluster
     assert check(min).verdict == "passed"
     with pytest.raises(AssertionError, match="data= is equal"):
         check(lambda records: next(iter(records)))
+
+
+@pytest.mark.cluster(program=program(primary.make_app), nodes=3)
+def test_a_failover_without_a_successor_has_tested_nothing(cluster):
+    assert cluster.check_replication("failover", KEYS, nodes=["s1"]).verdict == "not applicable"
+    result = cluster.check_replication("failover", KEYS, stories=["leader-create"], for_s=0.5, within_s=5)
+    assert result.verdict == "not tested"
+    assert [note for note in result.notes if "nodes=['s1']" in note]

@@ -18,6 +18,9 @@ faults need. The check calls it twice, each time with another node as `a`, and w
             stage.play(first, a, b)  # A story's first part goes to `a`, and its second part to `b`.
             stage.play(second, b, a)
 
-Then run `tests/replication/test_transcripts.py`, which says how to record the scenario's transcript, and add
+A scenario may instead be several short rounds, as in `failover_rounds.py`. Each is played once, ends its own
+faults inside `stage.briefly`, and is judged at once. `lockstep.py` gives it concurrent clients.
+
+Finally, run `tests/replication/test_transcripts.py`, which says how to record the scenario's transcript, and add
 a row to the reference. The other tests run every scenario in `SCENARIOS` on correct stores.
 """

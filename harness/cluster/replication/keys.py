@@ -7,8 +7,10 @@ from itertools import count
 from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
     DELETE,
+    ONE_NODE_RACES,
     RESTORE,
     STREAM_STORIES,
+    TWO_NODE_RACES,
     WRITE,
     Action,
     Story,
@@ -66,8 +68,8 @@ class Keys:
         return [story for story in stories if story.name in self.selected]
 
     def without_bulk(self) -> list[str]:
-        """Return all keys but the many of a backlog or a stream."""
-        bulk = {*BULK_STORIES, *STREAM_STORIES}
+        """Return all keys but the many of a backlog, a stream or a race."""
+        bulk = {*BULK_STORIES, *STREAM_STORIES, *TWO_NODE_RACES, *ONE_NODE_RACES}
         return [key for key, story in self.stories.items() if story not in bulk]
 
     def named_in(self, text: str) -> str | None:

@@ -197,6 +197,10 @@ class Player:
             self._perform(node, Call(f="read", key=key))
         return node, True
 
+    def takes(self, node: str, key: str, value: str | None) -> bool:
+        """Send one change to exactly this node, and return whether it was acknowledged."""
+        return self._change(node, key, value) is Kind.OK
+
     def _find_owner(self, refuser: str, key: str, value: str | None) -> tuple[str, Kind]:
         """Offer a refused change to the other nodes, until one may have taken it."""
         for node in self._running_writers(refuser)[1:]:

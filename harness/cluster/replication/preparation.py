@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import cast
 
 from cutheal.excerpt import join_words
@@ -19,7 +19,7 @@ from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
-from cutheal.harness.cluster.replication.scenarios import BY_NAME, SCENARIOS
+from cutheal.harness.cluster.replication.scenarios import BY_NAME, Scenario
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
@@ -60,15 +60,13 @@ class ReplicationPlan:
 def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> ReplicationResult:
     """Run a check. `Cluster.check_replication` documents what it promises and raises."""
     parts.deployment.require(CALL)
-    if plan.scenario not in SCENARIOS:
-        raise ValueError(
-            f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(SCENARIOS)}"
-        )
+    if plan.scenario not in tuple(BY_NAME):
+        raise ValueError(f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(BY_NAME)}")
     scenario, verdict = BY_NAME[plan.scenario], ResultBuilder(plan.scenario)
     clients = _choose_clients(parts, plan)
     with outside_hosts(), _open(parts, plan, clients, verdict) as store:
-        if not store.keys.select((*scenario.stories, LAST_DELETE)):
-            verdict.rule_out("stories= selects no story that this scenario plays under the store's promises")
+        if reason := _why_not_applicable(store, scenario):
+            verdict.rule_out(reason)
             return verdict.result
         if "setup" in clients.functions:
             set_up(store, clients.functions["setup"])
@@ -79,6 +77,14 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
             f"{CALL}({plan.scenario!r}) has tested nothing (--cutheal-strict): {reasons[0]}"
         )
     return verdict.result
+
+
+def _why_not_applicable(store: CheckedStore, scenario: Scenario) -> str | None:
+    if scenario.deposes and len(store.writers) == 1:
+        return f"{store.writers[0]} can have no successor, because no other node takes writes"
+    if not store.keys.select((*scenario.stories, LAST_DELETE)):
+        return "stories= selects no story that this scenario plays under the store's promises"
+    return None
 
 
 def _choose_clients(parts: ClusterParts, plan: ReplicationPlan) -> ClientChoice:
@@ -108,6 +114,8 @@ def _open(
 ) -> Iterator[CheckedStore]:
     """Create the history and the clients for a block, and pass the verdict to the summary however it ends."""
     promises = clients.promises(parts.deployment, plan.conflicts, plan.durable)
+    if BY_NAME[plan.scenario].skews and promises.conflicts == "latest":
+        promises = replace(promises, conflicts="any")
     selected = selected_names(plan.stories, promises.conflicts)
     for_real_s = _real_s(parts, "for_s", plan.for_s, FOR_NODE_S)
     within_real_s = _real_s(parts, "within_s", plan.within_s, WITHIN_NODE_S)

@@ -47,6 +47,11 @@ class ResultBuilder:
         """Like `note`, for a fact that follows from the arguments. The summary says it once for a run."""
         self._add(RemarkKind.CHECK_LIMIT, text)
 
+    def note_untested_timers(self, duration: str) -> None:
+        """Tell the summary alone what holds for every check, and so is no note about this one."""
+        text = f"timers of the store that are longer than a fault, which lasted about {duration}; see for_s="
+        self._remarks[text] = Remark(RemarkKind.CHECK_LIMIT, text)
+
     def note_not_tested(self, text: str, evidence: str | None = None) -> None:
         """Give a reason why the check cannot pass, although it has found nothing wrong."""
         self._add(RemarkKind.CHECK_NOT_TESTED, text, evidence)

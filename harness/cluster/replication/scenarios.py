@@ -1,6 +1,7 @@
 """The scenarios. Each stages faults around the node `a`, and plays all stories inside them.
 
 `b` and `c` are two other nodes. A scenario ends without any fault, and the check then waits for agreement.
+The last four consist of short rounds, which have modules of their own.
 """
 
 from collections.abc import Callable
@@ -8,8 +9,18 @@ from contextlib import AbstractContextManager, ExitStack, nullcontext
 from typing import NamedTuple
 
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.replication.stage import Stage
-from cutheal.harness.cluster.replication.stories import BULK_STORIES, STORIES, STREAM_STORIES, Story
+from cutheal.harness.cluster.replication import catch_up_rounds, clock_rounds, failover_rounds, race_rounds
+from cutheal.harness.cluster.replication.stage import Round, Stage
+from cutheal.harness.cluster.replication.stories import (
+    BULK_STORIES,
+    FAILOVER_STORIES,
+    ONE_NODE_RACES,
+    SKEW_STORIES,
+    STORIES,
+    STREAM_STORIES,
+    TWO_NODE_RACES,
+    Story,
+)
 from cutheal.harness.cluster.replication.unusual_data import UNUSUAL_STORIES
 from cutheal.harness.programs.protocol import Capability
 
@@ -205,13 +216,26 @@ def _unusual_data(stage: Stage, a: Node, b: Node, _c: Node) -> None:
 
 
 class Scenario(NamedTuple):
-    """A function that stages faults, what it needs, the stories that it plays, and what it does to `a`."""
+    """How a scenario is run.
 
-    run: Callable[[Stage, Node, Node, Node], None]
+    Args:
+        run: One long round, which is played twice. Or several short ones, each played once with the leader,
+            or else the first node, as `a`.
+        needs: What it needs of a program.
+        stories: The stories that it plays.
+        wipes: Whether it always empties `a`.
+        kills: Whether it kills `a`, which empties a node that is not durable.
+        deposes: Whether it is about a successor of `a`. If no leader is known, each node is `a` in turn.
+        skews: Whether a clock is wrong, so that no store can tell which of two changes is the later.
+    """
+
+    run: Round | tuple[Round, ...]
     needs: tuple[Capability, ...]
     stories: tuple[Story, ...] = STORIES
     wipes: bool = False
     kills: bool = False
+    deposes: bool = False
+    skews: bool = False
 
 
 _CUTS = (Capability.DIAL_MAP,)
@@ -236,10 +260,19 @@ BY_NAME = {
     "backlog": Scenario(_backlog, _CUTS, STORIES + BULK_STORIES),
     "everything_deleted": Scenario(_everything_deleted, _CUTS),
     "unusual_data": Scenario(_unusual_data, _CUTS, UNUSUAL_STORIES),
+    "failover": Scenario(failover_rounds.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True),
+    "concurrent_clients": Scenario(race_rounds.ROUNDS, _CUTS + RESTARTS, TWO_NODE_RACES + ONE_NODE_RACES),
+    "crash_in_catch_up": Scenario(catch_up_rounds.ROUNDS, _CUTS + RESTARTS, BULK_STORIES),
+    "clock_skew": Scenario(
+        clock_rounds.ROUNDS, (*_CUTS, *RESTARTS, Capability.PAUSE), SKEW_STORIES, skews=True
+    ),
 }
 
-SCENARIOS = tuple(BY_NAME)
+SCENARIOS = tuple(name for name, scenario in BY_NAME.items() if callable(scenario.run))
 """The names of the scenarios of `cluster.check_replication`. They are experimental.
+
+The scenarios with short rounds are not among them. Pass "failover", "concurrent_clients",
+"crash_in_catch_up" or "clock_skew" by name.
 
 Example:
     @pytest.mark.parametrize("scenario", SCENARIOS)

@@ -3,16 +3,15 @@
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
 
-from cutheal.harness.cluster.replication.stories import BULK_STORIES, LAST_DELETE, STORIES, STREAM_STORIES
-from cutheal.harness.cluster.replication.unusual_data import KEY_SUFFIXES, UNUSUAL_STORIES, VALUES
+from cutheal.harness.cluster.replication.scenarios import BY_NAME
+from cutheal.harness.cluster.replication.stories import LAST_DELETE
+from cutheal.harness.cluster.replication.unusual_data import KEY_SUFFIXES, VALUES
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 Selection = Iterable[str] | Callable[[str], object]
 
-_BY_NAME = {
-    story.name: story for story in (*STORIES, *BULK_STORIES, *STREAM_STORIES, *UNUSUAL_STORIES, LAST_DELETE)
-}
+_BY_NAME = {story.name: story for scenario in BY_NAME.values() for story in (*scenario.stories, LAST_DELETE)}
 
 
 def selected_names(selection: Selection | None, conflicts: str) -> frozenset[str]:

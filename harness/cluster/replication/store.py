@@ -68,6 +68,8 @@ class CheckedStore:
         condition: Callable[[], object],
         within_real_s: float,
         last_seen: Sequence[str] = (),
+        *,
+        poll_real_s: float = POLL_REAL_S,
     ) -> bool:
         """Poll a condition, and return whether it came true in time. Raises NodeDied.
 
@@ -80,7 +82,7 @@ class CheckedStore:
                 self.progress.report(": ".join([f"waiting for {name}", *last_seen[:1]]))
             return result
 
-        return happens(self.parts, name, poll, within_real_s, POLL_REAL_S)
+        return happens(self.parts, name, poll, within_real_s, poll_real_s)
 
     def run_for(self, real_s: float) -> None:
         """Let the nodes run, unless the duration is negative."""

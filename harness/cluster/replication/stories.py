@@ -87,6 +87,32 @@ STREAM_STORIES = (
 )
 """A stream of writes repeats these."""
 
+LEADER_CREATE = Story("leader-create", (WRITE,), is_new=True)
+LEADER_UPDATE = Story("leader-update", (WRITE,))
+LEADER_DELETE = Story("leader-delete", (DELETE,))
+FAILOVER_STORIES = (LEADER_CREATE, LEADER_UPDATE, LEADER_DELETE)
+"""A leader is sent these as it loses its role."""
+
+TWO_NODE_RACES = (
+    Story("race-create-create", (WRITE,), (WRITE,), is_new=True),
+    Story("race-update-update", (WRITE,), (WRITE,)),
+    Story("race-update-delete", (WRITE,), (DELETE,)),
+    Story("race-delete-update", (DELETE,), (WRITE,)),
+)
+ONE_NODE_RACES = (
+    Story("clients-create-create", (WRITE, WRITE), is_new=True),
+    Story("clients-update-update", (WRITE, WRITE)),
+    Story("clients-update-delete", (WRITE, DELETE)),
+    Story("clients-delete-update", (DELETE, WRITE)),
+)
+"""Two clients send the two changes of each of these, at the same instant or close together."""
+
+SKEW_UPDATE = Story("skew-update", (WRITE,))
+SKEW_DELETE = Story("skew-delete", (DELETE,))
+SKEW_REWRITES = Story("skew-many-updates", (WRITE,) * 300)
+SKEW_STORIES = (SKEW_UPDATE, SKEW_DELETE, SKEW_REWRITES)
+"""A node whose clock is ahead has written the first values of these."""
+
 LAST_DELETE = Story("last-delete", is_new=True)
 """Its key is written and deleted just before the nodes restart."""
 
