@@ -60,7 +60,9 @@ def test_corrected_lets_the_latest_change_win_in_every_scenario(cluster, scenari
 @pytest.mark.cluster(cp=True, **UNHURRIED)
 @pytest.mark.parametrize("scenario", [name for name in SCENARIOS if not name.startswith("empty_node")])
 def test_raft_lets_the_latest_change_win_in_every_scenario_without_a_wipe(cluster, scenario):
-    assert cluster.check_replication(scenario, conflicts="latest").verdict == "passed"
+    result = cluster.check_replication(scenario, conflicts="latest")
+    assert result.verdict == "passed"
+    assert [note for note in result.notes if "data=" in note] == []
 
 
 @pytest.mark.slow

@@ -21,6 +21,6 @@ faults need. The check calls it twice, each time with another node as `a`, and w
 A scenario may instead be several short rounds, as in `failover_rounds.py`. Each is played once, ends its own
 faults inside `stage.briefly`, and is judged at once. `lockstep.py` gives it concurrent clients.
 
-Finally, run `tests/replication/test_transcripts.py`, which says how to record the scenario's transcript, and add
-a row to the reference. The other tests run every scenario in `SCENARIOS` on correct stores.
+Finally, add a row to the reference, and run `tests/replication/test_transcripts.py`, which says how to record
+the scenario's transcript. The other tests run every scenario in `SCENARIOS` on correct stores.
 """
