@@ -10,6 +10,7 @@ import pytest
 from cutheal import ApiError, HttpClient, Refused, read_history
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.cluster.replication import agreement
+from cutheal.harness.cluster.replication.preparation import ReplicationPlan, check_replication
 from tests.replication.stores import primary, quirks
 from tests.replication.subjects import KEYS, on_store, program
 
@@ -186,6 +187,15 @@ def test_a_deleted_value_must_not_return_after_every_node_has_lost_its_data(clus
     assert {finding.kind for finding in conclusion_of(cluster).findings} == {"resurrected"}
     assert "empty" not in str(failure.value)
     assert "nodes=" not in str(failure.value)
+
+
+@on_store(quirks.DropsBulkAfterTheLastRestart)
+def test_a_backlog_must_not_be_lost_while_the_nodes_restart_in_turn(cluster):
+    plan = ReplicationPlan(
+        "backlog", KEYS, {}, durable=False, stories=["bulk-create"], backlog_keys=3, **BRIEFLY
+    )
+    with pytest.raises(AssertionError, match=r"(?s)lost.*s1 had restarted.*bulk-create"):
+        check_replication(cluster.parts, plan)
 
 
 @pytest.mark.parametrize("scenario", ["partition", "bridge"])

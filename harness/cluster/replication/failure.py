@@ -87,7 +87,8 @@ def _tell_stories(store: CheckedStore, history: History, keys: Sequence[str]) ->
 
 
 def _explain_divergence(store: CheckedStore, *, do_contents_differ: bool) -> str:
-    if do_contents_differ or not store.contents.show_changes:
+    contents = store.contents
+    if do_contents_differ or contents.ignored or contents.restless or not contents.show_changes:
         return f"The nodes had {store.format_duration(store.within_real_s)} to agree; within_s= changes that."
     return (
         "data= is equal on all nodes, and only the reads differ. Either a read uses a cache or an index that "
@@ -104,9 +105,8 @@ def _only_some_nodes_replicate(
     have_arrived = {}
     for key, story in store.keys.stories.items():
         for write in successful(subhistories.get(key, ()), "write") if story is PROBE else ():
-            have_arrived[write.node] = {read.result for read in final_reads(subhistories[key]).values()} == {
-                write.value
-            }
+            finals = {read.result for read in final_reads(subhistories[key]).values()}
+            have_arrived[write.node] = finals == {write.value}
     if set(have_arrived.values()) == {True, False}:
         good = [node for node, has_arrived in have_arrived.items() if has_arrived]
         yield f"If only some nodes are meant to take writes, name them, as in nodes={good!r}."

@@ -9,6 +9,9 @@ from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 FIRST_REPORT_REAL_S = 20.0
 """Most checks have ended by then."""
 
+LONG_WAIT_REAL_S = 10.0
+"""One wait that lasts this long gets the first line sooner, as a slow start does."""
+
 REPORT_INTERVAL_REAL_S = 20.0
 
 
@@ -20,14 +23,19 @@ class Progress:
         self._scenario = scenario
         self._on_progress = on_progress
         self._began = monotonic()
-        self._due_real_s = FIRST_REPORT_REAL_S
+        self._reported_at: float | None = None
         self._test_thread = get_ident()
 
-    def report(self, activity: str) -> None:
-        """Print the step and an activity if a line is due. Only the test's thread may suspend the capture."""
-        elapsed_real_s = monotonic() - self._began
-        if elapsed_real_s < self._due_real_s or get_ident() != self._test_thread:
+    def report(self, activity: str, since: float | None = None) -> None:
+        """Print the step and an activity if a line is due. `since` is the time at which that began."""
+        now = monotonic()
+        elapsed_real_s = now - self._began
+        if self._reported_at is None:
+            is_due = elapsed_real_s >= FIRST_REPORT_REAL_S or now - (since or now) >= LONG_WAIT_REAL_S
+        else:
+            is_due = now - self._reported_at >= REPORT_INTERVAL_REAL_S
+        if not is_due or get_ident() != self._test_thread:  # No other thread may suspend pytest's capture.
             return
-        self._due_real_s = elapsed_real_s + REPORT_INTERVAL_REAL_S
+        self._reported_at = now
         line = f"still checking {self._scenario}, after {elapsed_real_s:.0f} s: in {self.step}, {activity}"
         self._on_progress(excerpt(line, LINE_CHARS_MAX))

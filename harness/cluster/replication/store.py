@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from cutheal.clock import monotonic
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.promises import Promises
 from cutheal.harness.cluster.checks.replicas import Replicas, happens
@@ -75,11 +76,12 @@ class CheckedStore:
 
         The condition may keep a description of what it has found in `last_seen`, for the lines of progress.
         """
+        began = monotonic()
 
         def poll() -> object:
             result = condition()
             if not result:
-                self.progress.report(": ".join([f"waiting for {name}", *last_seen[:1]]))
+                self.progress.report(": ".join([f"waiting for {name}", *last_seen[:1]]), began)
             return result
 
         return happens(self.parts, name, poll, within_real_s, poll_real_s)

@@ -201,6 +201,21 @@ class RevivesValuesAfterTheLastRestart(InMemory):
         super().apply(entry)
 
 
+class DropsBulkAfterTheLastRestart(InMemory):
+    """Once s1 has restarted, it deletes the keys of a backlog as they arrive."""
+
+    def start(self):
+        marker = Path(f"{self.directory}.started")
+        self.drops = self.name == "s1" and marker.exists()
+        marker.touch()
+        return super().start()
+
+    def merge(self, entry):
+        super().merge(entry)
+        if self.drops and entry["key"].startswith("bulk-") and entry["value"] is not None:
+            self.change(entry["key"], None)
+
+
 class RetriesAWriteLate(LastWriterWins):
     """Once it is armed, the node changes the first key that is read, half a second later."""
 
