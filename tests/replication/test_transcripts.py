@@ -24,7 +24,7 @@ STORIES = ["delete-here-update-there", "create-key-with-colon"]
 LEFT_OUT = ("first-write", "bulk-", "stream-")
 
 TIMING_DEPENDENT = ["flapping"]
-"""Of these, only the faults are compared."""
+"""Scenarios whose writes depend on timing, so their transcripts contain only the faults."""
 
 
 def transcript_of(history, *, has_changes):
