@@ -51,7 +51,10 @@ def failure_with_stories(
             lines += _paragraph(excuse)
     if _fails_only_with_deletes(findings, subhistories):
         lines.append("  Keys that were only written are correct.")
-    for excuse in (*_only_some_nodes_replicate(store, subhistories), *_primary_stays_empty(store, history)):
+    for excuse in (
+        *_only_some_nodes_replicate(store, history, subhistories),
+        *_primary_stays_empty(store, history),
+    ):
         lines += _paragraph(excuse)
     return _failure(store, headline, lines, [str(finding.key) for finding in findings])
 
@@ -97,10 +100,10 @@ def _explain_divergence(store: CheckedStore, *, do_contents_differ: bool) -> str
 
 
 def _only_some_nodes_replicate(
-    store: CheckedStore, subhistories: Mapping[Value, Sequence[Operation]]
+    store: CheckedStore, history: History, subhistories: Mapping[Value, Sequence[Operation]]
 ) -> Iterator[str]:
     """Yield advice if, before any fault, only the writes of some nodes have reached all others."""
-    if store.verdict.result.sent or store.history.snapshot().faults:
+    if store.verdict.result.sent or history.faults:
         return
     have_arrived = {}
     for key, story in store.keys.stories.items():
