@@ -101,6 +101,7 @@ from .harness.programs.distributed import DistributedSystem as DistributedSystem
 from .harness.programs.distributed import HostPort as HostPort
 from .harness.programs.distributed import NotInstalled as NotInstalled
 from .harness.programs.protocol import BadSpec as BadSpec
+from .harness.programs.replicated_store import ReplicatedStore as ReplicatedStore
 from .harness.search.hypothesis_strategy import schedules as schedules
 from .harness.workload.clients.http_store import http_route as http_route
 from .harness.workload.clients.redis_store import REDIS as REDIS

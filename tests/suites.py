@@ -22,7 +22,7 @@ TESTPATHS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest
 HEAVY_SERVERS = "-n 3 --dist loadscope --links embedded"
 """The tests of a class share a cluster, and few such clusters fit on a machine."""
 
-WAITING_DRILLS = "-n 4 --dist worksteal --links embedded"
+WAITING_TESTS = "-n 4 --dist worksteal --links embedded"
 """Each test has a small cluster of its own, and mostly waits, so the workers share the tests of one file."""
 
 START_AND_FAILOVER = r"as_soon_as_it_starts|in_a_failover_by_a_partition"
@@ -63,8 +63,9 @@ SUITES = {
         options=HEAVY_SERVERS,
     ),
     "queues": Suite(
-        ["tests/systems/test_worker_queues.py", "examples/test_celery_drill.py"], options=WAITING_DRILLS
+        ["tests/systems/test_worker_queues.py", "examples/test_celery_drill.py"], options=WAITING_TESTS
     ),
+    "stores": Suite(["tests/systems/test_replication.py"], mark="slow", options=WAITING_TESTS),
     "systems": Suite(["tests/systems"], mark="systems", options=HEAVY_SERVERS),
     "frameworks": Suite(
         ["tests/sweep/rules", "tests/sweep/in_process/test_sql_clients.py"], mark="frameworks"

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from cutheal import Clients, Command, ExternalProgram, HostPort, HttpOk, Node, Refused
+from cutheal import Clients, Command, ExternalProgram, HostPort, HttpOk, Node, Refused, ReplicatedStore
 from cutheal.systems.admin.etcd_gateway import EtcdGateway, encode
 from cutheal.systems.ready_made import (
     OWN_NAME,
@@ -111,7 +111,7 @@ class Etcd(ReadyMade):
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         with self._giving_up_on("database space exceeded|request is too large"):
             leader.api.write_key(OWN_NAME, "written")
-        leader.api.rpc("kv/deleterange", key=encode(OWN_NAME))
+        leader.api.delete_key(OWN_NAME)
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         members = old.api.rpc("cluster/member/list")["members"]
@@ -145,7 +145,19 @@ class Etcd(ReadyMade):
             "read": lambda etcd, key: etcd.read_prefix(f"{key}/"),
         }
         connect = partial(EtcdGateway, timeout_real_s=1)
-        return Clients(connect=connect, store={"set": elements, "register": register})
+        replicated = ReplicatedStore(
+            functions={
+                "write": EtcdGateway.write_key,
+                "delete": EtcdGateway.delete_key,
+                "read": partial(EtcdGateway.read_key, serializable=True),
+            },
+            conflicts="latest",
+            ruled_out=dict.fromkeys(
+                ("empty_node_in_partition", "empty_node_meets_stale_node"),
+                "etcd lets an empty member join only while a majority of the others is connected to it",
+            ),
+        )
+        return Clients(connect=connect, store={"set": elements, "register": register}, replicated=replicated)
 
 
 def _compare_and_set(etcd: EtcdGateway, key: str, values: Sequence[Any]) -> None:

@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan
+from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan, ReplicatedStore
 from cutheal._compat.system_hooks import call_hook
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.sql_tools import MariaDbCli
@@ -34,6 +34,16 @@ SOFTWARE = replace(MARIADB_SOFTWARE, install="apt install mariadb-server galera-
 
 PROVIDERS = ("lib*/galera*/libgalera_smm.so", "lib*/libgalera_smm.so")
 """Where Galera's library is, below the prefix of an installation."""
+
+READS_WAIT = "SET wsrep_sync_wait = 1"
+"""A read waits for the writes of other nodes."""
+
+CHANGES_WAIT = "SET wsrep_sync_wait = 6, wsrep_dirty_reads = ON"
+"""Only a change waits, or a delete could miss its row. A read returns the node's copy, even in a minority."""
+
+NO_WAY_BACK_TO_QUORUM = (
+    "Galera regains a lost quorum only with the former members, or if an operator bootstraps it again"
+)
 
 START = f"""#!/bin/sh
 set -e
@@ -172,7 +182,7 @@ class Galera(MySqlServer):
     def clients(self) -> Clients:
         pymysql = client_library("pymysql", "pymysql")
 
-        def connect(node: NodePlan) -> Any:
+        def connect(node: NodePlan, session: str = READS_WAIT) -> Any:
             return pymysql.connect(
                 host=node.host,
                 port=node.port,
@@ -182,10 +192,16 @@ class Galera(MySqlServer):
                 ssl_disabled=True,  # Otherwise each connection loads all of the system's certificates.
                 connect_timeout=2,
                 read_timeout=5,
-                init_command="SET wsrep_sync_wait = 1",  # A read waits for the writes of other nodes.
+                init_command=session,
             )
 
-        return Clients(connect=connect, store={"set": SQL["set"]})
+        replicated = ReplicatedStore(
+            functions=SQL["eventual"],
+            connect=partial(connect, session=CHANGES_WAIT),
+            conflicts="latest",
+            ruled_out={"empty_node_meets_stale_node": NO_WAY_BACK_TO_QUORUM},
+        )
+        return Clients(connect=connect, store={"set": SQL["set"]}, replicated=replicated)
 
 
 def _provider(found: Installation) -> Path:

@@ -5,7 +5,9 @@ The application in the same process relies on those variables, so they are overr
 
 import os
 import re
-from threading import Lock
+import socket
+from contextlib import suppress
+from threading import Lock, Timer
 from typing import Any
 
 from cutheal import NodePlan
@@ -25,6 +27,8 @@ IMPLICIT_DEFAULTS = {
 WITHOUT_OPTION = ("PGSERVICE", "PGTZ", "PGDATESTYLE", "PGGEQO")
 """No option switches these off. They do no harm unless they are invalid."""
 INVALID = re.compile(r"service|TimeZone|DateStyle|geqo")
+
+RESPONSE_WITHIN_REAL_S = 2.0
 
 _HIDING = Lock()
 
@@ -55,6 +59,33 @@ def connect(psycopg: Any, node: NodePlan, password: str | None, database: str) -
         finally:
             for name in os.environ.keys() & WITHOUT_OPTION:
                 os.putenv(name, os.environ[name])
+
+
+def connect_with_timeout(psycopg: Any, node: NodePlan, password: str | None, database: str) -> Any:
+    """Like `connect`, but the connection breaks if the server leaves a request unanswered.
+
+    No setting of the server does that. A paused server runs no timer, and a commit that is canceled while it
+    waits for a standby reports success.
+    """
+    connection = connect(psycopg, node, password, database)
+    wait = connection.wait
+
+    def wait_with_timeout(*arguments: Any, **keywords: Any) -> Any:
+        with socket.socket(fileno=os.dup(connection.fileno())) as duplicate:
+            timer = Timer(RESPONSE_WITHIN_REAL_S, _hang_up, [duplicate])
+            timer.start()
+            try:
+                return wait(*arguments, **keywords)
+            finally:
+                timer.cancel()
+
+    connection.wait = wait_with_timeout
+    return connection
+
+
+def _hang_up(connection: socket.socket) -> None:
+    with suppress(OSError):  # The response may just have come.
+        connection.shutdown(socket.SHUT_RDWR)
 
 
 def _defaults(psycopg: Any) -> dict[str, Any]:

@@ -1,11 +1,12 @@
 """A MongoDB replica set."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, Refused
+from cutheal import Clients, Command, ExternalProgram, HostPort, Node, NodePlan, Refused, ReplicatedStore
 from cutheal.systems.admin.mongodb_wire import MongoWire
 from cutheal.systems.ready_made import (
     OWN_NAME,
@@ -34,6 +35,7 @@ REPLICA_SET = "rs0"
 VOTERS_MAX = 7
 TIMESTAMP_BITS = 64
 WRITE_WITHIN_MS = 2000
+NOT_WRITABLE_PRIMARY = 10107
 
 BAD_CONFIGURATION = "InvalidReplicaSetConfig(?!: No host described)|BadValue|TypeMismatch|Unauthorized"
 """The errors of `replSetInitiate` that another attempt would get too."""
@@ -170,14 +172,23 @@ class MongoReplicaSet(ReadyMade):
     def clients(self) -> Clients:
         pymongo = client_library("pymongo", "pymongo")
 
-        def connect(node: NodePlan) -> Any:
-            options = {"w": "majority", "readConcernLevel": "linearizable", "retryWrites": False}
+        def connect(node: NodePlan, read_concern: str = "linearizable") -> Any:
+            options = {"w": "majority", "readConcernLevel": read_concern, "retryWrites": False}
             return pymongo.MongoClient(node.address, directConnection=True, timeoutMS=2000, **options)
 
         register: Functions = {"read": _read, "write": _set, "cas": _compare_and_set}
-        return Clients(
-            connect=connect, store={"set": {"add": _add, "read": _read_elements}, "register": register}
+        elements: Functions = {"add": _add, "read": _read_elements}
+        replicated = ReplicatedStore(
+            functions={
+                "write": partial(_on_primary, pymongo, _set),
+                "delete": partial(_on_primary, pymongo, _delete),
+                "read": _read,
+            },
+            connect=partial(connect, read_concern="local"),  # A secondary serves no linearizable read.
+            conflicts="latest",
+            durable=self._cutheal_outage_loss is None,
         )
+        return Clients(connect=connect, store={"set": elements, "register": register}, replicated=replicated)
 
 
 def _hello(api: MongoWire) -> dict[str, Any]:
@@ -217,6 +228,22 @@ def _read(client: Any, key: str) -> Any:
 
 def _set(client: Any, key: str, value: object) -> None:
     client[OWN_NAME].registers.update_one({"_id": key}, {"$set": {"value": value}}, upsert=True)
+
+
+def _delete(client: Any, key: str) -> None:
+    # Nothing is replicated for a missing key, so even a primary that has been replaced would acknowledge it.
+    if not client[OWN_NAME].registers.delete_one({"_id": key}).deleted_count:
+        raise Refused(f"{key} does not exist")
+
+
+def _on_primary(pymongo: Any, change: Callable[..., None], *arguments: Any) -> None:
+    """Make a change. One that a secondary rejects has no effect, unlike one that a step-down interrupts."""
+    try:
+        change(*arguments)
+    except pymongo.errors.NotPrimaryError as error:
+        if error.details.get("code") == NOT_WRITABLE_PRIMARY and error.details.get("ok") == 0:
+            raise Refused(error.details["errmsg"]) from None
+        raise
 
 
 def _compare_and_set(client: Any, key: str, values: Sequence[Any]) -> None:

@@ -17,6 +17,7 @@ from cutheal import (
     Node,
     NodePlan,
     Refused,
+    ReplicatedStore,
     Unreplicated,
 )
 from cutheal.systems.accounts import literally
@@ -33,7 +34,7 @@ from cutheal.systems.mysql_dialects import (
 )
 from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
 from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes
-from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
+from cutheal.systems.ready_made import UNPRIVILEGED_USER, Functions, free_port
 from cutheal.systems.settings import as_lines
 from cutheal.systems.software import Installation, client_library
 
@@ -71,6 +72,11 @@ IS_WRITABLE = "SELECT CONCAT(@@read_only) IN ('0', 'OFF')"
 """MariaDB 12 has words where earlier versions and MySQL have a number."""
 
 STREAMING_REPLICAS = "SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"
+
+LOSS_IN_FAILOVER = (
+    "Unless a commit waits for a replica, a failover discards the commits that the new primary had not "
+    "received. Semisynchronous replication prevents that until its timeout ends, with the settings "
+)
 
 
 @dataclass(frozen=True)
@@ -224,7 +230,13 @@ class MySQL(MySqlServer, Operated):
                 raise Refused("a replica may be behind")
             return SQL["set"]["read"](connection, key)
 
-        return Clients(connect=connect, store={"set": {**SQL["set"], "add": add, "read": read}})
+        elements: Functions = {**SQL["set"], "add": add, "read": read}
+        replicated = ReplicatedStore(
+            functions=SQL["eventual"],
+            conflicts="latest",
+            known_losses={"failover": LOSS_IN_FAILOVER + dialect.semisync},
+        )
+        return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 
     @property
     def _dialect(self) -> Dialect:

@@ -64,6 +64,8 @@ class Dialect:
     """Selects 0 if the server gets some GTIDs within two seconds."""
     hold_commits: str
     """Makes each commit wait for ten seconds, for replicas or for other commits that do not exist."""
+    semisync: str
+    """The end of a sentence that names the settings with which a commit waits for a replica."""
     load_hold_plugin: str | None = None
     """Loads what `hold_commits` needs. MySQL would wait for other commits for only one second."""
 
@@ -101,6 +103,10 @@ MYSQL = Dialect(
         "SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 100, rpl_semi_sync_source_timeout = 10000, "
         "rpl_semi_sync_source_wait_no_replica = ON, rpl_semi_sync_source_enabled = ON"
     ),
+    semisync=(
+        '"plugin_load_add": "semisync_source.so;semisync_replica.so", "loose-rpl_semi_sync_source_enabled": '
+        'True and "loose-rpl_semi_sync_replica_enabled": True.'
+    ),
     load_hold_plugin="INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
 )
 
@@ -118,6 +124,7 @@ MARIADB = Dialect(
     count_transactions=_sum_sequence_numbers,
     wait_for_gtids="SELECT MASTER_GTID_WAIT(%s, 2)",
     hold_commits="SET GLOBAL binlog_commit_wait_count = 100000, binlog_commit_wait_usec = 10000000",
+    semisync='"rpl_semi_sync_master_enabled": True and "rpl_semi_sync_slave_enabled": True.',
 )
 
 

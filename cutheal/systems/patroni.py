@@ -182,6 +182,9 @@ class Patroni(PostgresServer):
             )
         return None
 
+    def _synchronous_setting(self) -> str | None:
+        return None if self._dynamic.get("synchronous_mode") else '"synchronous_mode": True'
+
     def installation(self) -> Installation:
         parts = (SOFTWARE, POSTGRES, etcd.SOFTWARE)
         if self.bin_dir is not None and not any(software.is_in(self.bin_dir) for software in parts):

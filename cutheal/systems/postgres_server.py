@@ -5,7 +5,7 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from cutheal import SQL, Clients, File, HostPort, Node, ProgramError, Refused, Unreplicated
+from cutheal import SQL, Clients, File, HostPort, Node, ProgramError, Refused, ReplicatedStore, Unreplicated
 from cutheal._compat.system_fields import accept_argument
 from cutheal.systems import libpq
 from cutheal.systems.accounts import WithAccount
@@ -16,7 +16,7 @@ from cutheal.systems.postgres_settings import as_parameters, missing_standbys
 from cutheal.systems.ready_made import (
     BRING_BACK,
 )
-from cutheal.systems.settings import is_on
+from cutheal.systems.settings import is_off, is_on
 from cutheal.systems.software import Software, client_library
 from cutheal.systems.versions import Version
 
@@ -190,10 +190,40 @@ class PostgresServer(WithAccount):
                 raise Refused("a standby may be behind")
             return SQL["set"]["read"](connection, key)
 
+        account: dict[str, Any] = {"password": self.password, "database": self._database}
         return Clients(
-            connect=partial(libpq.connect, psycopg, password=self.password, database=self._database),
+            connect=partial(libpq.connect, psycopg, **account),
             store={"set": {**SQL["set"], "add": add, "read": read}},
+            replicated=ReplicatedStore(
+                functions=SQL["eventual"],
+                connect=partial(libpq.connect_with_timeout, psycopg, **account),
+                conflicts="latest",
+                known_losses=self._known_losses(),
+            ),
         )
+
+    def _known_losses(self) -> dict[str, str]:
+        losses = {}
+        level = self._parameters.get("synchronous_commit")
+        if is_off(level):
+            losses["restart"] = (
+                'A kill loses the latest commits. The setting "synchronous_commit": "on" prevents that.'
+            )
+        remedies = [self._synchronous_setting()]
+        if is_off(level) or str(level).lower() == "local":
+            remedies.append('"synchronous_commit": "on"')
+        if remedy := " with ".join(filter(None, remedies)):
+            losses["failover"] = (
+                "The standbys are asynchronous, so a failover discards the commits that the new primary had "
+                f"not received. The setting {remedy} prevents that."
+            )
+        return losses
+
+    def _synchronous_setting(self) -> str | None:
+        """Return the setting that makes a commit wait for a standby, unless it has that already."""
+        if self._parameters.get("synchronous_standby_names"):
+            return None
+        return '"synchronous_standby_names": "ANY 1 (*)"'
 
     def _postgres_version(self) -> Version:
         return self.installation().version

@@ -5,6 +5,7 @@ from binascii import crc_hqx
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
@@ -23,6 +24,7 @@ from cutheal.systems.redis_server import (
     as_options,
     replication_offsets,
 )
+from cutheal.systems.redis_shard_client import ShardClient
 from cutheal.systems.settings import is_on
 from cutheal.systems.software import client_library
 
@@ -153,7 +155,8 @@ class RedisCluster(RedisServer):
             primary = cluster.get_redis_connection(cluster.get_node_from_key(key))
             add_and_wait(self.nodes // SHARDS - 1, primary, key, value)
 
-        return Clients(connect=connect, store={"set": {**REDIS["set"], "add": add}})
+        replicated = self._replicated(ShardClient.call, connect=partial(ShardClient, redis, self.password))
+        return Clients(connect=connect, store={"set": {**REDIS["set"], "add": add}}, replicated=replicated)
 
 
 def _same_shard(leader: Node, others: Sequence[Node]) -> list[Node]:

@@ -15,6 +15,7 @@ from cutheal.systems.redis_server import (
     RedisServer,
     add_and_wait,
     as_options,
+    call_or_refuse,
     is_primary,
     read_from_primary,
     replication_offsets,
@@ -106,7 +107,8 @@ class Redis(RedisServer, Operated):
             return redis.Redis(node.host, node.port, self._database, self.password, socket_timeout=2)
 
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
-        return Clients(connect=connect, store={"set": elements})
+        replicated = self._replicated(call_or_refuse, has_operator=True)
+        return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 
     def _is_primary(self, node: Node) -> bool:
         return is_primary(node.api)

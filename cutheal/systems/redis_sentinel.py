@@ -23,6 +23,7 @@ from cutheal.systems.redis_server import (
     add_and_wait,
     arguments_of,
     as_options,
+    call_or_refuse,
     is_primary,
     read_from_primary,
     replication_offsets,
@@ -194,23 +195,24 @@ class RedisSentinel(RedisServer):
     def clients(self) -> Clients:
         redis = client_library("redis", "redis")
 
+        open_at = partial(redis.Redis, db=self._database, password=self.password, socket_timeout=2)
+
         def connect(sentinel: NodePlan) -> Any:
             found = redis.Redis(
                 sentinel.host, sentinel.port, password=self.password, socket_timeout=1, retry=no_retry
             )
             with found:
                 host, port = found.sentinel_get_master_addr_by_name(SERVICE)
-            return redis.Redis(
-                host.decode() if isinstance(host, bytes) else host,
-                port,
-                self._database,
-                self.password,
-                socket_timeout=2,
-            )
+            return open_at(host.decode() if isinstance(host, bytes) else host, port)
 
         no_retry = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
-        return Clients(connect=connect, store={"set": elements})
+        replicated = self._replicated(
+            call_or_refuse,
+            connect=lambda server: open_at(server.host, server.port),
+            holds_data=lambda name: not self.serves_clients(name),
+        )
+        return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 
 
 def _seen_by(sentinel: Node, kind: str, field: str) -> list[str]:

@@ -1,19 +1,19 @@
 """What `Redis`, `RedisSentinel` and `RedisCluster` have in common."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
 from typing import Any, ClassVar
 
-from cutheal import Command, ExternalProgram, HostPort, Node, Unreplicated
+from cutheal import Command, ExternalProgram, HostPort, Node, Refused, ReplicatedStore, Unreplicated
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
 from cutheal.systems.settings import as_count, as_text, is_on
-from cutheal.systems.software import Installation, Software
+from cutheal.systems.software import Installation, Software, client_library
 
 SOFTWARE = Software(
     name="Redis",
@@ -47,6 +47,20 @@ LOCKED_OUT = r"\b(NOAUTH|NOPERM|OOM)\b|unknown command"
 
 REPLICATION_WITHIN_MS = 1000
 """How long a client waits for the replicas. The server measures this, so `speed=` shortens it."""
+
+LOSS_IN_FAILOVER = (
+    "Redis replicates asynchronously, so a failover discards what the new primary had not received. No "
+    "setting prevents that, and min-replicas-to-write only limits for how long a primary that is cut off "
+    "takes writes."
+)
+LOSS_IN_RESTART = (
+    'A primary that is killed returns without its data, and its replicas then copy it. "appendonly": True '
+    "prevents that."
+)
+LOSS_IN_WIPE = (
+    "The replicas copy a primary that has lost its disk, if it returns before the failover. No setting "
+    "prevents that, so keep such a server down until it has been replaced."
+)
 
 
 @dataclass(frozen=True)
@@ -106,6 +120,26 @@ class RedisServer(WithAccount):
             return f"{self.name} is configured not to save at a stop (shutdown-on-sigterm nosave)"
         return None
 
+    def _replicated(
+        self, call: Callable[..., Any], *, has_operator: bool = False, **options: Any
+    ) -> ReplicatedStore:
+        """Return the store for replication checks. `call` sends the words of a command over a connection."""
+        is_durable = is_on(self._setting("appendonly"))
+        losses = {"failover": LOSS_IN_FAILOVER}
+        if not has_operator:  # An operator promotes a replica before an empty primary returns.
+            losses |= {"wipe": LOSS_IN_WIPE} | ({} if is_durable else {"restart": LOSS_IN_RESTART})
+        return ReplicatedStore(
+            functions={
+                "write": lambda client, key, value: call(client, "SET", key, value),
+                "delete": lambda client, key: call(client, "DEL", key),
+                "read": lambda client, key: call(client, "GET", key),
+            },
+            conflicts="latest",
+            durable=is_durable,
+            known_losses=losses,
+            **options,
+        )
+
     def _account_lines(self, *, is_sentinel: bool = False) -> str:
         """Return lines for a configuration file. On the command line, other users could read them."""
         secret = "".join(f"\\x{byte:02x}" for byte in (self.password or "").encode())
@@ -163,6 +197,14 @@ def arguments_of(value: object) -> list[str]:
 
 def _unescape(escape: re.Match[str]) -> str:
     return chr(int(escape[1], 16)) if escape[1] else CONTROL_CHARACTERS.get(escape[2], escape[2])
+
+
+def call_or_refuse(client: Any, *words: str) -> Any:
+    """Send one command with redis-py. An error reply, as from a replica, means that it had no effect."""
+    try:
+        return client.execute_command(*words)
+    except client_library("redis", "redis").ResponseError as error:
+        raise Refused(f"{type(error).__name__}: {error}") from None
 
 
 def add_and_wait(replicas: int, client: Any, key: str, value: int) -> None:

@@ -855,7 +855,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         scenario: str,
         store: "lazy_types.Store | None" = None,
         *,
-        conflicts: str = "any",
+        conflicts: str | None = None,
         durable: bool | None = None,
         nodes: Sequence[Node | str] = (),
         for_s: float | None = None,
@@ -874,12 +874,12 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             cluster.check_replication("partition", http_route("/keys/{key}"), conflicts="latest")
 
         Args:
-            scenario: One of `SCENARIOS`, or one with short rounds, such as "failover".
-            store: `http_route(path)`, `REDIS` or `SQL`. The built-in nodecore needs none.
+            scenario: One of `SCENARIOS`, or "clock_skew".
+            store: `http_route(path)`, `REDIS` or `SQL`. nodecore and ready-made stores need none.
             conflicts: Of two writes that did not see each other, "any" may win, or the "latest" has to. With
-                "avoid", no key is changed on two nodes at once.
-            durable: False if a node keeps its data only in memory. The default is True, except for
-                nodecore without Raft.
+                "avoid", no key is changed on two nodes at once. The default is a system's own, or "any".
+            durable: False if a node keeps its data only in memory. The default is what nodecore or a system
+                states, or True.
             nodes: The nodes that take writes. The default is all. Every node of the store is compared.
             for_s: How long a fault lasts, in scaled seconds. The default is 3 s on the nodes' clocks.
             within_s: How long the nodes then get to agree. The default is 30 s on their clocks.

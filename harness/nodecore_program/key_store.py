@@ -12,7 +12,7 @@ from ipaddress import IPv4Address
 
 from cutheal.harness.http.client import ApiError
 from cutheal.harness.nodecore_program.client import Instance, NodeApi
-from cutheal.harness.programs.variant import OwnStore
+from cutheal.harness.programs.replicated_store import ReplicatedStore
 
 SERVICES = [f"cutheal-keys-{number}" for number in range(16)]
 
@@ -20,10 +20,11 @@ NEVER_S = 1_000_000
 """The instances send no heartbeats, and must not expire."""
 
 
-def key_store(*, cp: bool) -> OwnStore:
+def key_store(*, cp: bool) -> ReplicatedStore:
     """Return the functions for persistent instances with Raft, and for ephemeral ones without it."""
     functions = {"write": partial(_write, cp), "delete": partial(_delete, cp)}
-    return OwnStore({**functions, "read": _read, **({"setup": _set_up} if cp else {})}, is_durable=cp)
+    setup = {"setup": _set_up} if cp else {}
+    return ReplicatedStore(functions={**functions, "read": _read, **setup}, durable=cp)
 
 
 def _place_of(key: str) -> tuple[str, Instance]:

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, NamedTuple, Self
 from cutheal.clock import SPEED_MAX
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Program, ProgramError
+from cutheal.harness.programs.replicated_store import ReplicatedStore
 
 
 class NotInstalled(ProgramError):
@@ -51,11 +52,13 @@ class Clients:
         connect: Opens a connection to one node.
         store: The functions for each model, by its name.
         is_log: Whether a read replays all data. The clients then only write, to one key, until the end.
+        replicated: What `cluster.check_replication` uses, if the system is a store of keys.
     """
 
     connect: Callable[[NodePlan], Any]
     store: Mapping[str, Mapping[str, Callable[..., Any]]]
     is_log: bool = False
+    replicated: ReplicatedStore | None = None
 
 
 class DistributedSystem(ABC):

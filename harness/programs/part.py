@@ -49,6 +49,11 @@ class Part:
         return type(self.system).promote is not DistributedSystem.promote
 
     @property
+    def has_leader_per_key(self) -> bool:
+        """Whether each of its shards, partitions or queues has a leader of its own."""
+        return type(self.system).default_key is not DistributedSystem.default_key
+
+    @property
     def outage_loss(self) -> str | None:
         """A clause that says why its servers return from a clean stop without their data, if they do."""
         return getattr(self.system, "_cutheal_outage_loss", None)

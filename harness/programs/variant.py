@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cutheal.harness.faults.node_links import Channel
+from cutheal.harness.programs.replicated_store import ReplicatedStore
 
 if TYPE_CHECKING:
     from cutheal.harness.programs.distributed import DistributedSystem
@@ -24,13 +25,6 @@ class Election(NamedTuple):
 
     read_role: Callable[["Observed"], Any]
     decide: Callable[[Mapping[str, Any]], str | None]
-
-
-class OwnStore(NamedTuple):
-    """The functions with which a program serves as a store of keys, and whether those survive a kill."""
-
-    functions: Mapping[str, Callable[..., Any]]
-    is_durable: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +48,7 @@ class Variant:
     why_no_leader: str = ""
     why_no_reset: str = ""
     system: Callable[[], "DistributedSystem"] | None = None
-    store: OwnStore | None = None
+    store: ReplicatedStore | None = None
 
 
 PLAIN = Variant()

@@ -27,9 +27,13 @@ class EtcdGateway(HttpClient):
         """Set a key."""
         self.rpc("kv/put", key=encode(key), value=encode(value))
 
-    def read_key(self, key: str) -> str | None:
-        """Do a linearizable read, which succeeds only on a member that can reach a majority."""
-        found = self.rpc("kv/range", key=encode(key)).get("kvs")
+    def delete_key(self, key: str) -> None:
+        """Delete a key, if it exists."""
+        self.rpc("kv/deleterange", key=encode(key))
+
+    def read_key(self, key: str, *, serializable: bool = False) -> str | None:
+        """Do a linearizable read, which needs a majority, or a serializable one of the member's own copy."""
+        found = self.rpc("kv/range", key=encode(key), serializable=serializable).get("kvs")
         return b64decode(found[0].get("value", "")).decode() if found else None
 
     def read_prefix(self, prefix: str) -> list[str]:

@@ -83,7 +83,7 @@ def _were_never_saved(
 
     A node that has kept a later write does save its data, so something else is wrong.
     """
-    exits = _exits(history)
+    exits = exits_of(history)
     stated = Circumstances.of(history)
     # A node may return with an old snapshot, so that no earlier agreement of the replicas counts.
     forgetful = stated._replace(losses=sorted([*stated.losses, *exits]), replicas=())
@@ -108,7 +108,8 @@ def _winning_writes(subhistory: Subhistory) -> list[Operation]:
     return [write for write in successful(subhistory, "write") if {write.value} == finals][:1]
 
 
-def _exits(history: History) -> list[DataLoss]:
+def exits_of(history: History) -> list[DataLoss]:
+    """Return when each node has been killed or stopped."""
     return [
         DataLoss(fault.since_ns, node)
         for fault in history.faults

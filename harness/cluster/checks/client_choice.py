@@ -73,7 +73,7 @@ def choose_clients(
     own_store = roster.spec.variant.store or variant_of(targets[0].program).store
     if model == EVENTUAL and own_store and not given:
         connect = connect or roster.spec.program.connect
-        return ClientChoice(targets, connect, own_store.functions, is_durable=own_store.is_durable)
+        return ClientChoice(targets, connect, own_store.functions, is_durable=own_store.durable)
     if part is None and not given and roster.spec.variant.election:  # Other nodes promise no consistency.
         part = roster.systems_of_one_program().get("")
     if part is None or any(node.name not in part.programs for node in targets) or (connect and given):

@@ -34,7 +34,8 @@ Shown = dict[str, dict[str, Value]]
 def peers_of(roster: Roster, nodes: Collection[Node]) -> list[Node]:
     """Return some nodes together with all that run the same program, or serve the same system's clients."""
     groups = {node.state.group for node in nodes}
-    served = roster.nodes_for_clients([node.state.part.key for node in nodes if node.state.part])
+    systems = [part.key for node in nodes if (part := node.state.part) and part.serves_clients(node.name)]
+    served = roster.nodes_for_clients(systems)
     return [node for node in roster.nodes if node.state.group in groups or node in served]
 
 

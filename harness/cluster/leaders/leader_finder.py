@@ -239,6 +239,15 @@ class LeaderFinder:
                 errors.append(error)
         return errors
 
+    def has_changed_since(self, since: float) -> bool:
+        """Look again, and return whether any leader has been replaced since a CLOCK_MONOTONIC time."""
+        self.look_again()
+        subjects = [(seen.group, seen.key) for seen in self.sightings]
+        return any(
+            seen.at > since and subjects[index] in subjects[:index]
+            for index, seen in enumerate(self.sightings)
+        )
+
     def _record(self, sighting: Sighting) -> None:
         earlier = [
             other.leader

@@ -98,8 +98,8 @@ def account_for_comparisons(store: CheckedStore) -> None:
             f"all functions reach {reached.pop()}, so no other node was compared; use the client that each "
             "function receives, pass a connect= that stays with its node, or give the program data="
         )
-    for note in store.replicas.describe_stand_ins():
-        verdict.note(note)
+    if not store.has_stated_functions:  # Those read elsewhere only what belongs to another shard.
+        _account_for_stand_ins(store)
     if contents.have_stood_still:
         verdict.note("data= or digest= never changed with the writes, so only the reads were compared")
     if contents.ignored:
@@ -115,10 +115,23 @@ def account_for_comparisons(store: CheckedStore) -> None:
             "tombstones, leave them out of data=",
             excerpt(listed[0].removesuffix("; "), LINE_CHARS_MAX),
         )
-    if others := [node.name for node in store.parts.nodes if node not in store.nodes]:
+    known = store.system.programs if store.system and store.stated else [node.name for node in store.nodes]
+    if others := [node.name for node in store.parts.nodes if node.name not in known]:
         verdict.note_limit(
             f"not compared, because they do not seem to belong to the store: {join_words(others)}"
         )
+
+
+def _account_for_stand_ins(store: CheckedStore) -> None:
+    """A system's clients may get the addresses of helpers, such as sentinels, which hold no data."""
+    serving = set(store.replicas.stand_ins.values()) - store.replicas.clients.keys()
+    if store.system and (unhurt := sorted(serving & store.system.programs.keys())):
+        store.verdict.note_not_tested(
+            f"the reads were served by {join_words(unhurt)}, which the check did not take for a node of the "
+            "store; pass the nodes that hold data as nodes=, with a connect= that stays with its node"
+        )
+    for note in store.replicas.describe_stand_ins():
+        store.verdict.note(note)
 
 
 def _some(entries: Iterable[str]) -> str:

@@ -8,7 +8,7 @@ from cutheal.excerpt import LINE_CHARS_MAX, WRAP_COLUMNS, excerpt, pluralize
 from cutheal.failure_facts import with_facts
 from cutheal.harness.checkers import Anomaly, Finding, Operation, Value
 from cutheal.harness.checkers.eventual.checker import PROBLEMS, describe_ending
-from cutheal.harness.checkers.eventual.excuses import excuses_for
+from cutheal.harness.checkers.eventual.excuses import excuses_for, exits_of
 from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
 from cutheal.harness.checkers.formatting import abbreviate, explain_first
@@ -39,6 +39,7 @@ def failure_with_stories(
     """Return a failure with one paragraph for each kind of finding. They are sorted by kind."""
     subhistories = group_map_operations(history.operations)
     headline = f"{PROBLEMS[findings[0].kind].capitalize()} {store.moment}"
+    known_losses = _known_losses(store, history, findings)
     lines: list[str] = []
     for kind, group in groupby(findings, lambda finding: finding.kind):
         of_kind = list(group)
@@ -47,16 +48,31 @@ def failure_with_stories(
         lines += _tell_stories(store, history, [str(finding.key) for finding in of_kind])
         if kind is Anomaly.DIVERGED:
             lines += _paragraph(_explain_divergence(store, do_contents_differ=do_contents_differ))
-        for excuse in excuses_for(of_kind, history):
+        for excuse in () if known_losses else excuses_for(of_kind, history):
             lines += _paragraph(excuse)
-    if _fails_only_with_deletes(findings, subhistories):
+    if not known_losses and _fails_only_with_deletes(findings, subhistories):
         lines.append("  Keys that were only written are correct.")
-    for excuse in (
+    for excuse in known_losses or (
         *_only_some_nodes_replicate(store, history, subhistories),
         *_primary_stays_empty(store, history),
     ):
         lines += _paragraph(excuse)
     return _failure(store, headline, lines, [str(finding.key) for finding in findings])
+
+
+def _known_losses(store: CheckedStore, history: History, findings: Sequence[Finding]) -> list[str]:
+    """Return what the system says about the events of this check, if all nodes lack the same changes."""
+    are_losses = all(finding.kind in (Anomaly.LOST, Anomaly.RESURRECTED) for finding in findings)
+    if not (store.stated and are_losses):
+        return []
+    wipe_times_ns = {wipe.time_ns for wipe in history.wipes}
+    has_happened = {
+        "failover": store.parts.leaders.has_changed_since(store.began),
+        "restart": any(time_ns not in wipe_times_ns for time_ns, _ in exits_of(history)),
+        "wipe": bool(wipe_times_ns),
+    }
+    texts = (text for event, text in store.stated.known_losses.items() if has_happened[event])
+    return list(dict.fromkeys(texts))
 
 
 def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence[str]) -> AssertionError:

@@ -1,8 +1,8 @@
 """Names the keys and values of one check, and remembers which story each key belongs to."""
 
 import re
-from collections.abc import Collection, Hashable, Iterable
-from itertools import count
+from collections.abc import Callable, Collection, Hashable, Iterable
+from itertools import count, islice
 
 from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
@@ -15,6 +15,8 @@ from cutheal.harness.cluster.replication.stories import (
     Action,
     Story,
 )
+
+_CANDIDATES_MAX = 50
 
 _VALUE = re.compile(r"\bv\d+\b")
 
@@ -42,10 +44,24 @@ class Keys:
         self._by_number: dict[str, str] = {}
         self._number_pattern = re.compile(rf"[a-z]-{series}-(\d+)")
 
-    def new(self, story: Story, *, suffix: str = "", first_value: str | None = None) -> str:
-        """Return an unused key for a story."""
-        number = str(next(self._key_numbers))
-        key = self._by_number[number] = f"{story.name}-{self._series}-{number}{suffix}"
+    def new(
+        self,
+        story: Story,
+        *,
+        suffix: str = "",
+        first_value: str | None = None,
+        prefers: Callable[[str], bool] = bool,
+    ) -> str:
+        """Return an unused key for a story, and if possible one that a predicate prefers."""
+
+        def key_of(number: int) -> str:
+            return f"{story.name}-{self._series}-{number}{suffix}"
+
+        preferred = (
+            number for number in islice(self._key_numbers, _CANDIDATES_MAX) if prefers(key_of(number))
+        )
+        number = next(preferred, None) or next(self._key_numbers)
+        key = self._by_number[str(number)] = key_of(number)
         self.first_values[key] = self.new_value() if first_value is None else first_value
         self.stories[key] = story
         return key

@@ -1,16 +1,15 @@
 """Validates the arguments of `cluster.check_replication`, and runs the check with its clients and history."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from typing import cast
 
-from cutheal.excerpt import join_words
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
-from cutheal.harness.cluster.checks.client_choice import ClientChoice, Connect, choose_clients
+from cutheal.harness.cluster.checks.client_choice import ClientChoice, Connect
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.checks.replicas import Replicas, nodes_of_store, why_not_whole
+from cutheal.harness.cluster.checks.replicas import Replicas, why_not_whole
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
@@ -19,12 +18,14 @@ from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
-from cutheal.harness.cluster.replication.scenarios import BY_NAME, Scenario
+from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
+from cutheal.harness.cluster.replication.store_choice import StoreChoice, choose_store
 from cutheal.harness.cluster.replication.stories import LAST_DELETE
 from cutheal.harness.cluster.replication.trial import set_up
+from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.workload.clients import Functions, Store
@@ -36,7 +37,6 @@ WITHIN_NODE_S = 30.0
 """The defaults of `for_s` and `within_s`, in seconds on the nodes' own clocks."""
 
 MIN_NODES = 3
-FUNCTIONS = ("write", "delete", "read")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class ReplicationPlan:
     scenario: str
     store: Store | None
     functions: Functions
-    conflicts: str = "any"
+    conflicts: str | None = None
     durable: bool | None = None
     nodes: Sequence[Node | str] = ()
     for_s: float | None = None
@@ -63,14 +63,15 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
     if plan.scenario not in tuple(BY_NAME):
         raise ValueError(f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(BY_NAME)}")
     scenario, verdict = BY_NAME[plan.scenario], ResultBuilder(plan.scenario)
-    clients = _choose_clients(parts, plan)
-    with outside_hosts(), _open(parts, plan, clients, verdict) as store:
-        if reason := _why_not_applicable(store, scenario):
+    choice = choose_store(parts.deployment, plan.store, plan.nodes, plan.connect, plan.functions)
+    with outside_hosts(), _open(parts, plan, choice, verdict) as store:
+        stage = Stage(store, plan.backlog_keys)
+        if reason := _why_not_applicable(stage, plan.scenario):
             verdict.rule_out(reason)
             return verdict.result
-        if "setup" in clients.functions:
-            set_up(store, clients.functions["setup"])
-        run_check(Stage(store, plan.backlog_keys), scenario)
+        if setup := choice.clients.functions.get("setup"):
+            set_up(store, setup)
+        run_check(stage, scenario)
         verdict.conclude()
     if parts.mode.strict and (reasons := verdict.reasons_not_tested):
         raise FaultNotApplied.because(
@@ -79,47 +80,30 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
     return verdict.result
 
 
-def _why_not_applicable(store: CheckedStore, scenario: Scenario) -> str | None:
+def _why_not_applicable(stage: Stage, name: str) -> str | None:
+    store, scenario = stage.store, BY_NAME[name]
+    if store.stated and name in store.stated.ruled_out:
+        return store.stated.ruled_out[name]
     if scenario.deposes and len(store.writers) == 1:
         return f"{store.writers[0]} can have no successor, because no other node takes writes"
     if not store.keys.select((*scenario.stories, LAST_DELETE)):
         return "stories= selects no story that this scenario plays under the store's promises"
-    return None
-
-
-def _choose_clients(parts: ClusterParts, plan: ReplicationPlan) -> ClientChoice:
-    store: object = plan.store
-    if store is not None and not (isinstance(store, Mapping) and EVENTUAL in store):
-        raise ValueError(f'{CALL}: expected a store such as http_route("/keys/{{key}}"), got {store!r:.80}')
-    for name, function in plan.functions.items():
-        if name not in (*FUNCTIONS, "setup") or not callable(function):
-            expected = "the functions write=, delete= and read="
-            raise ValueError(f"{CALL}: expected {expected}, got {name}={function!r}")
-    try:
-        clients = choose_clients(
-            parts.deployment, EVENTUAL, plan.store, plan.nodes, plan.connect, plan.functions
-        )
-    except Unsupported as error:
-        raise Unsupported(error.reason, call=CALL) from None
-    if missing := [f"{name}=" for name in FUNCTIONS if name not in clients.functions]:
-        raise ValueError(
-            f'{CALL}: pass {join_words(missing)}, or a store such as http_route("/keys/{{key}}")'
-        )
-    return clients
+    return stage.leadership.why_no_failover() if scenario.deposes else None
 
 
 @contextmanager
 def _open(
-    parts: ClusterParts, plan: ReplicationPlan, clients: ClientChoice, verdict: ResultBuilder
+    parts: ClusterParts, plan: ReplicationPlan, choice: StoreChoice, verdict: ResultBuilder
 ) -> Iterator[CheckedStore]:
     """Create the history and the clients for a block, and pass the verdict to the summary however it ends."""
-    promises = clients.promises(parts.deployment, plan.conflicts, plan.durable)
+    clients, nodes = choice.clients, choice.nodes
+    promises = choice.promises(plan.conflicts, plan.durable)
     if BY_NAME[plan.scenario].skews and promises.conflicts == "latest":
         promises = replace(promises, conflicts="any")
     selected = selected_names(plan.stories, promises.conflicts)
     for_real_s = _real_s(parts, "for_s", plan.for_s, FOR_NODE_S)
     within_real_s = _real_s(parts, "within_s", plan.within_s, WITHIN_NODE_S)
-    nodes = nodes_of_store(parts.deployment, clients.nodes)
+    election_real_s = _real_s(parts, "within_s", plan.within_s, ELECTION_WITHIN_S)
     _require_fit(parts, plan.scenario, nodes)
 
     parts.keys.replication_checks += 1
@@ -134,12 +118,15 @@ def _open(
                 nodes=nodes,
                 writers=list(dict.fromkeys(node.name for node in clients.nodes)),
                 promises=promises,
+                stated=choice.stated,
+                has_stated_functions=choice.has_stated_functions,
                 replicas=replicas,
                 contents=Contents(nodes, replicas, keys, restless_after_real_s=for_real_s),
                 history=cast("LiveHistory", recording.writer),
                 keys=keys,
                 for_real_s=for_real_s,
                 within_real_s=within_real_s,
+                election_real_s=election_real_s,
                 verdict=verdict,
                 progress=Progress(plan.scenario, nodes[0].state.on_progress),
                 arguments=_describe_arguments(plan),
@@ -158,9 +145,10 @@ def _open(
 def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> None:
     """Raise Unsupported unless the nodes of a store can go through a scenario."""
     if len(nodes) < MIN_NODES:
+        part = nodes[0].state.part
         raise Unsupported(
             f"the scenarios need {MIN_NODES} nodes or more, and the store has {len(nodes)}; "
-            f"create the cluster with nodes={MIN_NODES}",
+            f"create {type(part.system).__name__ if part else 'the cluster'} with nodes={MIN_NODES}",
             call=CALL,
         )
     for capability in BY_NAME[scenario].needs:
@@ -185,7 +173,7 @@ def _describe_arguments(plan: ReplicationPlan) -> list[str]:
     """Return the arguments that are plain values, and that differ from their defaults."""
     listed = [plan.nodes] if isinstance(plan.nodes, str | Node) else plan.nodes
     values = {
-        "conflicts": None if plan.conflicts == "any" else plan.conflicts,
+        "conflicts": plan.conflicts,
         "durable": plan.durable,
         "nodes": [node.name if isinstance(node, Node) else node for node in listed] or None,
         "for_s": plan.for_s,

@@ -52,9 +52,10 @@ def _node_paused(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """The largest minority is cut off."""
+    """The largest minority is cut off. With shards, only `a` is, since a whole shard cannot fail over."""
     nodes = stage.nodes
-    minority = [a, *(node for node in nodes if node not in (a, b, c))][: (len(nodes) - 1) // 2]
+    size = 1 if stage.leadership.has_shards else (len(nodes) - 1) // 2
+    minority = [a, *(node for node in nodes if node not in (a, b, c))][:size]
     names = " and ".join(node.name for node in minority)
     _play_both_ways(stage, lambda: stage.separate(*minority), f"{names} had been cut off", a, b)
 
@@ -268,11 +269,10 @@ BY_NAME = {
     ),
 }
 
-SCENARIOS = tuple(name for name, scenario in BY_NAME.items() if callable(scenario.run))
+SCENARIOS = tuple(name for name, scenario in BY_NAME.items() if not scenario.skews)
 """The names of the scenarios of `cluster.check_replication`. They are experimental.
 
-The scenarios with short rounds are not among them. Pass "failover", "concurrent_clients",
-"crash_in_catch_up" or "clock_skew" by name.
+"clock_skew" is not among them, because a store that orders changes by the wall clock fails it by design.
 
 Example:
     @pytest.mark.parametrize("scenario", SCENARIOS)

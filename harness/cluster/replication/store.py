@@ -13,6 +13,8 @@ from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ResultBuilder
+from cutheal.harness.programs.part import Part
+from cutheal.harness.programs.replicated_store import ReplicatedStore
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -31,12 +33,15 @@ class CheckedStore:
         nodes: The nodes of the store.
         writers: The names of those that are sent writes.
         promises: What the store promises.
+        stated: What its system says about it, if anything.
+        has_stated_functions: Whether it is written and read as its system says, and not as the test does.
         replicas: The clients of the test's own thread.
         contents: What the nodes hold by their own account.
         history: All operations and faults so far.
         keys: The keys so far.
         for_real_s: How long a fault lasts.
         within_real_s: How long the nodes get to agree.
+        election_real_s: How long a whole system gets to replace its leader.
         verdict: What the check has shown so far.
         progress: Tells the user what a slow check is doing.
         arguments: The test's arguments other than the store, as source code.
@@ -46,22 +51,37 @@ class CheckedStore:
     nodes: Sequence[Node]
     writers: Sequence[str]
     promises: Promises
+    stated: ReplicatedStore | None
+    has_stated_functions: bool
     replicas: Replicas
     contents: Contents
     history: LiveHistory
     keys: Keys
     for_real_s: float
     within_real_s: float
+    election_real_s: float
     verdict: ResultBuilder
     progress: Progress
     arguments: Sequence[str]
 
+    began: float = field(default_factory=monotonic)
     moment: str = "without any fault"
     """What has happened last. It completes the first line of a failure."""
     do_all_take_writes: bool = True
     """False if some nodes refuse writes without a fault, as the followers of a leader may."""
     restarted: list[Node] = field(default_factory=list)
     """The nodes that have been started since the last agreement."""
+
+    @property
+    def system(self) -> Part | None:
+        """The whole system to which all of its nodes belong, if there is one."""
+        first, *others = {node.state.part for node in self.nodes}
+        return None if others else first
+
+    @property
+    def do_followers_refuse(self) -> bool:
+        """Whether its system says that clients have to find the leader."""
+        return bool(self.stated and self.system and not self.system.any_node_takes_writes)
 
     def happens(
         self,

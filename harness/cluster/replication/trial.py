@@ -70,15 +70,18 @@ def _write_through_each_node(store: CheckedStore) -> dict[str, str]:
                 written[name] = refusing.pop(name)
         return not refusing
 
-    store.happens("all nodes to take writes", have_all_written, store.for_real_s)
+    def have_enough_written() -> bool:
+        return have_all_written() or (store.do_followers_refuse and bool(written))
+
+    store.happens("the nodes to take writes", have_enough_written, store.for_real_s)
     if not written and Kind.INFO in outcomes:  # The nodes may still be looking for each other.
         store.happens("a node to take writes", lambda: have_all_written() or written, store.within_real_s)
         have_all_written()
     if not written:
         error = store.replicas.errors[store.writers[0]]
         raise _mistake(f"no node takes a write without any fault; {_REMEDIES['write']}", error)
-    if refusing:
-        store.do_all_take_writes = False
+    store.do_all_take_writes = not refusing
+    if refusing and not store.do_followers_refuse:
         store.verdict.note(
             f"{join_words(list(refusing))} took no write even without a fault; if that never changes, pass "
             f"nodes={list(written)!r}"

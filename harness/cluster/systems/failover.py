@@ -112,12 +112,16 @@ class Failover:
             self._remove(old, on_return)
             self.removed_at = monotonic()
             on_removal()
-            new = self._wait_for_successor(old)
-            self._cluster.leaders.note_failover(old, new, self._key)
-            if self._by is FailoverKind.SWITCHOVER:
-                self._rejoin(old)
-            if self._primary:
-                self._primary.aim(self._primary.find_leader(new.name) or new.name)
+            return self.await_successor(old)
+
+    def await_successor(self, old: Node) -> Node:
+        """Return the leader of the other nodes, once it accepts writes in place of one that is removed."""
+        new = self._wait_for_successor(old)
+        self._cluster.leaders.note_failover(old, new, self._key)
+        if self._by is FailoverKind.SWITCHOVER:
+            self._rejoin(old)
+        if self._primary:
+            self._primary.aim(self._primary.find_leader(new.name) or new.name)
         return new
 
     def _begin_audit(self, old: Node) -> FailoverAudit | None:

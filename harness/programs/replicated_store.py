@@ -1,0 +1,52 @@
+"""`ReplicatedStore`: how a system serves as a store of keys, and what it promises as one."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.protocol import ProgramError
+
+FUNCTIONS = ("write", "delete", "read")
+LOSS_EVENTS = ("failover", "restart", "wipe")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicatedStore:
+    """What `cluster.check_replication` uses on a system, unless the test says otherwise.
+
+    Example:
+        replicated = ReplicatedStore(functions=REDIS["eventual"], durable=False)
+        Clients(connect=connect, store=REDIS, replicated=replicated)
+
+    Args:
+        functions: `write`, `delete` and `read`, and perhaps `setup`. A read returns its node's own copy.
+        connect: Opens a connection that stays with one node. The default is that of the `Clients`.
+        holds_data: Whether the node of a name is part of the store. By default, those that serve clients are.
+        conflicts: As in `check_replication`. It applies only to these functions.
+        durable: Whether a node keeps its data when it is killed.
+        ruled_out: For each scenario that the system's design does not allow, the reason.
+        known_losses: For "failover", "restart" or "wipe", how the design loses acknowledged changes in that
+            event, and what prevents it. A check that finds a loss after the event still fails, and says this.
+
+    Raises:
+        ProgramError: A function is missing, or `known_losses` names another event.
+    """
+
+    functions: Mapping[str, Callable[..., Any]]
+    connect: Callable[[NodePlan], Any] | None = None
+    holds_data: Callable[[str], bool] | None = None
+    conflicts: str = "any"
+    durable: bool = True
+    ruled_out: Mapping[str, str] = field(default_factory=dict)
+    known_losses: Mapping[str, str] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        if missing := [name for name in FUNCTIONS if name not in self.functions]:
+            raise ProgramError(
+                f"ReplicatedStore: functions: expected write, delete and read, but {missing[0]} is missing"
+            )
+        if unknown := [event for event in self.known_losses if event not in LOSS_EVENTS]:
+            raise ProgramError(
+                f'ReplicatedStore: known_losses: expected "failover", "restart" or "wipe", got {unknown[0]!r}'
+            )
