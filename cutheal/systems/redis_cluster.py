@@ -19,6 +19,8 @@ from cutheal.systems.ready_made import (
 )
 from cutheal.systems.redis_server import (
     LOCKED_OUT,
+    LOSS_IN_FAILOVER,
+    LOSS_IN_RESTART,
     RedisServer,
     add_and_wait,
     as_options,
@@ -31,6 +33,8 @@ from cutheal.systems.software import client_library
 SLOTS = 16_384
 SHARDS = 3
 """Only primaries vote, so a majority needs three of them."""
+
+NO_QUORUM = "Redis Cluster replaces an empty primary only while the other two are connected"
 
 
 class Member(NamedTuple):
@@ -134,6 +138,11 @@ class RedisCluster(RedisServer):
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:
         return replication_offsets(leader, _same_shard(leader, others))
 
+    def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
+        """Keep a primary down until it is replaced. With a new ID at its address, it never would be."""
+        if any(other.api.info("replication").get("master_host") == node.host for other in others):
+            raise ServerError(f"no replica has taken over from {node.name} yet")
+
     def default_key(self, nodes: Sequence[Node]) -> str:
         """Return a key of the first shard that has data, because an empty one's failover shows little."""
         selves = {node: _myself(_members(node.api)) for node in nodes}
@@ -155,7 +164,12 @@ class RedisCluster(RedisServer):
             primary = cluster.get_redis_connection(cluster.get_node_from_key(key))
             add_and_wait(self.nodes // SHARDS - 1, primary, key, value)
 
-        replicated = self._replicated(ShardClient.call, connect=partial(ShardClient, redis, self.password))
+        replicated = self._replicated(
+            ShardClient.call,
+            {"failover": LOSS_IN_FAILOVER, "restart": LOSS_IN_RESTART},
+            connect=partial(ShardClient, redis, self.password),
+            ruled_out={"empty_node_meets_stale_node": NO_QUORUM},
+        )
         return Clients(connect=connect, store={"set": {**REDIS["set"], "add": add}}, replicated=replicated)
 
 

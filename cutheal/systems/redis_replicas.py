@@ -12,6 +12,7 @@ from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes
 from cutheal.systems.ready_made import OWN_NAME, Functions, free_port
 from cutheal.systems.redis_server import (
     LOCKED_OUT,
+    LOSS_IN_FAILOVER,
     RedisServer,
     add_and_wait,
     as_options,
@@ -107,7 +108,8 @@ class Redis(RedisServer, Operated):
             return redis.Redis(node.host, node.port, self._database, self.password, socket_timeout=2)
 
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
-        replicated = self._replicated(call_or_refuse, has_operator=True)
+        # No replica copies an empty primary, because cutheal promotes one first.
+        replicated = self._replicated(call_or_refuse, {"failover": LOSS_IN_FAILOVER})
         return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 
     def _is_primary(self, node: Node) -> bool:

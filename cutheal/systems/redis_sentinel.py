@@ -18,6 +18,8 @@ from cutheal.systems.ready_made import (
 )
 from cutheal.systems.redis_server import (
     LOCKED_OUT,
+    LOSS_IN_FAILOVER,
+    LOSS_IN_RESTART,
     SERVICE,
     RedisServer,
     add_and_wait,
@@ -44,6 +46,11 @@ SENTINEL_DEFAULTS = {
 HOLD_WRITES_MS = 60_000
 
 PROMOTING_COMMANDS = ("SLAVEOF", "CONFIG", "CLIENT", "EXEC")
+
+LOSS_IN_WIPE = (
+    "The replicas copy a primary that has lost its disk, if it returns before the failover. No setting "
+    "prevents that, so keep such a server down until it has been replaced."
+)
 
 START_SERVER = """#!/bin/sh
 # Sentinel has the servers rewrite this file, so that they keep their roles across a restart.
@@ -209,6 +216,7 @@ class RedisSentinel(RedisServer):
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
         replicated = self._replicated(
             call_or_refuse,
+            {"failover": LOSS_IN_FAILOVER, "restart": LOSS_IN_RESTART, "wipe": LOSS_IN_WIPE},
             connect=lambda server: open_at(server.host, server.port),
             holds_data=lambda name: not self.serves_clients(name),
         )

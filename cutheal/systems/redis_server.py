@@ -57,10 +57,6 @@ LOSS_IN_RESTART = (
     'A primary that is killed returns without its data, and its replicas then copy it. "appendonly": True '
     "prevents that."
 )
-LOSS_IN_WIPE = (
-    "The replicas copy a primary that has lost its disk, if it returns before the failover. No setting "
-    "prevents that, so keep such a server down until it has been replaced."
-)
 
 
 @dataclass(frozen=True)
@@ -121,13 +117,10 @@ class RedisServer(WithAccount):
         return None
 
     def _replicated(
-        self, call: Callable[..., Any], *, has_operator: bool = False, **options: Any
+        self, call: Callable[..., Any], losses: Mapping[str, str], **options: Any
     ) -> ReplicatedStore:
         """Return the store for replication checks. `call` sends the words of a command over a connection."""
         is_durable = is_on(self._setting("appendonly"))
-        losses = {"failover": LOSS_IN_FAILOVER}
-        if not has_operator:  # An operator promotes a replica before an empty primary returns.
-            losses |= {"wipe": LOSS_IN_WIPE} | ({} if is_durable else {"restart": LOSS_IN_RESTART})
         return ReplicatedStore(
             functions={
                 "write": lambda client, key, value: call(client, "SET", key, value),
@@ -136,7 +129,9 @@ class RedisServer(WithAccount):
             },
             conflicts="latest",
             durable=is_durable,
-            known_losses=losses,
+            known_losses={
+                event: text for event, text in losses.items() if not (is_durable and event == "restart")
+            },
             **options,
         )
 

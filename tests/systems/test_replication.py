@@ -284,7 +284,7 @@ def test_the_result_says_that_cutheal_has_promoted_a_replica(cluster_factory):
 WIPES = [scenario for scenario in SCENARIOS if scenario.startswith("empty_node")]
 
 LOSES_WRITES = {"redis": ["failover"], "sentinel": ["failover", *WIPES], "redis_cluster": ["failover"]}
-RULED_OUT = {"etcd": WIPES[1:], "galera": ["empty_node_meets_stale_node"]}
+RULED_OUT = {"etcd": WIPES[1:], "galera": WIPES[2:], "redis_cluster": WIPES[2:]}
 
 
 @pytest.mark.slow
