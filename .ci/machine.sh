@@ -84,6 +84,7 @@ step_downloads() {
         return
     fi
     quietly .venv/bin/python -m tests.systems.fetched servers .venv/bin/mongod
+    quietly .venv/bin/python -m tests.systems.fetched couchdb .venv/bin/couchdb
     if ! compgen -G '/opt/kafka/libs/kafka_2.*.jar' >/dev/null; then
         quietly mvn --batch-mode --file tests/systems/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=/opt/kafka/libs
     fi

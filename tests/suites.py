@@ -53,7 +53,12 @@ SUITES = {
         ["tests/machine/deterministic/test_boot.py", "tests/machine/deterministic/test_determinism.py"]
     ),
     "versions": Suite(
-        ["tests/systems/test_versions.py", "examples/test_nats_power.py", "examples/test_nats_upgrade.py"],
+        [
+            "tests/systems/test_versions.py",
+            "examples/test_couchdb.py",
+            "examples/test_nats_power.py",
+            "examples/test_nats_upgrade.py",
+        ],
         options=HEAVY_SERVERS,
     ),
     "failovers": Suite(

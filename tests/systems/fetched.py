@@ -1,6 +1,7 @@
 """The versions that `.ci/run downloads` fetches from conda-forge, oldest first. Without them, tests skip.
 
 python -m tests.systems.fetched servers LINK           fetches the servers, and links to `mongod`
+python -m tests.systems.fetched couchdb LINK           fetches CouchDB, and links to `couchdb`
 python -m tests.systems.fetched python LINK VERSION    fetches a Python, such as 3.13, and links to it
 """
 
@@ -16,6 +17,7 @@ REDIS = ("7.4", "8")
 MYSQL = ("8.4", "9")
 VALKEY = "valkey 9"
 MONGODB = "8"
+COUCHDB = (3, 3, 1)
 
 
 def fetch_servers() -> Path:
@@ -29,6 +31,12 @@ def fetch_servers() -> Path:
     return mongodb.installation().server.resolve()
 
 
+def fetch_couchdb() -> Path:
+    couchdb = Download(name="CouchDB", packages=["couchdb"], numbers=COUCHDB)
+    couchdb.fetch(print)
+    return couchdb.cached() / "couchdb"
+
+
 def fetch_python(version: str) -> Path:
     python = Download(name="Python", packages=["python"], numbers=tuple(map(int, version.split("."))))
     python.fetch(print)
@@ -36,7 +44,7 @@ def fetch_python(version: str) -> Path:
 
 
 if __name__ == "__main__":
-    fetch = {"servers": fetch_servers, "python": fetch_python}[sys.argv[1]]
+    fetch = {"servers": fetch_servers, "couchdb": fetch_couchdb, "python": fetch_python}[sys.argv[1]]
     target, link = fetch(*sys.argv[3:]), Path(sys.argv[2])
     link.parent.mkdir(parents=True, exist_ok=True)
     link.unlink(missing_ok=True)
