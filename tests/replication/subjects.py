@@ -15,6 +15,8 @@ from tests.replication.stores import (
 
 KEYS = http_route("/keys/{key}")
 
+SHORT_ROUNDS = ("failover", "concurrent_clients", "crash_in_catch_up", "clock_skew")
+
 FACTORIES = {
     "last_writer_wins": last_writer_wins.make_app,
     "add_wins": add_wins.make_app,

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import SCENARIOS
-from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, program_of
+from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, SHORT_ROUNDS, program_of
 
 pytestmark = pytest.mark.takes_long
 
@@ -14,6 +14,14 @@ HARDEST = {
     "primary": "empty_node_meets_stale_node",
     "quorum": "crash_in_partition",
 }
+
+LONG_ROUNDS = [
+    (design, scenario)
+    for scenario in SCENARIOS
+    for design in FACTORIES
+    if scenario not in SHORT_ROUNDS and not (design == "elections" and scenario.startswith("empty_node"))
+]
+"""Raft does not allow a member to return without its log."""
 
 
 def check(cluster_factory, design, scenario):
@@ -27,16 +35,15 @@ def test_a_correct_store_passes(cluster_factory, design, scenario):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("design", HARDEST)
-@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize(("design", "scenario"), LONG_ROUNDS)
 def test_a_correct_store_passes_in_every_scenario(cluster_factory, design, scenario):
-    has_no_quorum = (design, scenario) == ("quorum", "three_way_partition")
+    has_no_quorum = design in ("quorum", "elections") and scenario == "three_way_partition"
     assert (check(cluster_factory, design, scenario).acknowledged == 0) is has_no_quorum
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("design", FACTORIES)
-@pytest.mark.parametrize("scenario", ["failover", "concurrent_clients", "crash_in_catch_up", "clock_skew"])
+@pytest.mark.parametrize("scenario", SHORT_ROUNDS)
 def test_a_correct_store_passes_in_every_scenario_with_short_rounds(cluster_factory, design, scenario):
     cluster = cluster_factory(program=program_of(design), nodes=3)
     has_no_successor = (design, scenario) == ("primary", "failover")

@@ -63,10 +63,3 @@ def test_raft_lets_the_latest_change_win_in_every_scenario_without_a_wipe(cluste
     result = cluster.check_replication(scenario, conflicts="latest")
     assert result.verdict == "passed"
     assert [note for note in result.notes if "data=" in note] == []
-
-
-@pytest.mark.slow
-@pytest.mark.cluster(cp=True, **UNHURRIED)
-@pytest.mark.parametrize("scenario", ["failover", "concurrent_clients", "crash_in_catch_up"])
-def test_raft_lets_the_latest_change_win_in_every_scenario_with_short_rounds(cluster, scenario):
-    assert cluster.check_replication(scenario, conflicts="latest").verdict == "passed"

@@ -14,7 +14,7 @@ import pytest
 
 from cutheal import SCENARIOS, read_history
 from cutheal.harness.checkers.eventual.checker import describe_value
-from tests.replication.subjects import KEYS, on_store
+from tests.replication.subjects import KEYS, SHORT_ROUNDS, on_store
 
 TRANSCRIPTS = Path(__file__).with_name("transcripts")
 
@@ -22,6 +22,9 @@ STORIES = ["delete-here-update-there", "create-key-with-colon"]
 """The first has a part on each of two nodes, and `unusual_data` plays the second."""
 
 LEFT_OUT = ("first-write", "bulk-", "stream-")
+
+LONG_ROUNDS = [name for name in SCENARIOS if name not in SHORT_ROUNDS]
+"""Even the faults of the other scenarios depend on timing."""
 
 TIMING_DEPENDENT = ["flapping"]
 """Scenarios whose writes depend on timing, so their transcripts contain only the faults."""
@@ -43,7 +46,7 @@ def transcript_of(history, *, has_changes):
 @on_store()
 @pytest.mark.parametrize(
     "scenario",
-    [name if name == "partition" else pytest.param(name, marks=pytest.mark.slow) for name in SCENARIOS],
+    [name if name == "partition" else pytest.param(name, marks=pytest.mark.slow) for name in LONG_ROUNDS],
 )
 def test_a_scenario_follows_its_transcript(cluster, scenario):
     cluster.check_replication(scenario, KEYS, stories=STORIES, for_s=1)

@@ -22,5 +22,5 @@ A scenario may instead be several short rounds, as in `failover_rounds.py`. Each
 faults inside `stage.briefly`, and is judged at once. `lockstep.py` gives it concurrent clients.
 
 Finally, add a row to the reference, and run `tests/replication/test_transcripts.py`, which says how to record
-the scenario's transcript. The other tests run every scenario in `SCENARIOS` on correct stores.
+the transcript of a long round. The other tests run every scenario in `SCENARIOS` on correct stores.
 """
