@@ -6,6 +6,7 @@ They take very few writes, because many would cause a snapshot, which replaces a
 from collections.abc import Sequence
 
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.flow import flowing
 from cutheal.harness.cluster.replication.lockstep import Row, in_lockstep
 from cutheal.harness.cluster.replication.stage import Round, Stage
 from cutheal.harness.cluster.replication.stories import LEADER_CREATE, LEADER_DELETE, LEADER_UPDATE
@@ -19,14 +20,24 @@ SLOW = "slow(200)"
 
 
 def pending_writes(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
-    """The old leader must not take the successor's entries for its own pending ones."""
-    keys = stage.prepare_keys([LEADER_CREATE] * 2 * RESENDS)
-    with stage.briefly(f"{a.name} had been cut off with pending writes"):
-        cut = stage.separate(a)
-        rows = _rows(stage, keys, a, clients=2)
-        with in_lockstep(stage.store, rows, pause_real_s=stage.fraction(1 / 6), ends_with_block=True), cut:
-            if successor := stage.await_successor(a):
-                stage.await_write([successor])
+    """The old leader must not take the successor's entries for its own pending ones.
+
+    That takes a write that is still waiting at the heal, at a position that the successor has filled too. A
+    leader that steps down accepts only the early writes, and one with a short timeout keeps only the last.
+    """
+    keys = stage.prepare_keys([LEADER_CREATE] * (2 * RESENDS + 1))
+    changes = [change for key in keys for change in stage.changes_of(key, a, a)]
+    early, last = changes[:-1], changes[-1:]
+    situation = f"{a.name} had been cut off with pending writes"
+    with stage.briefly(situation), flowing(stage.store) as flow, stage.separate(a):
+        for share in (early[::2], early[1::2]):
+            flow.add_client(share, pause_real_s=stage.fraction(1 / 6))
+        if successor := stage.await_successor(a):
+            filled = 0
+            while filled <= flow.unacknowledged and stage.await_write([successor]):
+                filled += 1
+            flow.add_client(last)
+            stage.run_for(1 / 30)  # The write has to reach the log before the heal.
 
 
 def restart_after_repair(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
