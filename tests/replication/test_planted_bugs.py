@@ -43,10 +43,18 @@ EXPOSED_BY_SHORT_ROUNDS = {
     unseen_bugs.VoteComparesOnlyLogLength: "failover",
     unseen_bugs.CommitIndexPrecedesLogRepair: "failover",
     unseen_bugs.TruncationIsNotJournaled: "failover",
+    unseen_bugs.ChangeIsAcknowledgedByIndex: "failover",
+    unseen_bugs.SnapshotIsLabeledAfterWriting: "concurrent_clients",
+    unseen_bugs.CompactionDropsPendingEntries: "concurrent_clients",
+    unseen_bugs.FailedWriteIsRolledBack: "concurrent_clients",
     unseen_bugs.NumberIsTakenBeforeDiskWrite: "concurrent_clients",
     unseen_bugs.ChangeCounterRestartsAtZero: "concurrent_clients",
+    unseen_bugs.PositionIsSavedBeforeBatch: "crash_in_catch_up",
     unseen_bugs.TimestampIsPlainWallClock: "clock_skew",
 }
+
+REPAIRED_BY_READS = {unseen_bugs.FailedWriteIsRolledBack}
+"""Only the nodes' own contents show these bugs, so the history is legal."""
 
 ATTEMPTS = 4
 """Which node wins an election is a matter of chance. Each attempt gets a cluster with a short log."""
@@ -57,11 +65,14 @@ ATTEMPTS = 4
 @pytest.mark.parametrize(("bug", "scenario"), EXPOSED_BY_SHORT_ROUNDS.items())
 def test_a_scenario_with_short_rounds_finds_the_bug(cluster_factory, bug, scenario):
     options = {"leader": "/leader"} if issubclass(bug, unseen_bugs.Elections) else {}
-    with pytest.raises(AssertionError):  # noqa: PT012
+    with pytest.raises(AssertionError) as failure:  # noqa: PT012
         for _ in range(ATTEMPTS):
             cluster = cluster_factory(
                 program=program(unseen_bugs.make_app, {"BUG": bug.__name__}, **options), nodes=3
             )
             cluster.check_replication(scenario, KEYS, within_s=8)
             cluster.close()
-    assert check_history("eventual", read_history(cluster.histories[-1])).verdict == "no"
+    if bug in REPAIRED_BY_READS:
+        failure.match("The nodes' own contents or states differ")
+    else:
+        assert check_history("eventual", read_history(cluster.histories[-1])).verdict == "no"
