@@ -6,13 +6,16 @@ are aimed: at a write to the node's files, or at a change that it has just begun
 
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from itertools import dropwhile
 from pathlib import Path
 
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.agreement import has_data_files
-from cutheal.harness.cluster.replication.stage import Round, Stage
+from cutheal.harness.cluster.replication.stage import QUICK_POLL_REAL_S, Round, Stage
+from cutheal.harness.cluster.replication.stories import DELETE
+from cutheal.harness.programs.protocol import Capability, View
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -24,6 +27,9 @@ LATENCY_MS = 100
 WATCHED_KEYS = 4
 POLL_REAL_S = 0.002
 FILE_POLL_REAL_S = 0.0005
+
+Files = dict[str, tuple[int, int]]
+"""The size of each file, and the time of its last change."""
 
 
 def few_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
@@ -54,82 +60,115 @@ def many_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 class _Victim:
-    """A node that is catching up on a batch. Each kill is followed by a start."""
+    """Cuts a node off, so that it misses a batch, and then kills it as it catches up.
 
-    def __init__(self, stage: Stage, node: Node, batch: Sequence[str]) -> None:
+    Each kill is followed by a start. If an aimed kill is to come next, the node starts cut off, because it
+    could otherwise catch up before it is even ready.
+    """
+
+    def __init__(self, stage: Stage, node: Node, batch: Sequence[str], cuts: ExitStack) -> None:
         self._stage = stage
         self._store = stage.store
         self._node = node
+        self._cuts = cuts
+        self._cut = cuts.enter_context(stage.separate(node))
         self._latency_real_s = LATENCY_MS / 1000 / stage.speed
         self._outdated = [*batch[: -1 : max(1, len(batch) // (WATCHED_KEYS - 1))], *batch[-1:]]
 
     def is_behind(self) -> bool:
-        """Return whether the node still lacks a change, so that a further kill can meet its catch-up."""
-        self._outdated = list(filter(self._is_outdated, self._outdated))
+        """Return whether the node may still lack a change, so that a further kill can meet its catch-up."""
+        self._outdated = list(dropwhile(self._has_caught_up_on, self._outdated))
         return bool(self._outdated)
 
     def kill_after(self, *, latencies: float) -> None:
         """Kill the node after a multiple of the links' latency."""
+        self._reconnect()
         self._store.run_for(latencies * self._latency_real_s)
-        self._stage.restart(self._node)
+        self._restart_cut_off()
 
     def kill_at_progress(self) -> None:
         """Kill the node as soon as it shows a further change, if it does."""
-
-        def has_progressed() -> bool:
-            return not all(map(self._is_outdated, self._outdated))
-
-        name = f"{self._node.name} to catch up"
-        if self._store.happens(name, has_progressed, self._store.for_real_s, poll_real_s=POLL_REAL_S):
+        self._reconnect()
+        if self._store.happens(
+            f"{self._node.name} to catch up",
+            lambda: any(map(self._has_caught_up_on, self._outdated)),
+            self._store.for_real_s,
+            poll_real_s=POLL_REAL_S,
+        ):
             self._stage.restart(self._node)
 
     def kill_at_writes(self) -> None:
-        """Kill the node at its first write and, if it then has to go on, at the second of that attempt.
+        """Kill the node at its first write and, if it is then still behind, at its second.
 
         No read is sent meanwhile, because a node that is storing something may hold it up until that is done.
         """
-        has_written = self._await_write(self._stage.fraction(1 / 2))
-        self._stage.restart(self._node)  # Also without a write: it may have confirmed what is only in memory.
-        if has_written and self.is_behind() and self._await_write(self._stage.fraction(1 / 3)):
-            self._await_write(self._latency_real_s)
+        if not self._reconnect_until_write():
+            self._stage.restart(self._node)  # It may have confirmed what is only in memory.
+            return
+        self._restart_cut_off()
+        if self.is_behind() and self._reconnect_until_write():
+            self._await_write(_describe_files(self._node.data_dir), self._latency_real_s)
             self._stage.restart(self._node)
 
-    def _await_write(self, within_real_s: float) -> bool:
-        directory = self._node.data_dir
-        before = _describe_files(directory)
+    def _reconnect(self) -> None:
+        """End the cut. A heal is verified over the slow links, and the node must not catch up meanwhile."""
+        if self._cut.ended is None:
+            can_pause = Capability.PAUSE in self._node.program.capabilities
+            with self._stage.paused(self._node) if can_pause else nullcontext():
+                self._cut.heal()
+
+    def _restart_cut_off(self) -> None:
+        node, store = self._node, self._store
+        with self._stage.down(node):
+            self._cut = self._cuts.enter_context(self._stage.separate(node))
+
+        def is_ready() -> bool:
+            view = store.replicas.guarded("ready=", node.lifecycle.outline_or_reason)
+            return isinstance(view, View) and view.ready
+
+        store.happens(f"{node.name} to start", is_ready, store.for_real_s, poll_real_s=QUICK_POLL_REAL_S)
+
+    def _reconnect_until_write(self) -> bool:
+        before = _describe_files(self._node.data_dir)
+        self._reconnect()
+        return self._await_write(before, self._stage.fraction(1 / 2))
+
+    def _await_write(self, before: Files, within_real_s: float) -> bool:
         return self._store.happens(
             f"{self._node.name} to write to its files",
-            lambda: _describe_files(directory) != before,
+            lambda: _describe_files(self._node.data_dir) != before,
             within_real_s,
             poll_real_s=FILE_POLL_REAL_S,
         )
 
-    def _is_outdated(self, key: str) -> bool:
+    def _has_caught_up_on(self, key: str) -> bool:
         kind, shown = self._store.replicas.perform(self._node.name, Call(f="read", key=key))
-        return kind is not Kind.OK or shown == self._store.keys.agreed_values.get(key)
+        keys = self._store.keys
+        if kind is not Kind.OK or shown == keys.agreed_values.get(key):
+            return False
+        return shown is not None or DELETE in keys.stories[key].here  # A node may empty itself at first.
 
 
 @contextmanager
 def _catching_up(stage: Stage, a: Node, b: Node, c: Node, key_count: int) -> Iterator[_Victim]:
-    """Let `c` miss changes. The block begins as it can fetch them, over slow links."""
+    """Let `c` miss changes, which it has to fetch over slow links during the block."""
     batch = stage.prepare_bulk(key_count)
     situation = f"{c.name} had been killed while it was catching up on {key_count} keys"
-    with stage.briefly(situation), stage.separate(c) as cut:
+    with stage.briefly(situation), ExitStack() as cuts:
+        victim = _Victim(stage, c, batch, cuts)
         stage.play(batch, a, b)
         if not stage.is_durable:  # Otherwise a kill would excuse the loss of these changes.
             stage.read(batch, a)
         stage.run_for(1 / 6)
         with stage.separate(c, cut=f"slow({LATENCY_MS})"):
-            cut.heal()
-            yield _Victim(stage, c, batch)
+            yield victim
 
 
 def _stores_in_files(stage: Stage, node: Node) -> bool:
     return stage.is_durable and has_data_files(node)
 
 
-def _describe_files(directory: Path) -> dict[str, tuple[int, int]]:
-    """Return the size and the time of the last change of each file."""
+def _describe_files(directory: Path) -> Files:
     files = {}
     for parent, _, names in os.walk(directory):
         for path in (Path(parent, name) for name in names):
