@@ -33,9 +33,9 @@ from cutheal.systems.mysql_dialects import (
     account_statements,
 )
 from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
-from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes
+from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes, set_primary
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, Functions, free_port
-from cutheal.systems.settings import as_lines
+from cutheal.systems.settings import as_lines, comparable
 from cutheal.systems.software import Installation, client_library
 
 START = f"""#!/bin/sh
@@ -294,8 +294,18 @@ class MySQL(MySqlServer, Operated):
 
     def _depose(self, node: Node, primary: Node) -> None:
         (node.data_dir / "replaced").touch()
-        if node.is_running:
-            node.api.query("SET GLOBAL read_only = ON")
+        if not node.is_running:
+            return
+        is_semisynchronous = any("semi_sync" in comparable(name) for name in self.settings)
+        limit = "SET lock_wait_timeout = 1; " if is_semisynchronous else ""
+        try:
+            node.api.query(f"{limit}SET GLOBAL read_only = ON")
+        except ServerError as error:
+            if not is_semisynchronous or "Lock wait timeout" not in str(error):
+                raise
+            # Its commits wait for a replica that has left it. To release them would acknowledge them.
+            set_primary(node, primary)
+            node.restart()
 
 
 def _is_member(node: NodePlan, name: str) -> bool:

@@ -61,7 +61,7 @@ class Operated(EitherMode):
         for node in others:
             if _primary_of(node) != leader.name:  # It has missed a failover.
                 self._depose(node, leader)
-                _set_primary(node, leader)
+                set_primary(node, leader)
         return self._positions(leader, others)
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
@@ -70,7 +70,7 @@ class Operated(EitherMode):
     def promote(self, old: Node, others: Sequence[Node]) -> None:
         new = self._lead(others)
         self._depose(old, new)
-        _set_primary(old, new)
+        set_primary(old, new)
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if others and _primary_of(others[0]) == node.name:
@@ -86,7 +86,7 @@ class Operated(EitherMode):
         for node in (*candidates, *further_replicas):
             if node is not new:
                 self._follow(node, new)
-            _set_primary(node, new)
+            set_primary(node, new)
         return new
 
 
@@ -99,5 +99,6 @@ def _primary_of(node: Node) -> str:
     return (node.data_dir / "primary").read_text().strip()
 
 
-def _set_primary(node: Node, primary: Node) -> None:
+def set_primary(node: Node, primary: Node) -> None:
+    """Make a node follow a primary, or be it, from its next start on."""
     (node.data_dir / "primary").write_text(primary.name)

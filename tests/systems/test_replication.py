@@ -34,7 +34,11 @@ pytestmark = pytest.mark.timeout(900)
 
 APPEND_ONLY = {"appendonly": True}
 SYNCHRONOUS = {"synchronous_standby_names": "ANY 1 (*)"}
-SEMISYNCHRONOUS = {"rpl_semi_sync_master_enabled": True, "rpl_semi_sync_slave_enabled": True}
+SEMISYNCHRONOUS = {
+    "rpl_semi_sync_master_timeout": 3_600_000,
+    "rpl_semi_sync_master_enabled": True,
+    "rpl_semi_sync_slave_enabled": True,
+}
 
 QUICK_SENTINEL = RedisSentinel(nodes=3, settings=APPEND_ONLY | {"down-after-milliseconds": 1000})
 PATIENT_SENTINEL = RedisSentinel(nodes=3, settings={"down-after-milliseconds": 30_000})
@@ -122,7 +126,7 @@ def test_the_promises_are_those_of_the_system_unless_the_test_has_its_own(cluste
     assert promises(conflicts="any") == ("any", False)
     assert promises(REDIS) == ("any", False)  # The system cannot vouch for the order of other functions.
     with pytest.raises(ValueError, match="durable=False"):
-        promises(durable=True)
+        promises(durable=True, within_s=3)
 
 
 # ---- which nodes are hit, and which are read ----
