@@ -262,7 +262,9 @@ BY_NAME = {
     "everything_deleted": Scenario(_everything_deleted, _CUTS),
     "unusual_data": Scenario(_unusual_data, _CUTS, UNUSUAL_STORIES),
     "failover": Scenario(failover_rounds.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True),
-    "concurrent_clients": Scenario(race_rounds.ROUNDS, _CUTS + RESTARTS, TWO_NODE_RACES + ONE_NODE_RACES),
+    "concurrent_clients": Scenario(
+        race_rounds.ROUNDS, _CUTS + RESTARTS, TWO_NODE_RACES + ONE_NODE_RACES + STREAM_STORIES
+    ),
     "crash_in_catch_up": Scenario(catch_up_rounds.ROUNDS, _CUTS + RESTARTS, BULK_STORIES),
     "clock_skew": Scenario(
         clock_rounds.ROUNDS, (*_CUTS, *RESTARTS, Capability.PAUSE), SKEW_STORIES, skews=True
