@@ -35,7 +35,7 @@ from cutheal.systems.mysql_dialects import (
 from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
 from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes, set_primary
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, Functions, free_port
-from cutheal.systems.settings import as_lines, comparable
+from cutheal.systems.settings import as_lines, is_on
 from cutheal.systems.software import Installation, client_library
 
 START = f"""#!/bin/sh
@@ -62,7 +62,7 @@ else
     echo "cutheal: the server is set up"
     set --
 fi
-[ -z "$primary" ] || set -- "$@" --read-only
+[ -z "$primary" ] || set -- "$@" --read-only $AS_REPLICA
 exec "$server" --defaults-file=./my.cnf --server-id="1$(cat server-id)" "$@"
 """
 
@@ -72,6 +72,8 @@ IS_WRITABLE = "SELECT CONCAT(@@read_only) IN ('0', 'OFF')"
 """MariaDB 12 has words where earlier versions and MySQL have a number."""
 
 STREAMING_REPLICAS = "SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"
+
+SEMISYNC_SWITCHES = ("rpl_semi_sync_master_enabled", "rpl_semi_sync_source_enabled")
 
 LOSS_IN_FAILOVER = (
     "Unless a commit waits for a replica, a failover discards the commits that the new primary had not "
@@ -153,6 +155,7 @@ class MySQL(MySqlServer, Operated):
             },
             env={
                 "FIRST": names[0],
+                "AS_REPLICA": f"--loose-{self._semisync_switch}=OFF" if self._semisync_switch else "",
                 "FOLLOW": self._follow_statements("PRIMARY", port),
                 "INSTALL": dialect.install,
                 "INSTALLER": found.tool(dialect.installer),
@@ -243,6 +246,15 @@ class MySQL(MySqlServer, Operated):
         return MARIADB if self.installation().server.resolve().name == "mariadbd" else MYSQL
 
     @property
+    def _semisync_switch(self) -> str | None:
+        """The setting that makes commits wait for a replica, if it is on. Only the primary may have it on."""
+        return next((name for name in SEMISYNC_SWITCHES if is_on(self._setting(name))), None)
+
+    def _switch_semisync(self, node: Node, state: str) -> None:
+        if self._semisync_switch:
+            node.api.query(f"SET GLOBAL {self._semisync_switch} = {state}")
+
+    @property
     def _user(self) -> str:
         return self.user or "app"
 
@@ -286,22 +298,23 @@ class MySQL(MySqlServer, Operated):
             if (status := _replica_status(node)) and "has read all relay log" not in status:
                 raise ServerError(f"{node.name} has not applied all that it has received")
         best = max(candidates, key=self._position)
+        self._switch_semisync(best, "ON")
         best.api.query("STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
         return best
 
     def _follow(self, replica: Node, primary: Node) -> None:
+        self._switch_semisync(replica, "OFF")
         replica.api.query(self._follow_statements(route(replica, primary), primary.port))
 
     def _depose(self, node: Node, primary: Node) -> None:
         (node.data_dir / "replaced").touch()
         if not node.is_running:
             return
-        is_semisynchronous = any("semi_sync" in comparable(name) for name in self.settings)
-        limit = "SET lock_wait_timeout = 1; " if is_semisynchronous else ""
+        limit = "SET lock_wait_timeout = 1; " if self._semisync_switch else ""
         try:
             node.api.query(f"{limit}SET GLOBAL read_only = ON")
         except ServerError as error:
-            if not is_semisynchronous or "Lock wait timeout" not in str(error):
+            if not self._semisync_switch or "Lock wait timeout" not in str(error):
                 raise
             # Its commits wait for a replica that has left it. To release them would acknowledge them.
             set_primary(node, primary)

@@ -101,4 +101,5 @@ def _primary_of(node: Node) -> str:
 
 def set_primary(node: Node, primary: Node) -> None:
     """Make a node follow a primary, or be it, from its next start on."""
-    (node.data_dir / "primary").write_text(primary.name)
+    if _primary_of(node) != primary.name:  # A node that is starting must not find the file empty.
+        (node.data_dir / "primary").write_text(primary.name)
