@@ -155,7 +155,9 @@ class MySQL(MySqlServer, Operated):
             },
             env={
                 "FIRST": names[0],
-                "AS_REPLICA": f"--loose-{self._semisync_switch}=OFF" if self._semisync_switch else "",
+                "AS_REPLICA": f"--loose-{self._cutheal_semisync_switch}=OFF"
+                if self._cutheal_semisync_switch
+                else "",
                 "FOLLOW": self._follow_statements("PRIMARY", port),
                 "INSTALL": dialect.install,
                 "INSTALLER": found.tool(dialect.installer),
@@ -246,13 +248,13 @@ class MySQL(MySqlServer, Operated):
         return MARIADB if self.installation().server.resolve().name == "mariadbd" else MYSQL
 
     @property
-    def _semisync_switch(self) -> str | None:
+    def _cutheal_semisync_switch(self) -> str | None:
         """The setting that makes commits wait for a replica, if it is on. Only the primary may have it on."""
         return next((name for name in SEMISYNC_SWITCHES if is_on(self._setting(name))), None)
 
-    def _switch_semisync(self, node: Node, state: str) -> None:
-        if self._semisync_switch:
-            node.api.query(f"SET GLOBAL {self._semisync_switch} = {state}")
+    def _cutheal_switch_semisync(self, node: Node, state: str) -> None:
+        if self._cutheal_semisync_switch:
+            node.api.query(f"SET GLOBAL {self._cutheal_semisync_switch} = {state}")
 
     @property
     def _user(self) -> str:
@@ -298,23 +300,23 @@ class MySQL(MySqlServer, Operated):
             if (status := _replica_status(node)) and "has read all relay log" not in status:
                 raise ServerError(f"{node.name} has not applied all that it has received")
         best = max(candidates, key=self._position)
-        self._switch_semisync(best, "ON")
+        self._cutheal_switch_semisync(best, "ON")
         best.api.query("STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
         return best
 
     def _follow(self, replica: Node, primary: Node) -> None:
-        self._switch_semisync(replica, "OFF")
+        self._cutheal_switch_semisync(replica, "OFF")
         replica.api.query(self._follow_statements(route(replica, primary), primary.port))
 
     def _depose(self, node: Node, primary: Node) -> None:
         (node.data_dir / "replaced").touch()
         if not node.is_running:
             return
-        limit = "SET lock_wait_timeout = 1; " if self._semisync_switch else ""
+        limit = "SET lock_wait_timeout = 1; " if self._cutheal_semisync_switch else ""
         try:
             node.api.query(f"{limit}SET GLOBAL read_only = ON")
         except ServerError as error:
-            if not self._semisync_switch or "Lock wait timeout" not in str(error):
+            if not self._cutheal_semisync_switch or "Lock wait timeout" not in str(error):
                 raise
             # Its commits wait for a replica that has left it. To release them would acknowledge them.
             set_primary(node, primary)

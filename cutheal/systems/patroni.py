@@ -182,7 +182,7 @@ class Patroni(PostgresServer):
             )
         return None
 
-    def _synchronous_setting(self) -> str | None:
+    def _cutheal_synchronous_setting(self) -> str | None:
         return None if self._dynamic.get("synchronous_mode") else '"synchronous_mode": True'
 
     def installation(self) -> Installation:

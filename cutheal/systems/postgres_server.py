@@ -198,18 +198,18 @@ class PostgresServer(WithAccount):
                 functions=SQL["eventual"],
                 connect=partial(libpq.connect_with_timeout, psycopg, **account),
                 conflicts="latest",
-                known_losses=self._known_losses(),
+                known_losses=self._cutheal_known_losses(),
             ),
         )
 
-    def _known_losses(self) -> dict[str, str]:
+    def _cutheal_known_losses(self) -> dict[str, str]:
         losses = {}
         level = self._parameters.get("synchronous_commit")
         if is_off(level):
             losses["restart"] = (
                 'A kill loses the latest commits. The setting "synchronous_commit": "on" prevents that.'
             )
-        remedies = [self._synchronous_setting()]
+        remedies = [self._cutheal_synchronous_setting()]
         if is_off(level) or str(level).lower() == "local":
             remedies.append('"synchronous_commit": "on"')
         if remedy := " with ".join(filter(None, remedies)):
@@ -219,7 +219,7 @@ class PostgresServer(WithAccount):
             )
         return losses
 
-    def _synchronous_setting(self) -> str | None:
+    def _cutheal_synchronous_setting(self) -> str | None:
         """Return the setting that makes a commit wait for a standby, unless it has that already."""
         if self._parameters.get("synchronous_standby_names"):
             return None

@@ -109,7 +109,7 @@ class Redis(RedisServer, Operated):
 
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
         # No replica copies an empty primary, because cutheal promotes one first.
-        replicated = self._replicated(call_or_refuse, {"failover": LOSS_IN_FAILOVER})
+        replicated = self._cutheal_replicated(call_or_refuse, {"failover": LOSS_IN_FAILOVER})
         return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 
     def _is_primary(self, node: Node) -> bool:

@@ -214,7 +214,7 @@ class RedisSentinel(RedisServer):
 
         no_retry = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
-        replicated = self._replicated(
+        replicated = self._cutheal_replicated(
             call_or_refuse,
             {"failover": LOSS_IN_FAILOVER, "restart": LOSS_IN_RESTART, "wipe": LOSS_IN_WIPE},
             connect=lambda server: open_at(server.host, server.port),

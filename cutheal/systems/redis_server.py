@@ -116,7 +116,7 @@ class RedisServer(WithAccount):
             return f"{self.name} is configured not to save at a stop (shutdown-on-sigterm nosave)"
         return None
 
-    def _replicated(
+    def _cutheal_replicated(
         self, call: Callable[..., Any], losses: Mapping[str, str], **options: Any
     ) -> ReplicatedStore:
         """Return the store for replication checks. `call` sends the words of a command over a connection."""

@@ -22,6 +22,7 @@ from cutheal.systems import (
     MongoReplicaSet,
     MySQL,
     Nats,
+    Nodecore,
     Patroni,
     Postgres,
     Redis,
@@ -86,6 +87,10 @@ def test_a_primary_with_one_replica_is_too_few_nodes(cluster_factory, system):
 def test_a_system_without_keys_names_the_check_that_it_has(cluster_factory):
     with pytest.raises(Unsupported, match=r'^[^\n]*check\("set"\)[^\n]*$'):
         cluster_factory(program=require(Nats(nodes=1))).check_replication("partition")
+
+
+def test_nodecore_as_a_system_keeps_the_store_of_its_program(cluster_factory):
+    assert cluster_factory(program=Nodecore()).check_replication("no_fault", **BRIEFLY).verdict == "passed"
 
 
 def test_a_scenario_that_a_system_rules_out_is_not_applicable(cluster_factory):

@@ -62,14 +62,11 @@ def choose_store(
     clients = _clients_of(part, are_needed=not (connect and given)) if part else None
     if part and clients and clients.replicated:
         return _stated_choice(roster, part, clients, named, connect, given)
-    if part and not given and not (clients and EVENTUAL in clients.store):
-        other_check = 'use cluster.check("set"), or ' if clients and "set" in clients.store else ""
-        reason = f"{part} has no ready-made store of keys; {other_check}pass write=, delete= and read="
-        raise Unsupported(reason, call=CALL)
     try:
         choice = choose_clients(roster, EVENTUAL, store, nodes, connect, functions)
     except Unsupported as error:
-        raise Unsupported(error.reason, call=CALL) from None
+        reason = _describe_other_checks(part, clients) if part and clients else error.reason
+        raise Unsupported(reason, call=CALL) from None
     if missing := [f"{name}=" for name in FUNCTIONS if name not in choice.functions]:
         raise ValueError(
             f'{CALL}: pass {join_words(missing)}, or a store such as http_route("/keys/{{key}}")'
@@ -86,6 +83,11 @@ def _validate(store: object, functions: Functions) -> None:
             raise ValueError(f"{CALL}: expected {expected}, got {name}={function!r}")
 
 
+def _describe_other_checks(part: Part, clients: Clients) -> str:
+    other_check = 'use cluster.check("set"), or ' if "set" in clients.store else ""
+    return f"{part} has no ready-made store of keys; {other_check}pass write=, delete= and read="
+
+
 def _selected_system(roster: Roster, named: Sequence[Node | str]) -> Part | None:
     """Return the one system that `nodes=` selects or, without it, that the cluster has."""
     targets = roster.nodes_for_clients(filter(None, named) if any(named) else roster.systems)
@@ -96,7 +98,7 @@ def _selected_system(roster: Roster, named: Sequence[Node | str]) -> Part | None
 def _clients_of(part: Part, *, are_needed: bool) -> Clients | None:
     try:
         return resolve_awaitable(part.system.clients())
-    except NotInstalled:
+    except (NotInstalled, ImportError):
         if are_needed:
             raise
         return None  # The test has a library of its own.
