@@ -174,7 +174,9 @@ class MongoReplicaSet(ReadyMade):
 
         def connect(node: NodePlan, read_concern: str = "linearizable") -> Any:
             options = {"w": "majority", "readConcernLevel": read_concern, "retryWrites": False}
-            return pymongo.MongoClient(node.address, directConnection=True, timeoutMS=2000, **options)
+            # Without the second limit, closing the client would wait 30 s for a server that is down.
+            limits = {"timeoutMS": 2000, "serverSelectionTimeoutMS": 2000}
+            return pymongo.MongoClient(node.address, directConnection=True, **limits, **options)
 
         register: Functions = {"read": _read, "write": _set, "cas": _compare_and_set}
         elements: Functions = {"add": _add, "read": _read_elements}
