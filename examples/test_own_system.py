@@ -7,10 +7,20 @@ import shutil
 from base64 import b64decode, b64encode
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 
-from cutheal import Command, DistributedSystem, ExternalProgram, HttpClient, HttpOk, WorkloadPlan
+from cutheal import (
+    Clients,
+    Command,
+    DistributedSystem,
+    ExternalProgram,
+    HttpClient,
+    HttpOk,
+    ReplicatedStore,
+    WorkloadPlan,
+)
 
 pytestmark = pytest.mark.skipif(not shutil.which("etcd"), reason="no etcd on PATH (apt install etcd-server)")
 
@@ -23,9 +33,17 @@ def put(api, key, value):
     api.post("/v3/kv/put", json={"key": encode(key), "value": encode(value)})
 
 
-def get(api, key):
-    found = api.post("/v3/kv/range", json={"key": encode(key)}).json().get("kvs")
-    return b64decode(found[0]["value"]).decode() if found else None
+def get(api, key, *, own_copy=False):
+    found = api.post("/v3/kv/range", json={"key": encode(key), "serializable": own_copy}).json().get("kvs")
+    return b64decode(found[0].get("value", "")).decode() if found else None
+
+
+def remove(api, key):
+    api.post("/v3/kv/deleterange", json={"key": encode(key)})
+
+
+def connect(node):
+    return HttpClient(f"http://{node.address}", timeout_real_s=1)
 
 
 def is_leader(api):
@@ -72,10 +90,19 @@ class Store(DistributedSystem):
     def write(self, leader, others, key):  # noqa: ARG002 - all keys have the same leader
         put(leader.api, "cutheal", "written")
 
+    def clients(self):
+        wipes = ("empty_node", "empty_node_in_partition", "empty_node_meets_stale_node")
+        replicated = ReplicatedStore(
+            functions={"write": put, "delete": remove, "read": partial(get, own_copy=True)},
+            conflicts="latest",
+            ruled_out=dict.fromkeys(wipes, "a member must not return without its log"),
+        )
+        return Clients(connect=connect, store={}, replicated=replicated)
+
 
 @pytest.fixture(scope="module")
 def cluster(cluster_factory_module):
-    """Start the system once for both tests, each of which leaves it formed."""
+    """Start the system once for all tests, each of which leaves it formed."""
     return cluster_factory_module(program=Store())
 
 
@@ -87,6 +114,10 @@ def test_the_history_is_linearizable_across_a_failover(cluster):
         cluster.restore()
         enough = clients.acknowledged + 50
         cluster.wait_until(lambda: clients.acknowledged, lambda count: count >= enough, within_s=60)
+
+
+def test_no_acknowledged_change_is_lost_in_a_failover(cluster):
+    cluster.check_replication("failover")
 
 
 def test_a_client_recovers_from_the_death_of_its_server(cluster):
