@@ -89,6 +89,13 @@ def test_a_system_without_keys_names_the_check_that_it_has(cluster_factory):
         cluster_factory(program=require(Nats(nodes=1))).check_replication("partition")
 
 
+def test_one_of_several_systems_is_selected_by_its_key(cluster_factory):
+    cluster = cluster_factory(nodes={"cache": require(Redis(nodes=3)), "bus": require(Nats(nodes=1))})
+    with pytest.raises(Unsupported, match=r"nodes=\['cache'\]"):
+        cluster.check_replication("no_fault")
+    assert cluster.check_replication("no_fault", nodes=["cache"], **BRIEFLY).verdict == "passed"
+
+
 def test_nodecore_as_a_system_keeps_the_store_of_its_program(cluster_factory):
     assert cluster_factory(program=Nodecore()).check_replication("no_fault", **BRIEFLY).verdict == "passed"
 

@@ -57,7 +57,7 @@ def choose_store(
     """Combine the arguments of `cluster.check_replication` with what the selected system states."""
     _validate(store, functions)
     given = {**(store[EVENTUAL] if store else {}), **functions}
-    named = [nodes] if isinstance(nodes, str | Node) else list(nodes)
+    named = list(filter(None, [nodes] if isinstance(nodes, str | Node) else nodes))
     part = _selected_system(roster, named)
     clients = _clients_of(part, are_needed=not (connect and given)) if part else None
     if part and clients and clients.replicated:
@@ -90,7 +90,11 @@ def _describe_other_checks(part: Part, clients: Clients) -> str:
 
 def _selected_system(roster: Roster, named: Sequence[Node | str]) -> Part | None:
     """Return the one system that `nodes=` selects or, without it, that the cluster has."""
-    targets = roster.nodes_for_clients(filter(None, named) if any(named) else roster.systems)
+    keys = list(roster.systems)
+    if not named and len(keys) > 1:
+        reason = f"the cluster has the systems {', '.join(keys)}; choose one, as in nodes=[{keys[0]!r}]"
+        raise Unsupported(reason, call=CALL)
+    targets = roster.nodes_for_clients(named or keys)
     parts = {node.state.part for node in targets}
     return parts.pop() if len(parts) == 1 else None
 
