@@ -262,7 +262,8 @@ def test_asynchronous_replication_loses_a_write_in_a_failover(cluster_factory, s
         cluster.check_replication("failover", within_s=40 if isinstance(system, Patroni) else 15)
     assert findings_of(cluster) == {"lost"}
     assert remedy in words_of(failure)
-    assert "appendonly" not in words_of(failure)  # No node has restarted.
+    assert "appendonly" not in words_of(failure)  # No node has restarted,
+    assert "disk" not in words_of(failure)  # and none has been wiped.
 
 
 @pytest.mark.slow
