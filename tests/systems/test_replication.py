@@ -237,6 +237,17 @@ def leader_and_replica(cluster, system, key):
 # ---- failovers ----
 
 
+@pytest.fixture
+def installed_postgres():
+    require(Postgres())
+
+
+@pytest.mark.usefixtures("installed_postgres")
+@pytest.mark.cluster(program=Postgres(nodes=3, settings={"synchronous_standby_names": "ANY 1 (*)"}))
+def test_a_failover_loses_no_commit(cluster):
+    cluster.check_replication("failover")
+
+
 def test_etcd_survives_failovers(cluster_factory):
     result = cluster_factory(program=require(Etcd())).check_replication("failover")
     assert (result.verdict, result.notes) == ("passed", [])
