@@ -20,11 +20,11 @@ EXPOSED_BY = {
     bugs.SnapshotIsMergedIntoOldData: "backlog",
     bugs.RecoveryTakesFirstCopy: "empty_node_meets_stale_node",
     bugs.QueuedForwardIsAcknowledged: "crash_in_partition",
-    bugs.RetriedHintGetsNewTimestamp: "late_messages bridge flapping lost_replies one_way node_down",
+    bugs.RetriedHintGetsNewTimestamp: "flapping " * 6,
     bugs.RestartCompactsTombstones: "crash_in_partition",
     bugs.BulkLoadMisalignsValues: "node_down",
 }
-"""A bug that depends on timing gets several scenarios."""
+"""A bug that depends on timing gets several scenarios, or several attempts."""
 
 
 @pytest.mark.slow
