@@ -56,7 +56,7 @@ def restart_after_repair(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
 
 def longer_stale_log(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
     """The old leader returns with the longest log, while the only other copy of a newer one is on a voter."""
-    if stage.has_operator:  # Nobody votes.
+    if stage.leadership.has_operator:  # The nodes hold no election.
         return
     keys = stage.prepare_keys([LEADER_UPDATE, LEADER_DELETE, *[LEADER_CREATE] * 4])
     situation = f"{a.name} had been cut off with six changes, and its successor had been killed"

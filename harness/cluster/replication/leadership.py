@@ -24,6 +24,7 @@ class Leadership:
         self.is_of_system = self._system is not None
         """Whether the store is a whole system with a leader, which fails over by its own description."""
         self.has_operator = bool(self._system and self._system.needs_operator)
+        """Whether the nodes hold no election, so that cutheal promotes a replica."""
         self.has_shards = bool(self._system and self._system.has_leader_per_key)
 
     @cached_property
