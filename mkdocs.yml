@@ -135,7 +135,6 @@ nav:
       - Overview: nodecore/index.md
       - nodecore/testing.md
       - nodecore/suites.md
-      - nodecore/behaviors.md
       - nodecore/raft.md
       - nodecore/protocol.md
   - Evaluate:

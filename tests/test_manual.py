@@ -119,7 +119,7 @@ def marked_requirements(file: str, test: str) -> set[str]:
 
 
 def test_the_table_of_behaviors_names_a_marked_test_for_every_requirement() -> None:
-    rows = re.findall(r"\| (R\d[^|]*) \| \[`(\w+)`\]\(\.\./\.\./(\S+)\)", page("nodecore/behaviors.md"))
+    rows = re.findall(r"\| (R\d[^|]*) \| \[`(\w+)`\]\(\.\./\.\./(\S+)\)", page("nodecore/suites.md"))
     listed = [(name, file, test) for names, test, file in rows for name in names.split(", ")]
     assert [(name, test) for name, file, test in listed if name not in marked_requirements(file, test)] == []
     specified = re.findall(r"^\*\*(R\w+)\.", page("nodecore/protocol.md"), re.MULTILINE)
