@@ -20,11 +20,11 @@ from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
+from cutheal.harness.cluster.replication.smoke_test import set_up
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.store_choice import StoreChoice, choose_store
 from cutheal.harness.cluster.replication.stories import LAST_DELETE
-from cutheal.harness.cluster.replication.trial import set_up
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
