@@ -16,11 +16,11 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.replication.check import run_check
 from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.keys import Keys
+from cutheal.harness.cluster.replication.preflight import set_up
 from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
-from cutheal.harness.cluster.replication.smoke_test import set_up
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.store_choice import StoreChoice, choose_store
