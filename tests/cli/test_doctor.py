@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness import cli
-from cutheal.harness.cli.commands.doctor import command, leftovers, limits, tools
+from cutheal.harness.cli.commands.doctor import command, leftovers, limits, systems, tools
 from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
 from cutheal.harness.machine.processes import run_directories
 from cutheal.harness.network.proxies.backends import ServerSearch, ToxiproxyLocation
-from cutheal.systems import BY_NAME
+from cutheal.systems import BY_NAME, Nodecore, Redis
 
 JSON_NAMES = (
     "Toxiproxy, Go, Python, pytest-xdist, death with the parent, own hosts, disks, speed, clock skew, "
@@ -76,6 +76,24 @@ def test_text_has_a_line_for_each_finding_and_only_problems_exit_1(
         f"{state:7}  Go     none",
         "                -> get it",
         f"{verdict}: 1 ok, 1 {state}",
+    ]
+
+
+@pytest.mark.parametrize(("has_namespaces", "state"), [(True, "ok"), (False, "absent")])
+def test_a_system_that_cannot_start_is_absent_but_no_problem(
+    has_namespaces, state, monkeypatch, capsys, tmp_path
+):
+    offered = {"redis": lambda: Redis(bin_dir=tmp_path), "nodecore": Nodecore}
+    monkeypatch.setattr("cutheal.systems.BY_NAME", offered)
+    monkeypatch.setattr(command, "run_checks", lambda: systems.run_checks(has_namespaces=has_namespaces))
+    assert cli.main(["doctor"]) == 0
+    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()[:2]] == ["absent", state]
+
+    assert cli.main(["doctor", "--json"]) == 0
+    findings = json.loads(capsys.readouterr().out)["findings"]
+    assert [(finding["state"], finding["absent"]) for finding in findings] == [
+        ("ok", True),
+        ("ok", not has_namespaces),
     ]
 
 

@@ -41,11 +41,14 @@ def run_checks() -> list[MachineFinding]:
     return [*findings, *systems.run_checks(has_namespaces=has_namespaces)]
 
 
-def _as_json(finding: MachineFinding) -> dict[str, str]:
+def _as_json(finding: MachineFinding) -> dict[str, str | bool]:
+    is_absent = finding.state is FindingState.ABSENT
     return {
         "name": DOCTOR_JSON_NAMES.get(finding.name, finding.name),
         "seen": finding.seen,
-        "state": finding.state,
+        # Scripts know three states, and take any but "ok" for something to fix.
+        "state": FindingState.OK if is_absent else finding.state,
+        "absent": is_absent,
         "advice": finding.advice,
     }
 

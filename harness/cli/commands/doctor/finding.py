@@ -10,6 +10,7 @@ class FindingState(StrEnum):
     """The severity of a finding."""
 
     OK = "ok"
+    ABSENT = "absent"
     WARNING = "warning"
     PROBLEM = "problem"
 
@@ -21,6 +22,7 @@ class MachineFinding(NamedTuple):
         name: What was checked.
         seen: What the check observed.
         state: A problem prevents clusters from running or makes test results unreliable. A warning does not.
+            An optional part is absent if the machine lacks what it needs.
         advice: How to fix it. This is empty if there is nothing to fix.
     """
 
@@ -33,6 +35,11 @@ class MachineFinding(NamedTuple):
 def warning(name: str, seen: str, advice: str) -> MachineFinding:
     """Return a finding that does not prevent clusters from running."""
     return MachineFinding(name, seen, FindingState.WARNING, advice)
+
+
+def absent(name: str, seen: str) -> MachineFinding:
+    """Return the finding for an optional part that cannot be used. Few projects need all of those."""
+    return MachineFinding(name, seen, FindingState.ABSENT)
 
 
 def needs_linux(name: str) -> MachineFinding | None:

@@ -10,7 +10,13 @@ import psutil
 
 from cutheal.dependencies import OLDEST, find_problem
 from cutheal.harness.cli.commands.doctor import clock_probes
-from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding, needs_linux, warning
+from cutheal.harness.cli.commands.doctor.finding import (
+    FindingState,
+    MachineFinding,
+    absent,
+    needs_linux,
+    warning,
+)
 from cutheal.harness.machine.containers.engine import ENGINE_VARIABLE, Engine, NoContainers, find_engine
 from cutheal.harness.machine.deterministic.boot_check import boot_problem
 from cutheal.harness.machine.deterministic.kernel import NoKernel, find_kernel
@@ -163,7 +169,7 @@ def check_deterministic_kernel() -> MachineFinding:
     try:
         path = find_kernel()
     except NoKernel as error:
-        return MachineFinding(name, f"optional, and not installed: {error}")
+        return absent(name, f"optional, and not installed: {error}")
     if diagnosis := boot_problem():
         return warning(name, f"the kernel at {path} does not boot: {diagnosis.problem}", diagnosis.advice)
     return MachineFinding(name, f"the kernel at {path} boots")
@@ -181,7 +187,7 @@ def check_containers() -> MachineFinding:
     except NoContainers as error:
         if error.is_installed:
             return warning(CONTAINERS, str(error), "this affects only nodes in containers")
-        return MachineFinding(CONTAINERS, "neither Docker nor Podman is installed (optional)")
+        return absent(CONTAINERS, "neither Docker nor Podman is installed (optional)")
     if why := holder_problem(engine):
         advice = f"this affects only nodes in containers; set ${ENGINE_VARIABLE} to use another engine"
         return warning(CONTAINERS, f"{engine.name} responds, but cannot start containers: {why}", advice)
