@@ -1,1 +1,1 @@
-"""Building blocks of cutheal's proxy processes: an event loop, TCP and UDP forwarding, a control channel."""
+"""Building blocks of cutheal's proxies: TCP and UDP forwarding, faults on a stream, and traffic records."""
