@@ -121,7 +121,6 @@ nav:
       - reference/link.md
       - reference/targeting.md
       - reference/programs.md
-      - reference/subclasses.md
       - reference/compose-keys.md
       - reference/checkers.md
       - reference/cli.md

@@ -1,10 +1,9 @@
-"""One test for each scenario of the document from which nodecore was built, under the default profile.
+"""One test for each basic scenario of the consistency layer of Nacos 1.x, under the default profile.
 
-"The document" is the customer's description of how Nacos keeps its nodes consistent. It is not in the
-repository. docs/nodecore/protocol.md restates it as the requirements R1 to R28, and
-docs/nodecore/behaviors.md maps each of its behaviors to a test. The tests follow the document's order.
+docs/nodecore/protocol.md states that design as the requirements R1 to R28, and docs/nodecore/suites.md maps
+each requirement to a test.
 
-Each test runs twice: with nodecore's versioned digests, and with the document's checksums and pulls.
+Each test runs twice: with nodecore's versioned digests, and with the checksums and pulls of Nacos.
 
 One timer differs from nodecore's defaults. `STEADY_RING` raises the timeout of a member report from 2.5 s to
 15 s. Otherwise, a busy machine could delay one report long enough to take a healthy node out of the ring,
@@ -34,7 +33,7 @@ from tests.integration.timing import HEAL_WITHIN_S, SETTLE_S, STEADY_RING
 pytestmark = pytest.mark.takes_long
 
 A, B, C = SERVICES = ("ServiceA0", "ServiceB1", "ServiceC5")
-"""With Nacos' hash, s1 owns A, s2 owns B and s3 owns C, as in the document's example of a partition."""
+"""With Nacos' hash, s1 owns A, s2 owns B and s3 owns C, as in the partition of R23."""
 
 
 @pytest.fixture(

@@ -1,4 +1,4 @@
-"""The wire format of switches, the runtime settings of Nacos (protocol.md, "Switches").
+"""The wire format of switches, the runtime settings of Nacos (protocol.md, "Runtime settings").
 
 An *entry* is the name by which PUT /operator/switches sets a switch. GET shows a few under other names.
 """
