@@ -148,7 +148,9 @@ class RedisSentinel(RedisServer):
             if sentinel.api.info("sentinel")["sentinel_tilt"] != "0":
                 return f"{sentinel.name} is in TILT mode"
             for kind, healthy in expected.items():
-                if (flags := _seen_by(sentinel, kind, "flags")) != healthy:
+                # master_down is a peer's last answer, which Valkey 9 keeps after the failover has ended.
+                flags = [seen.replace(",master_down", "") for seen in _seen_by(sentinel, kind, "flags")]
+                if flags != healthy:
                     return f"{sentinel.name} sees these {kind.lower()}: {flags}"
         return None
 

@@ -99,6 +99,15 @@ def test_redis_is_replaced_by_valkey_with_the_replica_first(cluster_factory):
     assert all("valkey_version" in node.api.info("server") for node in cluster.nodes)
 
 
+def test_the_sentinels_of_valkey_form_again_after_each_failover(cluster_factory):
+    settings = {"down-after-milliseconds": 2000}
+    cluster = cluster_factory(program=require(RedisSentinel(settings=settings, version=VALKEY)))
+    for successor in ("redis2", "redis1"):
+        cluster.fail_over()
+        cluster.restore()
+        assert cluster.leader().name == successor
+
+
 def test_an_upgrade_rolls_from_one_named_version_to_another(cluster_factory):
     old, new = (require(Redis(version=version)) for version in REDIS)
     cluster = cluster_factory(program=old)
