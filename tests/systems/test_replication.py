@@ -173,6 +173,26 @@ def test_a_check_that_has_hit_only_the_helpers_of_a_system_has_tested_nothing(cl
 
 
 @dataclass(frozen=True)
+class RedisWithUnreadReplica(Redis):
+    """Its client for the third node connects to the second."""
+
+    def clients(self):
+        clients, plans = super().clients(), {}
+
+        def connect(plan):
+            plans[plan.name] = plan
+            return clients.connect(plans["redis2"] if plan.name == "redis3" else plan)
+
+        return replace(clients, replicated=replace(clients.replicated, connect=connect))
+
+
+def test_a_stated_store_that_reads_from_another_node_gets_a_note(cluster_factory):
+    cluster = cluster_factory(program=require(RedisWithUnreadReplica(nodes=3)))
+    notes = cluster.check_replication("no_fault", **BRIEFLY).notes
+    assert any("redis3" in note and "redis2" in note and "connect=" in note for note in notes)
+
+
+@dataclass(frozen=True)
 class RedisWithoutLibrary(Redis):
     def clients(self):
         raise NotInstalled("pip install redis")

@@ -98,7 +98,8 @@ def account_for_comparisons(store: CheckedStore) -> None:
             f"all functions reach {reached.pop()}, so no other node was compared; use the client that each "
             "function receives, pass a connect= that stays with its node, or give the program data="
         )
-    if not store.has_stated_functions:  # Those read elsewhere only what belongs to another shard.
+    has_shards = store.system is not None and store.system.has_leader_per_key
+    if not (has_shards and store.has_stated_functions):  # Those read the keys of other shards elsewhere.
         _account_for_stand_ins(store)
     if contents.have_stood_still:
         verdict.note("data= or digest= never changed with the writes, so only the reads were compared")
