@@ -123,6 +123,15 @@ def test_a_primary_passes_with_the_arguments_that_its_failure_names(cluster_fact
     assert conclusion_of(cluster).verdict == "yes"
 
 
+@pytest.mark.parametrize(("leader", "note_count"), [("s1", 0), ("s2", 1), (False, 1)])
+def test_refusals_get_no_note_if_only_the_named_leader_takes_writes(cluster_factory, leader, note_count):
+    store = program(quirks.make_app, {"QUIRK": "Silent"}, leader=lambda _api: leader)
+    result = cluster_factory(program=store, nodes=3).check_replication(
+        "no_fault", KEYS, stories=["delete"], **BRIEFLY
+    )
+    assert sum("nodes=['s1']" in note for note in result.notes) == note_count
+
+
 @on_store(quirks.Silent)
 def test_a_check_whose_cuts_have_met_no_traffic_has_tested_nothing(cluster):
     def unless_cut(change):

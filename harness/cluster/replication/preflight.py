@@ -8,6 +8,7 @@ from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.checkers.operation import frozen
 from cutheal.harness.cluster.replication.agreement import await_changes
+from cutheal.harness.cluster.replication.leadership import Leadership
 from cutheal.harness.cluster.replication.player import change_of
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.stories import PROBE, Story
@@ -40,10 +41,13 @@ def set_up(store: CheckedStore, setup: Callable[..., object]) -> None:
         raise _mistake("setup= has failed on every node", errors[-1])
 
 
-def try_functions(store: CheckedStore) -> None:
+def try_functions(store: CheckedStore, leadership: Leadership) -> None:
     """Write, read and delete without a fault, and learn which nodes take writes."""
     store.contents.ignore_present_differences()
-    node, key = next(iter(_write_through_each_node(store).items()))
+    written = _write_through_each_node(store)
+    if not (store.do_all_take_writes or store.do_followers_refuse):
+        _note_refusals(store, list(written), leadership)
+    node, key = next(iter(written.items()))
     _read_back(store, node, key)
 
     doomed = store.keys.new(Story("first-delete", is_new=True))
@@ -81,12 +85,18 @@ def _write_through_each_node(store: CheckedStore) -> dict[str, str]:
         error = store.replicas.errors[store.writers[0]]
         raise _mistake(f"no node takes a write without any fault; {_REMEDIES['write']}", error)
     store.do_all_take_writes = not refusing
-    if refusing and not store.do_followers_refuse:
-        store.verdict.note(
-            f"{join_words(list(refusing))} took no write even without a fault; if that never changes, pass "
-            f"nodes={list(written)!r}"
-        )
     return written
+
+
+def _note_refusals(store: CheckedStore, takers: list[str], leadership: Leadership) -> None:
+    """The followers of a named leader may refuse, and `nodes=` would keep its failover from being tested."""
+    leader = leadership.leader(store.nodes)
+    if leader is None or takers != [leader.name]:
+        refusing = [name for name in store.writers if name not in takers]
+        store.verdict.note(
+            f"{join_words(refusing)} took no write even without a fault; if that never changes, pass "
+            f"nodes={takers!r}, and if the nodes elect a leader, give their program leader="
+        )
 
 
 def _read_back(store: CheckedStore, node: str, key: str) -> None:
