@@ -164,6 +164,17 @@ def test_a_story_shows_that_a_change_was_pending_across_a_fault():
     assert narrate(history, [write, *reads])[:3] == ['s1 write "a" (sent)', "cut", "heal"]
 
 
+def test_a_story_counts_the_retries_of_a_change():
+    history = history_of("s1 write! a; s1 write! a; s1 write! a; s1 write a; end -")
+    assert narrate(history, history.operations) == ['s1 write "a" (refused) 3 times', 's1 write "a"']
+
+
+@pytest.mark.parametrize(("write", "is_demanded"), [("write?", True), ("write", False)])
+def test_a_finding_demands_agreement_if_several_values_are_legal(write, is_demanded):
+    (finding,) = check_eventual(history_of(f"s1 {write} a; end a - -")).findings
+    assert ("the same" in finding.what) is is_demanded
+
+
 def test_a_story_gives_the_time_between_two_changes_only_if_they_conflict():
     history = history_of("s1 write a; s2 write b; s3 read b; s3 delete; end a")
     assert ["ms later" in phrase for phrase in narrate(history, history.operations)] == [

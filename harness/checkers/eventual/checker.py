@@ -70,7 +70,8 @@ def describe_ending(legal: Sequence[Value], finals: Mapping[str, Operation]) -> 
         f"{join_words(nodes)} {'has' if len(nodes) == 1 else 'have'} {describe_value(value)}"
         for value, nodes in holders.items()
     ]
-    return f"expected {join_words(expected, 'or')}; {', but '.join(held)}"
+    agreement = ", the same on all nodes" if len(held) > 1 and len(legal) > 1 else ""
+    return f"expected {join_words(expected, 'or')}{agreement}; {', but '.join(held)}"
 
 
 def _examine(

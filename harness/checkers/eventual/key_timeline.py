@@ -1,7 +1,7 @@
 """Tells what happened to one key: its changes, what each node showed, and the faults in between."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from cutheal.excerpt import join_words
@@ -45,7 +45,7 @@ def key_timeline(history: History, subhistory: Sequence[Operation]) -> list[Step
 
 
 def narrate(history: History, subhistory: Sequence[Operation]) -> list[str]:
-    """Return one phrase for each step that leads up to a key's final reads."""
+    """Return one phrase for each step that leads up to a key's final reads. Retries share a phrase."""
     steps = key_timeline(history, subhistory)
     replica_count = len(replicas_of(history))
     phrases: list[str] = []
@@ -59,7 +59,8 @@ def narrate(history: History, subhistory: Sequence[Operation]) -> list[str]:
         elif following.event and len(values) == 1:
             verb = "shows" if len(step.shown) == 1 else "show"
             phrases.append(f"{join_words(sorted(step.shown))} {verb} {describe_value(values.pop())}")
-    return phrases
+    runs = [(phrase, len(list(run))) for phrase, run in groupby(phrases)]
+    return [phrase if count == 1 else f"{phrase} {count} times" for phrase, count in runs]
 
 
 def _last_loss_before(operation: Operation, history: History) -> int | None:
