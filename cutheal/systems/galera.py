@@ -1,7 +1,7 @@
 """MariaDB with Galera."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -182,7 +182,7 @@ class Galera(MySqlServer):
     def clients(self) -> Clients:
         pymysql = client_library("pymysql", "pymysql")
 
-        def connect(node: NodePlan, session: str = READS_WAIT) -> Any:
+        def connect(node: NodePlan) -> Any:
             return pymysql.connect(
                 host=node.host,
                 port=node.port,
@@ -192,16 +192,22 @@ class Galera(MySqlServer):
                 ssl_disabled=True,  # Otherwise each connection loads all of the system's certificates.
                 connect_timeout=2,
                 read_timeout=5,
-                init_command=session,
+                init_command=READS_WAIT,
             )
 
         replicated = ReplicatedStore(
-            functions=SQL["eventual"],
-            connect=partial(connect, session=CHANGES_WAIT),
+            functions={name: partial(_on_own_copy, function) for name, function in SQL["eventual"].items()},
             conflicts="latest",
             ruled_out={"empty_node_meets_stale_node": NO_WAY_BACK_TO_QUORUM},
         )
         return Clients(connect=connect, store={"set": SQL["set"]}, replicated=replicated)
+
+
+def _on_own_copy(function: Callable[..., Any], connection: Any, *arguments: Any) -> Any:
+    """The session is not changed in `connect`, because a test's own functions may rely on reads that wait."""
+    with connection.cursor() as cursor:
+        cursor.execute(CHANGES_WAIT)
+    return function(connection, *arguments)
 
 
 def _provider(found: Installation) -> Path:

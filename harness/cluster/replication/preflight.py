@@ -1,12 +1,14 @@
 """Tries the test's functions before any fault, so that a mistake in them is not blamed on the store."""
 
 from collections.abc import Callable
+from contextlib import closing, nullcontext
 from functools import partial
 
 from cutheal.excerpt import excerpt, join_words
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.checkers.operation import frozen
+from cutheal.harness.cluster.checks.client_choice import Connect
 from cutheal.harness.cluster.replication.agreement import await_changes
 from cutheal.harness.cluster.replication.leadership import Leadership
 from cutheal.harness.cluster.replication.player import change_of
@@ -25,13 +27,15 @@ _REMEDIES = {
 }
 
 
-def set_up(store: CheckedStore, setup: Callable[..., object]) -> None:
+def set_up(store: CheckedStore, setup: Callable[..., object], connect: Connect | None) -> None:
     """Call the store's `setup` on the first node that takes it. The keys are not known yet."""
     replicas, errors = store.replicas, []
 
     def is_done_on(node: str) -> bool:
+        usual = replicas.clients[node]
         try:
-            replicas.guarded(f"setup= on {node}", partial(replicas.clients[node].invoke, setup, []))
+            with closing(usual.connected_by(connect)) if connect else nullcontext(usual) as client:
+                replicas.guarded(f"setup= on {node}", partial(client.invoke, setup, []))
         except (Refused, Indeterminate) as error:
             errors.append(str(error))
             return False

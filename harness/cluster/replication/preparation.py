@@ -70,7 +70,7 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
             verdict.rule_out(reason)
             return verdict.result
         if setup := choice.clients.functions.get("setup"):
-            set_up(store, setup)
+            set_up(store, setup, choice.setup_connect)
         run_check(stage, scenario)
         verdict.conclude()
     if parts.mode.strict and (reasons := verdict.reasons_not_tested):

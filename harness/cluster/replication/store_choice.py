@@ -3,16 +3,18 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from cutheal._compat.system_clients import has_overridden_store
 from cutheal.coroutines import resolve_awaitable
 from cutheal.excerpt import join_words
 from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.checkers.promises import Promises
 from cutheal.harness.cluster.checks.client_choice import ClientChoice, Connect, choose_clients
 from cutheal.harness.cluster.checks.replicas import nodes_of_store
+from cutheal.harness.cluster.nodes.environment import is_ready_made
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.store import CALL
 from cutheal.harness.cluster.roster import Roster
-from cutheal.harness.programs.distributed import Clients, NotInstalled
+from cutheal.harness.programs.distributed import Clients
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Unsupported
 from cutheal.harness.programs.replicated_store import FUNCTIONS, ReplicatedStore
@@ -29,12 +31,14 @@ class StoreChoice(NamedTuple):
         nodes: All nodes that hold its data.
         stated: What its system says about it, if anything.
         has_stated_functions: Whether none of the functions is the test's own.
+        setup_connect: Opens the connection for `setup`, if that differs from the others.
     """
 
     clients: ClientChoice
     nodes: list[Node]
     stated: ReplicatedStore | None = None
     has_stated_functions: bool = False
+    setup_connect: Connect | None = None
 
     def promises(self, conflicts: str | None, durable: bool | None) -> Promises:
         """Return the promises of the store, with defaults for those that the test has not stated."""
@@ -60,7 +64,7 @@ def choose_store(
     named = list(filter(None, [nodes] if isinstance(nodes, str | Node) else nodes))
     part = _selected_system(roster, named)
     clients = _clients_of(part, are_needed=not (connect and given)) if part else None
-    if part and clients and clients.replicated:
+    if part and clients and _states_store(part, clients, has_own_functions=bool(given) and not connect):
         return _stated_choice(roster, part, clients, named, connect, given)
     try:
         choice = choose_clients(roster, EVENTUAL, store, nodes, connect, functions)
@@ -102,10 +106,20 @@ def _selected_system(roster: Roster, named: Sequence[Node | str]) -> Part | None
 def _clients_of(part: Part, *, are_needed: bool) -> Clients | None:
     try:
         return resolve_awaitable(part.system.clients())
-    except (NotInstalled, ImportError):
+    except Exception:
         if are_needed:
             raise
-        return None  # The test has a library of its own.
+        return None  # The test has its own, perhaps because the system's library is missing.
+
+
+def _states_store(part: Part, clients: Clients, *, has_own_functions: bool) -> bool:
+    if not isinstance(
+        clients.replicated, ReplicatedStore
+    ):  # An older subclass may have a field of that name.
+        return False
+    return not (
+        is_ready_made(part.system) and has_overridden_store(clients, has_own_functions=has_own_functions)
+    )
 
 
 def _stated_choice(
@@ -129,9 +143,14 @@ def _stated_choice(
     needs_usual_client = given and part.has_leader_per_key
     own_connect = clients.connect if needs_usual_client else stated.connect or clients.connect
     functions = given if given.keys() >= set(FUNCTIONS) else {**stated.functions, **given}
+    # The test's setup may be a migration, for which a connection that is made for faults is too impatient.
+    has_usual_setup = (
+        "setup" in given and not connect and all(part.serves_clients(node.name) for node in writers)
+    )
     return StoreChoice(
         ClientChoice(writers, connect or own_connect, functions, is_durable=stated.durable),
         nodes,
         stated,
         has_stated_functions=not connect and given.keys().isdisjoint(FUNCTIONS),
+        setup_connect=clients.connect if has_usual_setup else None,
     )

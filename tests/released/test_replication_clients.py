@@ -1,0 +1,103 @@
+"""A replication check uses the clients that a test or a subclass of 0.13 has prepared for it."""
+
+from dataclasses import dataclass, replace
+
+import pytest
+
+from cutheal import REDIS, SQL, Clients
+from cutheal.systems import Galera, Postgres, Redis
+from tests.systems.contract import require
+
+pytestmark = pytest.mark.timeout(300)
+
+DURABLE = {"appendonly": True}
+HASH = {
+    "write": lambda client, key, value: client.hset("settings", key, value),
+    "delete": lambda client, key: client.hdel("settings", key),
+    "read": lambda client, key: client.hget("settings", key),
+}
+
+
+def check(cluster, *store, **arguments):
+    briefly = {"nodes": cluster.nodes[:1], "for_s": 0.5, "stories": ["create", "delete"]}
+    assert cluster.check_replication("no_fault", *store, **briefly, **arguments).verdict == "passed"
+
+
+def answers_to(query, cluster):
+    """Return the rows that a query gives on the connections of the test's own `read`."""
+    rows = set()
+
+    def read(connection, key):
+        with connection.cursor() as cursor:
+            cursor.execute(query)
+            rows.add(cursor.fetchone())
+        return SQL["eventual"]["read"](connection, key)
+
+    check(cluster, SQL, read=read)
+    return rows
+
+
+class PostgresWithOwnSession(Postgres):
+    def clients(self):
+        inherited = super().clients()
+
+        def connect(node):
+            connection = inherited.connect(node)
+            connection.execute("SET application_name = 'shop'")
+            connection.commit()
+            return connection
+
+        return replace(inherited, connect=connect)
+
+
+def test_own_functions_get_the_connection_of_a_subclass(cluster_factory):
+    cluster = cluster_factory(program=require(PostgresWithOwnSession(nodes=3)))
+    assert answers_to("SHOW application_name", cluster) == {("shop",)}
+
+
+def test_own_functions_on_galera_get_reads_that_wait(cluster_factory):
+    cluster = cluster_factory(program=require(Galera()))
+    assert answers_to("SELECT @@wsrep_sync_wait, @@wsrep_dirty_reads", cluster) == {(1, 0)}
+
+
+def test_a_setup_on_postgres_may_take_longer_than_a_write(cluster_factory):
+    def migrate(connection, keys):
+        connection.execute("SELECT pg_sleep(3)")
+        SQL["eventual"]["setup"](connection, keys)
+
+    check(cluster_factory(program=require(Postgres(nodes=3))), SQL, setup=migrate)
+
+
+class RedisWithHash(Redis):
+    def clients(self):
+        return replace(super().clients(), store={"eventual": HASH})
+
+
+def test_a_check_uses_the_store_of_a_subclass(cluster_factory):
+    cluster = cluster_factory(program=require(RedisWithHash(nodes=3, settings=DURABLE)))
+    check(cluster)
+    assert int(cluster["redis3"].api.call("HLEN", "settings")) > 0
+
+
+@dataclass(frozen=True, kw_only=True)
+class DescribedClients(Clients):
+    replicated: bool = True
+
+
+class RedisWithDescribedClients(Redis):
+    def clients(self):
+        return DescribedClients(connect=super().clients().connect, store=REDIS)
+
+
+def test_a_subclass_of_clients_may_have_its_own_field_replicated(cluster_factory):
+    check(cluster_factory(program=require(RedisWithDescribedClients(nodes=3, settings=DURABLE))))
+
+
+class RedisWithoutClients(Redis):
+    def clients(self):
+        raise RuntimeError("pass connect= and functions")
+
+
+def test_a_test_with_its_own_clients_needs_none_of_the_system(cluster_factory):
+    cluster = cluster_factory(program=require(RedisWithoutClients(nodes=3, settings=DURABLE)))
+    check(cluster, connect=Redis().clients().connect, **HASH)
