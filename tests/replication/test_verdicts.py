@@ -184,6 +184,12 @@ def test_every_key_has_to_be_changeable_without_a_fault(cluster, expected):
         cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=2)
 
 
+@on_store(quirks.DemandsAUserAgent)
+def test_every_change_of_http_route_names_a_user_agent(cluster):
+    result = cluster.check_replication("no_fault", KEYS, stories=["update", "delete"], **BRIEFLY)
+    assert (result.notes, result.acknowledged) == ([], result.sent)
+
+
 @on_store(quirks.OnlyTheOwnerChangesAKey)
 def test_a_node_may_refuse_both_the_update_and_the_delete_of_a_key(cluster):
     assert cluster.check_replication("no_fault", KEYS, for_s=0.3).verdict == "passed"

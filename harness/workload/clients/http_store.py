@@ -96,9 +96,11 @@ def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key
         change(api, key, *values)
         _HAVE_CHANGED.add(api)
     else:
+        from requests.utils import default_user_agent  # noqa: PLC0415 - the first change has loaded it
+
         request = ("PUT", _JSON_REQUEST, json.dumps(values[0])) if values else ("DELETE", ACCEPT_ANY, "")
         method, headers, body = request
-        reply = api.ask(method, target, {}, headers, body)
+        reply = api.ask(method, target, {}, {**headers, "User-Agent": default_user_agent()}, body)
         if reply.status in _MOVED:
             raise Refused(f"{reply.status}, a redirect to {reply.headers.get('location')}")
 

@@ -26,6 +26,14 @@ class FirstNodeOnly(InMemory):
             super().sync(peer)
 
 
+class DemandsAUserAgent(LastWriterWins):
+    def __call__(self, environ, start_response):
+        if environ["REQUEST_METHOD"] in ("PUT", "DELETE") and "HTTP_USER_AGENT" not in environ:
+            start_response("403 Forbidden", [])
+            return []
+        return super().__call__(environ, start_response)
+
+
 class KeepsDeletesToItself(LastWriterWins):
     def merge(self, entry):
         if entry["value"] is not None or entry["stamp"][1] == self.name:
