@@ -114,6 +114,8 @@ if sys.argv[1:]:
         (f"#!{sys.executable}", [], None, True),
         (f"#!{sys.executable} -E", [], None, False),
         ("#!/usr/bin/env python", [], "/src", True),
+        ("#!/usr/bin/env -S python -u", [], None, True),
+        ("#!/usr/bin/env -S python -E", [], None, False),
     ],
 )
 def test_python_has_no_trace_of_the_hook_however_it_is_started(

@@ -16,6 +16,7 @@ from cutheal.harness.programs.node_hooks import _cutheal_journal as hooks
 _PYTHON = re.compile(r"(python|pypy)[\d.]*t?", re.IGNORECASE)
 _USUAL_OPTIONS = re.compile(r"(-[bBdOPqsuv]*([WX]\0?[^\0]+)?\0)*(-[bBdOPqsuv]*[cm]|[^-])")
 """Matches the arguments of a Python that imports `sitecustomize`, which -E, -I and -S prevent."""
+_ENV_COMMAND = re.compile(r"^\s*(/usr)?/bin/env\s+(-S)?")
 _NAMING_THE_TEST = ("PYTEST_CURRENT_TEST", "COV_CORE_CONTEXT")
 
 
@@ -45,7 +46,7 @@ def _starts_python(argv: Sequence[str], search_path: str, *, may_be_script: bool
     with suppress(OSError), Path(shutil.which(argv[0], path=search_path) or "").resolve().open("rb") as file:
         if file.read(2) != b"#!":
             return bool(_PYTHON.fullmatch(Path(file.name).name) and _USUAL_OPTIONS.match("\0".join(argv[1:])))
-        words = os.fsdecode(file.readline(256)).strip().removeprefix("/usr/bin/env ").split()
+        words = _ENV_COMMAND.sub("", os.fsdecode(file.readline(256))).split()
         return may_be_script and _starts_python([*words, *argv], search_path, may_be_script=False)
     return False
 
