@@ -2,9 +2,11 @@
 
 import pytest
 
-from cutheal import WorkloadPlan, http_route
+from cutheal import Refused, WorkloadPlan, http_route
 from tests.remarks import take_unchecked
+from tests.replication.stores import quirks
 from tests.replication.subjects import on_store
+from tests.replication.test_checked_models import wait_for_changes
 
 ROUTE = http_route("/keys/{key}")["deletes"]
 
@@ -30,12 +32,52 @@ def test_the_keys_remain(cluster, keys):
     assert (cluster["s1"].view().data, notes) == (data, [])
 
 
+PATHS = {"a": "a", "b": "b"}
+FIXED_KEYS = {"read": lambda api, key: ROUTE["read"](api, PATHS[key])}
+
+without_further_keys = pytest.mark.parametrize(
+    "functions", [FIXED_KEYS, {"setup": lambda _api, _keys: None}], ids=["fixed_keys", "setup"]
+)
+
+
 @on_store(nodes=1)
-def test_a_store_with_fixed_keys_passes_with_a_note(cluster):
-    paths = {"a": "a", "b": "b"}
-    read = {"read": lambda api, key: ROUTE["read"](api, paths[key])}
-    _, (note,) = run_clients(cluster, list(paths), {**ROUTE, **read})
+@without_further_keys
+def test_a_key_that_stands_in_for_a_further_one_gets_its_value_back(cluster, functions):
+    data, notes = run_clients(cluster, list(PATHS), {**ROUTE, **functions})
+    assert len(data) == 2
+    assert (cluster["s1"].view().data, notes) == (data, [])
+
+
+@on_store(nodes=1)
+def test_a_store_with_fixed_keys_passes_with_a_note_if_it_refuses_the_last_delete(cluster):
+    def delete(api, key):
+        if ROUTE["read"](api, key) == "last":
+            raise Refused("it is final")
+        ROUTE["delete"](api, key)
+
+    _, (note,) = run_clients(cluster, list(PATHS), {**ROUTE, **FIXED_KEYS, "delete": delete})
     assert "KeyError" in note
+
+
+@on_store(quirks.KeepsDeletesToItself, nodes=2)
+@without_further_keys
+def test_last_writes_hide_no_unreplicated_delete(cluster, functions):
+    takes_deletes = True
+
+    def delete(api, key):
+        if not takes_deletes:
+            raise Refused("only writes for now")
+        ROUTE["delete"](api, key)
+
+    plan, functions = WorkloadPlan(clients=1, keys=list(PATHS)), {**ROUTE, **functions, "delete": delete}
+    check = cluster.check("deletes", plan=plan, nodes=["s1"], within_s=3, **functions)
+    with pytest.raises(AssertionError, match="s2"), check as clients:  # noqa: PT012
+        wait_for_changes(cluster, clients)
+        takes_deletes = False
+        wait_for_changes(cluster, clients)
+        clients.stop()
+        cluster.wait_converged(within_s=30)
+        takes_deletes = True
 
 
 @on_store(nodes=1)

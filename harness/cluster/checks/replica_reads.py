@@ -1,6 +1,8 @@
 """The end of a `cluster.check` block for the models "eventual" and "deletes", which read every node."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import closing, suppress
+from functools import partial
 from typing import Any, cast
 
 from cutheal.harness.checkers import Conclusion, Inconclusive, Value, Verdict, check_deletes
@@ -11,7 +13,7 @@ from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.checks.replicas import Replicas, happens, why_not_whole
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import NodeDied
-from cutheal.harness.workload.workload import WorkloadStuck
+from cutheal.harness.workload.workload import Indeterminate, Refused, WorkloadStuck
 from cutheal.remarks import RemarkKind
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -85,6 +87,7 @@ class ReplicaReads:
 
         The last change of each of the test's keys may have been a write, which hides a missed delete.
         If keys have to be set up, those of the test that are absent serve instead, and end up absent again.
+        If there is no such key, some of the others are deleted, and get their values back.
         """
         if obstacle := self._obstacle():
             running = [
@@ -97,23 +100,72 @@ class ReplicaReads:
         deletes = successful(self._recording.history().operations, "delete")
         deleters = {delete.node for delete in deletes} & self._replicas.clients.keys()
         if result.verdict is not Verdict.NO and deleters and not self._replicas.errors:
-            try:
-                further = self._write_and_delete(keys if needs_setup else _further_keys(keys[0]), deleters)
-            except (NodeDied, WorkloadStuck):
-                raise
-            except Exception as error:  # noqa: BLE001 - the test's functions may know only its own keys
-                self._note_unconfirmed(f"a further key could not be tried: {error!r}")
-                return result
-            result = self._await_deletes(further) if further else result
+            result = self._try_deletes(keys, deleters, needs_setup=needs_setup)
         if self._replicas.errors:
             self._note_unconfirmed(f"a node did not respond: {self._replicas.describe_errors()}")
         return result
 
-    def _write_and_delete(self, keys: Iterable[str], nodes: Collection[str]) -> list[str]:
-        """Write an absent key through each node, delete it once all nodes show it, and return these keys."""
+    def _try_deletes(self, keys: Sequence[str], nodes: Collection[str], *, needs_setup: bool) -> Conclusion:
+        obstacle = "no further key could be used"
+        try:
+            # These are other clients, because one whose function raises never completes its operation.
+            with closing(self._replicas.for_thread(1)) as replicas:
+                further = self._write_and_delete(
+                    replicas, keys if needs_setup else _further_keys(keys[0]), nodes
+                )
+        except (NodeDied, WorkloadStuck):
+            raise
+        except Exception as error:  # noqa: BLE001 - the test's functions may know only its own keys
+            further, obstacle = [], f"a further key could not be tried: {error!r}"
+        if further:
+            return self._await_deletes(further)
+        return self._delete_and_restore(keys, nodes, obstacle)
+
+    def _delete_and_restore(self, keys: Sequence[str], nodes: Collection[str], obstacle: str) -> Conclusion:
+        """Delete a key of the test through each node, check the history, and write the values back."""
         replicas = self._replicas
+        agreed: dict[str, str] = {}
+
+        def have_all_agreed() -> bool:
+            shown = replicas.read(keys)
+            if replicas.errors or any(len(set(values.values())) > 1 for values in shown.values()):
+                return False
+            agreed.update(
+                (key, value) for key in keys for value in shown[key].values() if isinstance(value, str)
+            )
+            return True
+
+        self._repeat(have_all_agreed)
+        deleters = dict(zip(agreed, sorted(nodes), strict=False))
+        outcomes = {replicas.perform(node, Call(f="delete", key=key))[0] for key, node in deleters.items()}
+        if outcomes != {Kind.OK}:
+            self._note_unconfirmed(obstacle)
+        result = self._await_deletes(keys)
+        for key, node in deleters.items():
+            self._restore(node, key, agreed[key])
+        return result
+
+    def _restore(self, writer: str, key: str, value: str) -> None:
+        """The history does not record this, because it would show a deleted value that comes back."""
+        replicas = self._replicas
+
+        def perform(node: str, call: Call) -> object:
+            with suppress(Refused, Indeterminate):
+                return replicas.guarded(f"a {call.f} on {node}", partial(replicas.clients[node].do, call))
+            return None
+
+        perform(writer, Call(f="write", key=key, value=value))
+        read = Call(f="read", key=key)
+        if not self._repeat(lambda: all(perform(node, read) == value for node in replicas.clients)):
+            note = f'check("deletes") has deleted {key!r}, and could not restore its value on every node'
+            self._cluster.remarks.add(RemarkKind.UNCHECKED, note)
+
+    def _write_and_delete(self, replicas: Replicas, keys: Iterable[str], nodes: Collection[str]) -> list[str]:
+        """Write an absent key through each node, delete it once all nodes show it, and return these keys."""
         absent = (key for key in keys if not replicas.unsettled([key], {key: [None]}, is_final=False))
         writers = {key: node for node, key in zip(sorted(nodes), absent, strict=False)}
+        if not writers:
+            return []
 
         def have_all_arrived() -> bool:
             return not replicas.unsettled(writers, dict.fromkeys(writers, (_VALUE,)), is_final=True)
