@@ -55,6 +55,19 @@ def test_a_task_that_is_still_referenced_counts_unless_its_error_is_seen(start, 
     assert line.endswith("TimeoutError: peer")
 
 
+def test_a_task_whose_error_is_seen_late_does_not_count_although_nothing_happens_afterward(start):
+    code = """
+async def main():
+    await keep(lambda task: task.exception())
+    is_idle.set()
+    await asyncio.Future()
+is_idle = threading.Event()
+threading.Thread(target=asyncio.run, args=[main()], daemon=True).start()
+is_idle.wait()
+"""
+    assert warnings_after(start("wsgi"), code) == []
+
+
 @pytest.mark.parametrize("launcher", WITH_HOOKS)
 def test_a_thread_is_reported_although_the_application_has_its_own_excepthook(start, launcher):
     cluster = start(launcher)

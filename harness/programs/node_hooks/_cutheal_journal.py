@@ -175,6 +175,20 @@ def _watch_tasks(loop_class: Any) -> None:
 
     create_task.__wrapped__ = create  # type: ignore[attr-defined]  # Libraries inspect its signature.
     loop_class.create_task, loop_class.call_exception_handler = create_task, call_exception_handler
+    if hasattr(loop_class, "_run_once"):  # uvloop iterates in C.
+        _watch_iterations(loop_class)
+
+
+def _watch_iterations(loop_class: Any) -> None:
+    """Look at the failed tasks before the loop waits, because it may never wake again."""
+    run, retract = loop_class._run_once, _contained(_retract_seen_errors)  # noqa: SLF001
+
+    def run_once(loop: object) -> None:
+        if _failed_tasks:
+            retract()
+        run(loop)
+
+    loop_class._run_once = run_once  # noqa: SLF001
 
 
 def _on_loop_error(context: dict[str, Any]) -> None:
