@@ -113,9 +113,8 @@ def _clients_of(part: Part, *, are_needed: bool) -> Clients | None:
 
 
 def _states_store(part: Part, clients: Clients, *, has_own_functions: bool) -> bool:
-    if not isinstance(
-        clients.replicated, ReplicatedStore
-    ):  # An older subclass may have a field of that name.
+    # An older subclass may have a field of that name.
+    if not isinstance(clients.replicated, ReplicatedStore):
         return False
     return not (
         is_ready_made(part.system) and has_overridden_store(clients, has_own_functions=has_own_functions)
