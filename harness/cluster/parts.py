@@ -165,7 +165,7 @@ class ClusterParts:
         self.node_warnings.look()
         self.remarks.add(RemarkKind.DEAD_THREAD, *self.node_warnings.take_dead_threads())
         self.remarks.add(RemarkKind.SHARED_FILE, *self.node_warnings.shared_files())
-        self.remarks.add(RemarkKind.UNCHECKED, *self.waits.empty_data.describe(since))
+        self.remarks.add(RemarkKind.UNCHECKED, *self.waits.doubtful_data.describe(since))
         for drill in self.drills_since(since):
             self.remarks.add(RemarkKind.DRILL_WARNING, *(f"{drill.title}: {text}" for text in drill.warnings))
 

@@ -225,6 +225,8 @@ class View:
     """`pending` by the address of the recipient. Not meant for tests."""
     status_lines: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
     """`lines` without those that list its data. Not meant for tests."""
+    redirected_to: str = field(default="", repr=False, compare=False)
+    """The other path to which the client was redirected when it read the data. Not meant for tests."""
 
 
 def have_equal_data(first: View, second: View) -> bool:

@@ -4,6 +4,7 @@ import inspect
 import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import urlsplit
@@ -13,6 +14,19 @@ from cutheal.harness.http.client import ApiError, HttpClient, redirect_error
 from cutheal.harness.programs.protocol import Observed
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+_redirect_targets: ContextVar[list[str]] = ContextVar("redirect_targets")
+
+
+@contextmanager
+def followed_redirects() -> Iterator[list[str]]:
+    """Collect the other paths of the same node at which the reads of a block end. One may be a login page."""
+    targets: list[str] = []
+    token = _redirect_targets.set(targets)
+    try:
+        yield targets
+    finally:
+        _redirect_targets.reset(token)
 
 
 def get_json(api: Any, path: str, node: Observed | None = None) -> Any:
@@ -36,6 +50,8 @@ def call_reader(read: Callable[[Any], Any], api: Any, node: Observed | None) -> 
         result = read(api)
     if responses and (error := _error_of(responses[-1], node)) and _is_body(result, responses[-1]):
         raise error
+    if responses:
+        _note_redirect(responses[-1])
     return result
 
 
@@ -48,7 +64,15 @@ def body_if_response(value: Any, node: Observed | None) -> Any:
 def _checked(response: Any, node: Observed | None) -> Any:
     if error := _error_of(response, node):
         raise error
+    _note_redirect(response)
     return response
+
+
+def _note_redirect(response: Any) -> None:
+    for first in list(getattr(response, "history", ()))[:1]:
+        asked, reached = (urlsplit(str(each.url)).path for each in (first, response))
+        if asked.rstrip("/") != reached.rstrip("/"):
+            _redirect_targets.get([]).append(reached or "/")
 
 
 def _error_of(response: Any, node: Observed | None) -> ApiError | None:
