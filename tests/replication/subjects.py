@@ -29,12 +29,12 @@ FACTORIES = {
 CONFLICTS = {design: "any" if design in ("add_wins", "remove_wins") else "latest" for design in FACTORIES}
 
 
-def program(make_app, env=None, **options):
-    return ExternalProgram(Wsgi(make_app, env=env or {}), **{"data": "/keys", **options})
+def program(make_app, env=None, *, netns=False, **options):
+    return ExternalProgram(Wsgi(make_app, env=env or {}, netns=netns), **{"data": "/keys", **options})
 
 
-def program_of(design):
-    return program(FACTORIES[design], **({"leader": "/leader"} if design == "elections" else {}))
+def program_of(design, *, netns=False):
+    return program(FACTORIES[design], netns=netns, **({"leader": "/leader"} if design == "elections" else {}))
 
 
 def on_store(quirk=quirks.LastWriterWins, nodes=3, **options):

@@ -45,7 +45,7 @@ def test_a_correct_store_passes_in_every_scenario(cluster_factory, design, scena
 @pytest.mark.parametrize("design", FACTORIES)
 @pytest.mark.parametrize("scenario", SHORT_ROUNDS)
 def test_a_correct_store_passes_in_every_scenario_with_short_rounds(cluster_factory, design, scenario):
-    cluster = cluster_factory(program=program_of(design), nodes=3)
+    cluster = cluster_factory(program=program_of(design, netns=scenario == "clock_skew"), nodes=3)
     has_no_successor = (design, scenario) == ("primary", "failover")
     nodes = ["s1"] if has_no_successor else []
     result = cluster.check_replication(scenario, KEYS, conflicts=CONFLICTS[design], nodes=nodes)

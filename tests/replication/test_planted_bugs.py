@@ -65,6 +65,7 @@ ATTEMPTS = 4
 @pytest.mark.parametrize(("bug", "scenario"), EXPOSED_BY_SHORT_ROUNDS.items())
 def test_a_scenario_with_short_rounds_finds_the_bug(cluster_factory, bug, scenario):
     options = {"leader": "/leader"} if issubclass(bug, unseen_bugs.Elections) else {}
+    options["netns"] = scenario == "clock_skew"
     with pytest.raises(AssertionError) as failure:  # noqa: PT012
         for _ in range(ATTEMPTS):
             cluster = cluster_factory(

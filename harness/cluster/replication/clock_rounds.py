@@ -2,9 +2,12 @@
 
 from collections.abc import Sequence
 
+from cutheal.harness.cluster.nodes.clock import MISTIMED_WAITS
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.stage import Round, Stage
+from cutheal.harness.cluster.replication.store import CALL
 from cutheal.harness.cluster.replication.stories import SKEW_DELETE, SKEW_REWRITES, SKEW_UPDATE, Story
+from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -34,8 +37,20 @@ def overwrite_after_restart(stage: Stage, a: Node, b: Node, c: Node) -> None:
 def _written_ahead(stage: Stage, node: Node, stories: Sequence[Story]) -> list[str]:
     """Return keys on whose first values the nodes have agreed, after a node with a fast clock wrote them."""
     stage.creator = node.name
-    with node.clock(SKEW):
-        return stage.prepare_keys(stories)
+    stage.store.moment = f"while the clock of {node.name} was a minute ahead"
+    skew = node.clock(SKEW)
+    try:
+        with skew:
+            return [] if skew.impact == MISTIMED_WAITS else stage.prepare_keys(stories)
+    finally:
+        # The end of the skew finds every wait that it has prolonged, and such a wait explains any failure.
+        if skew.impact == MISTIMED_WAITS:
+            stage.store.verdict.withdraw_failure()
+            raise Unsupported(
+                f"{node.name} waits for a time of day, so a clock skew in proxy mode would stall it for a "
+                "minute; give its program netns=True",
+                call=CALL,
+            ) from None
 
 
 ROUNDS: tuple[Round, ...] = (overwrite, overwrite_after_restart)

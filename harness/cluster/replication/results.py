@@ -61,6 +61,12 @@ class ResultBuilder:
         self.result.verdict = "failed"
         self._remarks[problem] = Remark(RemarkKind.CHECK_FAILURE, problem)
 
+    def withdraw_failure(self) -> None:
+        """Forget a failure, if there was one, because cutheal itself may have caused it."""
+        self.result.verdict = "not finished"
+        for problem in self._texts(RemarkKind.CHECK_FAILURE):
+            del self._remarks[problem]
+
     def rule_out(self, reason: str) -> None:
         """End the check before it has begun."""
         self.result.verdict = "not applicable"
