@@ -223,8 +223,8 @@ def test_data_that_stays_empty_in_a_test_that_writes_gets_a_remark(cluster, writ
 
 
 @pytest.mark.parametrize("reader", READERS)
-@pytest.mark.parametrize(("target", "warns"), [("/login", True), ("/v2", False), ("/data/", False)])
-def test_data_behind_a_redirect_that_no_write_changes_gets_a_remark(cluster_factory, reader, target, warns):
+@pytest.mark.parametrize(("target", "warns"), [("/login", True), ("/changing", True), ("/data/", False)])
+def test_data_behind_a_redirect_to_another_path_gets_a_remark(cluster_factory, reader, target, warns):
     program = ExternalProgram(Wsgi(make_app), connect=OwnClient, no_answer=(OSError,), **READERS[reader])
     cluster = cluster_factory(program=program, nodes=2)
     began = monotonic()
@@ -233,7 +233,7 @@ def test_data_behind_a_redirect_that_no_write_changes_gets_a_remark(cluster_fact
         serve(node, None, status=302, location=f"{target}?token=secret")
     for color in ("red", "blue"):
         for node in cluster.nodes:
-            serve(node, {"color": color}, "/v2")
+            serve(node, {"color": color}, "/changing")
         cluster.wait_converged(within_s=0)
     cluster.parts.review(began)
     remarks = take_unchecked(cluster)

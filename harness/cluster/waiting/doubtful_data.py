@@ -17,51 +17,45 @@ class DoubtfulData:
 
     def __init__(self) -> None:
         self._compared: dict[str, Node] = {}
-        self._with_digest: set[str] = set()
         self._had_data: set[str] = set()
-        self._first_redirected: dict[str, View] = {}
-        self._had_change: set[str] = set()
-        """The nodes whose data has changed since it was first read through a redirect."""
+        self._redirected_to: dict[str, str] = {}
+        """The path to which the latest read of each node was redirected, or an empty string."""
+        self._compared_redirects: dict[str, str] = {}
 
     def note_views(self, views: NodeViews) -> None:
-        """Note which nodes have any data, and whether data behind a redirect changes."""
+        """Note which nodes have any data, and whose data was read through a redirect."""
         for name, view in views.items():
             if not isinstance(view, View) or view.digest is None:
                 continue
             if view.data:
                 self._had_data.add(name)
-            if view.redirected_to:
-                self._first_redirected.setdefault(name, view)
-            if self._first_redirected.get(name, view).digest != view.digest:
-                self._had_change.add(name)
+            self._redirected_to[name] = view.redirected_to
 
     def note_comparison(self, nodes: Iterable[Node]) -> None:
         """Note that a wait of the test has found these nodes equal."""
         for node in nodes:
             program = node.program
-            if isinstance(program, ExternalProgram) and (program.data or program.digest):
+            if isinstance(program, ExternalProgram) and program.data and not program.digest:
                 self._compared[node.name] = node
-                if program.digest:
-                    self._with_digest.add(node.name)
+            if path := self._redirected_to.get(node.name):
+                self._compared_redirects[node.name] = path
 
     def describe(self, since: float) -> list[str]:
-        """Return a remark if a test, which began at a CLOCK_MONOTONIC time, has written but seen no data."""
+        """Return a remark if a test, which began at a CLOCK_MONOTONIC time, may have compared no data."""
         compared, self._compared = self._compared, {}
-        written = {name for name, node in compared.items() if _has_written(node, since)}
-        by_data = [name for name in compared if name not in self._with_digest]
-        if written.intersection(by_data) and self._had_data.isdisjoint(by_data):
+        redirects, self._compared_redirects = self._compared_redirects, {}
+        if redirects:  # A login page looks like a route that has moved, and its text may change too.
+            return [
+                f"wait_converged() may have compared no data: the reads of {join_words(list(redirects))} "
+                f"were redirected to {next(iter(redirects.values()))}. If that is a login page, log in "
+                "within connect=. Otherwise, read that path directly"
+            ]
+        is_empty = self._had_data.isdisjoint(compared)
+        if is_empty and any(_has_written(node, since) for node in compared.values()):
             return [
                 f"wait_converged() has only compared empty data: data= returned nothing on "
-                f"{join_words(by_data)} in every wait, although the test has written. Check data=, and "
-                "wait once while there is data"
-            ]
-        redirected = [name for name in compared if name in self._first_redirected]
-        if written.intersection(redirected) and self._had_change.isdisjoint(redirected):
-            path = self._first_redirected[redirected[0]].redirected_to
-            return [
-                f"wait_converged() may have compared no data: the reads of {join_words(redirected)} were "
-                f"redirected to {path}, which was the same in every wait. If that is a login page, log in "
-                "within connect=. Otherwise, read that path directly"
+                f"{join_words(list(compared))} in every wait, although the test has written. Check data=, "
+                "and wait once while there is data"
             ]
         return []
 
