@@ -7,6 +7,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.stage import Round, Stage
 from cutheal.harness.cluster.replication.store import CALL
 from cutheal.harness.cluster.replication.stories import SKEW_DELETE, SKEW_REWRITES, SKEW_UPDATE, Story
+from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -39,18 +40,23 @@ def _written_ahead(stage: Stage, node: Node, stories: Sequence[Story]) -> list[s
     stage.creator = node.name
     stage.store.moment = f"while the clock of {node.name} was a minute ahead"
     skew = node.clock(SKEW)
+    keys: list[str] = []
     try:
         with skew:
-            return [] if skew.impact == MISTIMED_WAITS else stage.prepare_keys(stories)
-    finally:
-        # The end of the skew finds every wait that it has prolonged, and such a wait explains any failure.
-        if skew.impact == MISTIMED_WAITS:
-            stage.store.verdict.withdraw_failure()
-            raise Unsupported(
-                f"{node.name} waits for a time of day, so a clock skew in proxy mode would stall it for a "
-                "minute; give its program netns=True",
-                call=CALL,
-            ) from None
+            if skew.impact != MISTIMED_WAITS:
+                keys = stage.prepare_keys(stories)
+    except Exception as error:
+        # The end of the skew finds every wait that it has prolonged. That explains a failure, but no crash.
+        if skew.impact != MISTIMED_WAITS or isinstance(error, NodeDied):
+            raise
+        stage.store.verdict.withdraw_failure()
+    if skew.impact == MISTIMED_WAITS:
+        raise Unsupported(
+            f"{node.name} waits for a time of day, so a clock skew in proxy mode would stall it for a "
+            "minute; give its program netns=True",
+            call=CALL,
+        )
+    return keys
 
 
 ROUNDS: tuple[Round, ...] = (overwrite, overwrite_after_restart)

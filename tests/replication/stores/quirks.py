@@ -1,14 +1,18 @@
 """Variants of one store, each of which calls for a particular message or note."""
 
+import ctypes
 import json
 import os
 import threading
 import time
 import zlib
+from contextlib import suppress
 from pathlib import Path
 
 from tests.replication.stores.last_writer_wins import LastWriterWins
-from tests.replication.stores.replica import NoSuchKey, Unavailable
+from tests.replication.stores.replica import SYNC_INTERVAL_S, NoSuchKey, Unavailable
+
+TIMER_ABSTIME = 1
 
 
 class InMemory(LastWriterWins):
@@ -338,6 +342,39 @@ class LeavesATombstoneAndRefuses(LastWriterWins):
         super().change(key, value)
         if is_missing:
             raise NoSuchKey
+
+
+def wait_by_time_of_day():
+    """Wait as `threading` does on conda-forge's Python."""
+    deadline = (ctypes.c_long * 2)(*divmod(time.time_ns() + round(SYNC_INTERVAL_S * 1e9), 10**9))
+    ctypes.CDLL(None).clock_nanosleep(time.CLOCK_REALTIME, TIMER_ABSTIME, deadline, None)
+
+
+class WaitsBetweenSyncs(LastWriterWins):
+    def sync_forever(self, peer):
+        while True:
+            wait_by_time_of_day()
+            with suppress(Unavailable):
+                self.sync(peer)
+
+
+class WaitsInAChange(LastWriterWins):
+    """The wait begins only during the skew, and the check fails before that ends."""
+
+    def change(self, key, value):
+        if key.startswith("skew"):
+            with self.lock:
+                wait_by_time_of_day()
+        super().change(key, value)
+
+
+class WaitsWhileAPeerCrashes(LastWriterWins):
+    def merge(self, entry):
+        if entry["key"].startswith("skew"):
+            if self.name == min({self.name, *self.links} - {entry["stamp"][1]}):
+                os._exit(3)
+            threading.Thread(target=wait_by_time_of_day, daemon=True).start()
+        super().merge(entry)
 
 
 def make_app(node):
