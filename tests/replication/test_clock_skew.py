@@ -4,31 +4,26 @@ import pytest
 
 from cutheal import NodeDied, Unsupported
 from cutheal.remarks import RemarkKind
-from tests.replication.stores.quirks import (
-    WaitsBetweenSyncs,
-    WaitsInAChange,
-    WaitsWhileAPeerCrashes,
-    make_app,
-)
-from tests.replication.subjects import KEYS, program
+from tests.replication.stores.quirks import WaitsBetweenSyncs, WaitsInAChange, WaitsWhileAPeerCrashes
+from tests.replication.subjects import KEYS, on_store
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.needs_linux]
 
 
 @pytest.mark.parametrize("store", [WaitsBetweenSyncs, WaitsInAChange])
 def test_proxy_mode_refuses_a_store_that_waits_for_a_time_of_day(cluster_factory, store):
-    cluster = cluster_factory(program=program(make_app, {"QUIRK": store.__name__}), nodes=3)
+    cluster = cluster_factory(**on_store(store).kwargs)
     with pytest.raises(Unsupported, match="netns=True"):
         cluster.check_replication("clock_skew", KEYS, within_s=5, stories=["skew-many-updates"])
     assert RemarkKind.CHECK_FAILURE not in [remark.kind for remark in cluster.parts.take_remarks()]
 
 
-def test_a_prolonged_wait_does_not_hide_a_crash(cluster_factory):
-    cluster = cluster_factory(program=program(make_app, {"QUIRK": WaitsWhileAPeerCrashes.__name__}), nodes=3)
+@on_store(WaitsWhileAPeerCrashes)
+def test_a_prolonged_wait_does_not_hide_a_crash(cluster):
     with pytest.raises(NodeDied):
         cluster.check_replication("clock_skew", KEYS, stories=["skew-many-updates"])
 
 
-def test_namespace_mode_passes_a_store_that_waits_for_a_time_of_day(cluster_factory):
-    waiting = program(make_app, {"QUIRK": WaitsBetweenSyncs.__name__}, netns=True)
-    assert cluster_factory(program=waiting, nodes=3).check_replication("clock_skew", KEYS).verdict == "passed"
+@on_store(WaitsBetweenSyncs, netns=True)
+def test_namespace_mode_passes_a_store_that_waits_for_a_time_of_day(cluster):
+    assert cluster.check_replication("clock_skew", KEYS).verdict == "passed"
