@@ -3,6 +3,7 @@
 import ctypes
 import json
 import os
+import select
 import threading
 import time
 import zlib
@@ -369,6 +370,13 @@ class WaitsInAChange(LastWriterWins):
 
 
 class WaitsWhileAPeerCrashes(LastWriterWins):
+    def sync_forever(self, peer):
+        """Avoid the timeouts of `threading`, for which the skew may be refused before the crash."""
+        while True:
+            select.select([], [], [], SYNC_INTERVAL_S)
+            with suppress(Unavailable):
+                self.sync(peer)
+
     def merge(self, entry):
         if entry["key"].startswith("skew"):
             if self.name == min({self.name, *self.links} - {entry["stamp"][1]}):
