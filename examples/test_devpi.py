@@ -2,9 +2,15 @@
 
 A key is a project, and its value is the summary of the project's only release. The recipe needs
 `pipx install devpi-server`.
+
+devpi 6.18 cannot start after a kill during a commit: it opens its database read-only, so SQLite cannot roll
+the journal back. The start script works around this bug by opening the database first.
 """
 
+import shlex
 import shutil
+import subprocess
+import sys
 
 import pytest
 
@@ -14,12 +20,14 @@ pytestmark = pytest.mark.skipif(not shutil.which("devpi-server"), reason="no dev
 
 INDEX = "/root/dev"
 JSON = {"Accept": "application/json"}
+ROLL_BACK = "import sqlite3; sqlite3.connect('state/.sqlite').execute('SELECT * FROM sqlite_master')"
 
 
 def start(role):
     """The server never contacts the public index. The cheap Argon2 settings only speed up its start."""
     script = f"""
         test -d state || devpi-init --serverdir state --no-root-pypi {role}
+        {shlex.join([sys.executable, "-c", ROLL_BACK])}
         exec devpi-server --serverdir state --secretfile secret --host {{host}} --port {{port}} {role} \
             --argon2-memory-cost 64 --argon2-time-cost 1 --argon2-parallelism 1
     """
@@ -75,3 +83,22 @@ def test_writes_and_deletes_reach_every_node(cluster, scenario):
     cluster.check_replication(
         scenario, write=write, delete=delete, read=read, nodes=["s1"], conflicts="latest", within_s=90
     )
+
+
+UNFINISHED_COMMIT = """
+import os, sqlite3
+database = sqlite3.connect("state/.sqlite")
+database.executescript("PRAGMA cache_size = 1; BEGIN; CREATE TABLE big AS SELECT zeroblob(1000000)")
+os._exit(0)
+"""
+
+
+@pytest.mark.cluster(program=DEVPI, nodes=1)
+def test_the_start_script_rolls_back_an_unfinished_commit(cluster):
+    node = cluster["s1"]
+    write(node.api, "kept", "committed")
+    node.kill()
+    # A kill rarely hits a commit, so another process leaves the journal behind.
+    subprocess.run([sys.executable, "-c", UNFINISHED_COMMIT], cwd=node.plan.data_dir, check=True)
+    node.restart()
+    assert read(node.api, "kept") == "committed"
