@@ -87,7 +87,8 @@ def test_the_worker_outlasts_a_long_outage(cluster):
 
 @pytest.mark.parametrize("event", DRILLS)
 def test_invoices_survive_the_broker(cluster, event):
-    cluster.drill(event, place_order, done=sent_invoices)
+    # When its broker turns read-only, Celery exits, which alone can take 30 s.
+    cluster.drill(event, place_order, done=sent_invoices, within_real_s=60)
 
 
 @pytest.mark.parametrize("event", ["kill", "rolling_restart"])
