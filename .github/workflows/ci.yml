@@ -30,7 +30,7 @@ jobs:
           # The oldest versions of the dependencies need the oldest Python.
           - python: "3.11"
             arguments: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
-            minutes: 330
+            minutes: 360
           - python: "3.14"
             arguments: test docs
             minutes: 20
