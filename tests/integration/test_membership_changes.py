@@ -130,6 +130,7 @@ def test_every_write_survives_a_join_and_its_owners_departure(cluster: Cluster, 
     model.play(before)
     model.wait_held(before, by=cluster.nodes)
     s4 = cluster.add_node()
+    cluster.wait_until(lambda: s4.api.state(data=False)["loaded"], True, within_s=60)
     model.assert_held(by=[s4])
     wait_split(cluster, cluster.nodes)
     after = model.prepare(through=s4, elsewhere=s1, owner=s3)
