@@ -160,14 +160,16 @@ def on_alarm(*_):
     global has_fired
     has_fired = True
     raise {error}
+def open_files():  # In Python 3.13, a `try` does not cover the backward jump of a `while` in its block.
+    while not has_fired:
+        os.close(os.open(f"/dev/{{'/' * (next(numbers) % 3000)}}null", os.O_RDONLY))
 signal.signal(signal.SIGALRM, on_alarm)
 result, numbers = 0, itertools.count()
 for _ in range(200):
     has_fired = False
     try:
         signal.setitimer(signal.ITIMER_REAL, 0.0005)
-        while not has_fired:
-            os.close(os.open(f"/dev/{{'/' * (next(numbers) % 3000)}}null", os.O_RDONLY))
+        open_files()
         result += 1
     except {error}:
         pass
