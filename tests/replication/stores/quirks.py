@@ -7,7 +7,6 @@ import select
 import threading
 import time
 import zlib
-from contextlib import suppress
 from pathlib import Path
 
 from tests.replication.stores.last_writer_wins import LastWriterWins
@@ -352,11 +351,8 @@ def wait_by_time_of_day():
 
 
 class WaitsBetweenSyncs(LastWriterWins):
-    def sync_forever(self, peer):
-        while True:
-            wait_by_time_of_day()
-            with suppress(Unavailable):
-                self.sync(peer)
+    def wait_for_next_sync(self):
+        wait_by_time_of_day()
 
 
 class WaitsInAChange(LastWriterWins):
@@ -370,12 +366,9 @@ class WaitsInAChange(LastWriterWins):
 
 
 class WaitsWhileAPeerCrashes(LastWriterWins):
-    def sync_forever(self, peer):
+    def wait_for_next_sync(self):
         """Avoid the timeouts of `threading`, for which the skew may be refused before the crash."""
-        while True:
-            select.select([], [], [], SYNC_INTERVAL_S)
-            with suppress(Unavailable):
-                self.sync(peer)
+        select.select([], [], [], SYNC_INTERVAL_S)
 
     def merge(self, entry):
         if entry["key"].startswith("skew"):

@@ -58,9 +58,13 @@ class Replica:
             self.apply(record)
 
     def sync_forever(self, peer):
-        while not threading.Event().wait(SYNC_INTERVAL_S):
+        while True:
+            self.wait_for_next_sync()
             with suppress(Unavailable):
                 self.sync(peer)
+
+    def wait_for_next_sync(self):
+        threading.Event().wait(SYNC_INTERVAL_S)
 
     def call(self, peer, method, **arguments):
         try:
