@@ -7,6 +7,7 @@ submits the job, and a periodic task submits the job again while the invoice is 
 """
 
 import os
+import re
 import socket
 import sqlite3
 import sys
@@ -80,9 +81,14 @@ def cluster(cluster_factory_module, tmp_path_factory):
 
 
 def test_the_worker_outlasts_a_long_outage(cluster):
+    log = cluster["worker"].log
+    mark = log.mark()
     result = cluster.drill("outage", place_order, done=sent_invoices, for_s=60)
     # Celery itself sometimes crashes on a connection that it has closed. Any other warning is a failure.
-    assert [warning for warning in result.warnings if "'NoneType' object has no" not in warning] == []
+    crashes = re.findall("Unrecoverable error: .*", log.since(mark))
+    assert [crash for crash in crashes if "'NoneType' object has no" not in crash] == []
+    known = f"worker exited by itself {len(crashes)} time"
+    assert [warning for warning in result.warnings if not warning.startswith(known)] == []
 
 
 @pytest.mark.parametrize("event", DRILLS)
