@@ -35,8 +35,17 @@ def test_the_keys_remain(cluster, keys):
 PATHS = {"a": "a", "b": "b"}
 FIXED_KEYS = {"read": lambda api, key: ROUTE["read"](api, PATHS[key])}
 
+
+def write_if_known(api, key, value):
+    if key not in PATHS:
+        raise Refused("no such setting")
+    ROUTE["write"](api, key, value)
+
+
 without_further_keys = pytest.mark.parametrize(
-    "functions", [FIXED_KEYS, {"setup": lambda _api, _keys: None}], ids=["fixed_keys", "setup"]
+    "functions",
+    [FIXED_KEYS, {"write": write_if_known}, {"setup": lambda _api, _keys: None}],
+    ids=["fixed_keys", "refused_keys", "setup"],
 )
 
 

@@ -87,7 +87,7 @@ class ReplicaReads:
 
         The last change of each of the test's keys may have been a write, which hides a missed delete.
         If keys have to be set up, those of the test that are absent serve instead, and end up absent again.
-        If there is no such key, some of the others are deleted, and get their values back.
+        If the store takes no such key, some of the others are deleted, and get their values back.
         """
         if obstacle := self._obstacle():
             running = [
@@ -106,19 +106,21 @@ class ReplicaReads:
         return result
 
     def _try_deletes(self, keys: Sequence[str], nodes: Collection[str], *, needs_setup: bool) -> Conclusion:
-        obstacle = "no further key could be used"
+        obstacle = "no further key could be written, read on every node, and deleted"
         try:
             # These are other clients, because one whose function raises never completes its operation.
             with closing(self._replicas.for_thread(1)) as replicas:
-                further = self._write_and_delete(
+                further, has_succeeded = self._write_and_delete(
                     replicas, keys if needs_setup else _further_keys(keys[0]), nodes
                 )
         except (NodeDied, WorkloadStuck):
             raise
         except Exception as error:  # noqa: BLE001 - the test's functions may know only its own keys
-            further, obstacle = [], f"a further key could not be tried: {error!r}"
+            return self._delete_and_restore(keys, nodes, f"a further key could not be tried: {error!r}")
         if further:
-            return self._await_deletes(further)
+            result = self._await_deletes(further)
+            if has_succeeded or result.verdict is Verdict.NO:
+                return result
         return self._delete_and_restore(keys, nodes, obstacle)
 
     def _delete_and_restore(self, keys: Sequence[str], nodes: Collection[str], obstacle: str) -> Conclusion:
@@ -160,12 +162,17 @@ class ReplicaReads:
             note = f'check("deletes") has deleted {key!r}, and could not restore its value on every node'
             self._cluster.remarks.add(RemarkKind.UNCHECKED, note)
 
-    def _write_and_delete(self, replicas: Replicas, keys: Iterable[str], nodes: Collection[str]) -> list[str]:
-        """Write an absent key through each node, delete it once all nodes show it, and return these keys."""
+    def _write_and_delete(
+        self, replicas: Replicas, keys: Iterable[str], nodes: Collection[str]
+    ) -> tuple[list[str], bool]:
+        """Write an absent key through each node, and delete it once all nodes show it.
+
+        Return these keys, and whether every step has succeeded.
+        """
         absent = (key for key in keys if not replicas.unsettled([key], {key: [None]}, is_final=False))
         writers = {key: node for node, key in zip(sorted(nodes), absent, strict=False)}
         if not writers:
-            return []
+            return [], False
 
         def have_all_arrived() -> bool:
             return not replicas.unsettled(writers, dict.fromkeys(writers, (_VALUE,)), is_final=True)
@@ -177,9 +184,8 @@ class ReplicaReads:
             return {kind for kind, _ in results} == {Kind.OK}
 
         is_written = change_all("write", _VALUE) and self._repeat(have_all_arrived)
-        if not (change_all("delete", None) and is_written):
-            self._note_unconfirmed("no further key could be written, read on every node, and deleted")
-        return list(writers)
+        is_deleted = change_all("delete", None)
+        return list(writers), is_written and is_deleted
 
     def _await_deletes(self, keys: Sequence[str]) -> Conclusion:
         result = check_deletes(self._recording.history().operations)
