@@ -7,12 +7,14 @@ def has_overridden_store(clients: Any, *, has_own_functions: bool) -> bool:
     """Return whether a subclass of a ready-made system has replaced what a check used before 0.14.
 
     Such a subclass ends its `clients()` with `replace(super().clients(), ...)`. Its store for "eventual", and
-    the connection that it prepares for the test's functions, take precedence over those that it inherits.
+    the connection that it prepares for that store or for the test's functions, take precedence over those
+    that it inherits.
     """
     stated = clients.replicated
     if not _is_ours(stated.functions["read"]):
         return False
-    if has_own_functions and _is_ours(stated.connect) and not _is_ours(clients.connect):
+    had_functions = has_own_functions or "eventual" in clients.store
+    if had_functions and _is_ours(stated.connect) and not _is_ours(clients.connect):
         return True
     return bool(clients.store.get("eventual", stated.functions) != stated.functions)
 

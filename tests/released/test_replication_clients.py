@@ -55,6 +55,26 @@ def test_own_functions_get_the_connection_of_a_subclass(cluster_factory):
     assert answers_to("SHOW application_name", cluster) == {("shop",)}
 
 
+class PostgresWithOwnSchema(Postgres):
+    def clients(self):
+        inherited = super().clients()
+
+        def connect(node):
+            connection = inherited.connect(node)
+            connection.execute("SET search_path = shop")
+            connection.commit()
+            return connection
+
+        return replace(inherited, connect=connect, store=SQL)
+
+
+def test_the_usual_store_of_a_subclass_gets_its_connection(cluster_factory):
+    cluster = cluster_factory(program=require(PostgresWithOwnSchema(nodes=3)))
+    cluster["pg1"].api.query("CREATE SCHEMA shop")
+    check(cluster)
+    assert int(cluster["pg1"].api.value("SELECT count(*) FROM pg_tables WHERE schemaname = 'shop'")) > 0
+
+
 def test_own_functions_on_galera_get_reads_that_wait(cluster_factory):
     cluster = cluster_factory(program=require(Galera()))
     assert answers_to("SELECT @@wsrep_sync_wait, @@wsrep_dirty_reads", cluster) == {(1, 0)}
