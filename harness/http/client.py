@@ -9,7 +9,8 @@ import json
 import re
 from collections.abc import Mapping
 from http import HTTPStatus
-from http.client import HTTPException
+from http.client import HTTPException, HTTPMessage
+from io import BytesIO
 from typing import Any
 from urllib.parse import urlencode
 
@@ -283,6 +284,17 @@ class HttpClient:
             outcome = response.headers.get(OUTCOME_HEADER, "")
             raise ApiError(response.status_code, response.text.strip(), f"{method} {self.url}{path}", outcome)
         return response
+
+    def _keep_cookies(self, path: str, reply: HttpReply) -> None:
+        """Keep the cookies of a response to `ask`, as `call` does."""
+        from urllib.request import Request  # noqa: PLC0415 - few stores set cookies
+        from urllib.response import addinfourl  # noqa: PLC0415
+
+        headers = HTTPMessage()
+        for cookie in reply.cookies:
+            headers["Set-Cookie"] = cookie
+        response: Any = addinfourl(BytesIO(), headers, self.url + path)
+        self._session().cookies.extract_cookies(response, Request(self.url + path))
 
     def _record(self, since_ns: int, method: str, target: str, status: int | None) -> None:
         if self._own_requests is None:

@@ -31,6 +31,8 @@ class HttpReply:
     status: int
     headers: Mapping[str, str]
     body: bytes
+    cookies: tuple[str, ...] = ()
+    """The values of all `Set-Cookie` headers, of which `headers` has only the last."""
 
     @property
     def is_ok(self) -> bool:
@@ -90,7 +92,8 @@ class ConnectionPool:
             connection.request(method, target, encoded_body, headers)
             with connection.getresponse() as response:
                 response_headers = {name.lower(): value.strip() for name, value in response.getheaders()}
-                reply = HttpReply(response.status, response_headers, response.read())
+                cookies = tuple(response.headers.get_all("Set-Cookie", ()))
+                reply = HttpReply(response.status, response_headers, response.read(), cookies)
         except ValueError as error:  # `http.client` rejects invalid methods and headers in this way
             connection.close()
             raise InvalidRequest(str(error)) from error

@@ -2,16 +2,16 @@
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
-from weakref import WeakSet
 
 from cutheal.harness.checkers.history import Json
 from cutheal.harness.http.client import ACCEPT_ANY, ApiError, HttpClient
+from cutheal.harness.http.pool import HttpReply
 from cutheal.harness.workload.clients import REGISTER_MODELS, Functions, Store
 from cutheal.harness.workload.workload import Refused
 
@@ -19,7 +19,6 @@ _MOVED = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.TEMPORARY_REDIRECT, HTTPStatu
 """These ask the client to repeat its request elsewhere. Other redirects may follow a successful write."""
 
 _JSON_REQUEST = {**ACCEPT_ANY, "Content-Type": "application/json"}
-_HAVE_CHANGED: WeakSet[HttpClient] = WeakSet()
 
 
 def http_route(path: str) -> Store:
@@ -79,8 +78,8 @@ def _get(api: HttpClient, target: str) -> Json:
 
 def _get_quickly(api: HttpClient, target: str) -> Json:
     """Bypass `requests` for a plain response, because a replication check makes thousands of reads."""
-    if type(api) is HttpClient and not api.has_cookies and quote(target) == target:
-        reply = api.ask("GET", target, {}, ACCEPT_ANY)
+    if _can_ask(api, target):
+        reply = _ask(api, "GET", target, ACCEPT_ANY)
         if reply.status == HTTPStatus.OK:
             with suppress(ValueError):
                 return json.loads(reply.body)
@@ -88,21 +87,32 @@ def _get_quickly(api: HttpClient, target: str) -> Json:
 
 
 def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key: str, *values: Json) -> None:
-    """Write a value, or delete without one. Bypass `requests` once a change has brought no cookie."""
+    """Write a value, or delete without one. Bypass `requests` until the node sets a cookie."""
     target = path.format(key=key)
-    if type(api) is not HttpClient or api.has_cookies or quote(target) != target:
+    if not _can_ask(api, target):
         change(api, key, *values)
-    elif api not in _HAVE_CHANGED:
-        change(api, key, *values)
-        _HAVE_CHANGED.add(api)
-    else:
-        from requests.utils import default_user_agent  # noqa: PLC0415 - the first change has loaded it
+        return
+    from requests.utils import default_user_agent  # noqa: PLC0415 - the import takes 0.1 s
 
-        request = ("PUT", _JSON_REQUEST, json.dumps(values[0])) if values else ("DELETE", ACCEPT_ANY, "")
-        method, headers, body = request
-        reply = api.ask(method, target, {}, {**headers, "User-Agent": default_user_agent()}, body)
-        if reply.status in _MOVED:
-            raise Refused(f"{reply.status}, a redirect to {reply.headers.get('location')}")
+    request = ("PUT", _JSON_REQUEST, json.dumps(values[0])) if values else ("DELETE", ACCEPT_ANY, "")
+    method, headers, body = request
+    reply = _ask(api, method, target, {**headers, "User-Agent": default_user_agent()}, body)
+    if reply.status in _MOVED:
+        raise Refused(f"{reply.status}, a redirect to {reply.headers.get('location')}")
+
+
+def _can_ask(api: HttpClient, target: str) -> bool:
+    """`ask` sends no cookies, and does not quote its path."""
+    return type(api) is HttpClient and not api.has_cookies and quote(target) == target
+
+
+def _ask(
+    api: HttpClient, method: str, target: str, headers: Mapping[str, str], body: str | None = None
+) -> HttpReply:
+    reply = api.ask(method, target, {}, headers, body)
+    if reply.cookies:
+        api._keep_cookies(target, reply)  # noqa: SLF001 - it is not meant for tests
+    return reply
 
 
 def _json_header(api: object) -> dict[str, Any]:

@@ -38,6 +38,20 @@ class DemandsAUserAgent(LastWriterWins):
         return super().__call__(environ, start_response)
 
 
+class SetsCookiesInADelete(LastWriterWins):
+    """Logs the cookies of each request, and sets two in its response to the second delete."""
+
+    delete_count = 0
+
+    def __call__(self, environ, start_response):
+        print(f"cookies: {environ.get('HTTP_COOKIE')}")
+        is_delete = environ["REQUEST_METHOD"] == "DELETE"
+        self.delete_count += is_delete
+        names = ("a", "b") if is_delete and self.delete_count == 2 else ()
+        cookies = [("Set-Cookie", f"{name}=1; Path=/") for name in names]
+        return super().__call__(environ, lambda status, headers: start_response(status, headers + cookies))
+
+
 class KeepsDeletesToItself(LastWriterWins):
     def merge(self, entry):
         if entry["value"] is not None or entry["stamp"][1] == self.name:
