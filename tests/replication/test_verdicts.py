@@ -2,7 +2,8 @@
 
 import re
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
+from contextvars import Context
 from uuid import uuid4
 
 import pytest
@@ -190,6 +191,23 @@ def test_every_change_of_http_route_names_a_user_agent(cluster):
     assert (result.notes, result.acknowledged) == ([], result.sent)
 
 
+@on_store(quirks.SetsCookiesInADelete)
+def test_http_route_returns_the_cookies_of_any_response(cluster):
+    functions, api = KEYS["eventual"], cluster["s1"].api
+    for _ in range(2):
+        WRITE(api, "color", "red")
+        DELETE(api, "color")
+    assert functions["read"](api, "color") is None
+    assert cluster["s1"].has_logged("cookies: (a=1; b=1|b=1; a=1)")
+
+
+@on_store()
+def test_the_nodes_that_take_writes_may_come_from_an_iterator(cluster):
+    cluster.check_replication("no_fault", KEYS, nodes=iter(["s1", "s2"]), stories=["update"], **BRIEFLY)
+    operations = read_history(cluster.histories[-1]).operations
+    assert {operation.node for operation in operations if operation.f == "write"} == {"s1", "s2"}
+
+
 @on_store(quirks.OnlyTheOwnerChangesAKey)
 def test_a_node_may_refuse_both_the_update_and_the_delete_of_a_key(cluster):
     assert cluster.check_replication("no_fault", KEYS, for_s=0.3).verdict == "passed"
@@ -239,6 +257,32 @@ def test_functions_that_all_reach_one_node_test_nothing_unless_there_is_data(clu
         "partition", KEYS, connect=first_node_of(cluster), stories=["update"], for_s=0.5
     )
     assert result.verdict == verdict
+
+
+@on_store(data=None)
+def test_functions_that_share_one_open_connection_test_nothing(cluster):
+    with closing(HttpClient(cluster["s1"].api.url)) as shared:
+        functions = {
+            name: lambda _api, *arguments, function=function: function(shared, *arguments)
+            for name, function in KEYS["eventual"].items()
+        }
+        result = cluster.check_replication(
+            "no_fault", nodes=["s1"], stories=["update"], **BRIEFLY, **functions
+        )
+    assert result.verdict == "not tested"
+
+
+@on_store(data=None)
+def test_reads_whose_connections_cannot_be_seen_pass_with_a_note(cluster):
+    def read_unseen(api, key):
+        with closing(HttpClient(api.url)) as other:
+            return Context().run(KEYS["eventual"]["read"], other, key)
+
+    result = cluster.check_replication(
+        "no_fault", KEYS, read=read_unseen, nodes=["s1"], stories=["update"], **BRIEFLY
+    )
+    assert result.verdict == "passed"
+    assert any("s2 and s3" in note for note in result.notes)
 
 
 def own_write(api, key, value):

@@ -189,6 +189,16 @@ class Replicas:
         """Whether a client has connected to another node than its own, as after a redirect."""
         return any(client.nodes_used - {node} for node, client in self.clients.items())
 
+    def is_seen_to_read(self, node: str, key: str) -> bool:
+        """Return whether a node's reads use a known connection, which another client may have opened."""
+
+        def count_bytes() -> list[int]:
+            return [client.received_bytes for client in self.clients.values()]
+
+        before = count_bytes()
+        self.read([key], [node])
+        return bool(self.clients[node].nodes_used) or count_bytes() != before
+
     def unsettled(
         self, keys: Iterable[str], legal: Mapping[str, Collection[Value]], *, is_final: bool
     ) -> list[str]:

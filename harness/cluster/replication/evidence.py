@@ -94,10 +94,7 @@ def account_for_comparisons(store: CheckedStore) -> None:
     verdict, contents = store.verdict, store.contents
     reached = store.replicas.nodes_reached
     if len(reached) == 1 and not contents.show_changes:
-        verdict.note_not_tested(
-            f"all functions reach {reached.pop()}, so no other node was compared; use the client that each "
-            "function receives, pass a connect= that stays with its node, or give the program data="
-        )
+        _account_for_single_node(store, reached.pop())
     has_shards = store.system is not None and store.system.has_leader_per_key
     if not (has_shards and store.has_stated_functions):  # Those read the keys of other shards elsewhere.
         _account_for_stand_ins(store)
@@ -120,6 +117,22 @@ def account_for_comparisons(store: CheckedStore) -> None:
     if others := [node.name for node in store.parts.nodes if node.name not in known]:
         verdict.note_limit(
             f"not compared, because they do not seem to belong to the store: {join_words(others)}"
+        )
+
+
+def _account_for_single_node(store: CheckedStore, reached: str) -> None:
+    """A read can also use a file, a tool or a library in C, and so reach its node without being seen."""
+    replicas, key = store.replicas, next(iter(store.keys.agreed_values))
+    others = [node for node in replicas.clients if node != reached]
+    if unseen := [node for node in others if not replicas.is_seen_to_read(node, key)]:
+        store.verdict.note(
+            f"cutheal saw connections only to {reached}, so it cannot confirm that the reads of "
+            f"{join_words(unseen)} reach those nodes; to be sure, give the program data="
+        )
+    else:
+        store.verdict.note_not_tested(
+            f"all functions reach {reached}, so no other node was compared; use the client that each "
+            "function receives, pass a connect= that stays with its node, or give the program data="
         )
 
 

@@ -67,7 +67,7 @@ def choose_store(
     if part and clients and _states_store(part, clients, has_own_functions=bool(given) and not connect):
         return _stated_choice(roster, part, clients, named, connect, given)
     try:
-        choice = choose_clients(roster, EVENTUAL, store, nodes, connect, functions)
+        choice = choose_clients(roster, EVENTUAL, store, named, connect, functions)
     except Unsupported as error:
         reason = _describe_other_checks(part, clients) if part and clients else error.reason
         raise Unsupported(reason, call=CALL) from None

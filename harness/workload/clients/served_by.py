@@ -68,6 +68,12 @@ class ServingNodeTracker:
             self._connections.append(_Connection(node, ref(connecting)))
             self.nodes_used.add(node)
 
+    @property
+    def received_bytes(self) -> int:
+        """The number of bytes that its open connections have received, whichever client has used them."""
+        sockets = filter(None, (connection.socket() for connection in self._connections))
+        return sum(received_bytes_of(sock) or 0 for sock in sockets)
+
     def _newest_responding_node(self) -> str | None:
         """Return the node of the newest connection that has received data since the last call."""
         node = None
