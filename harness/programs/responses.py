@@ -33,7 +33,13 @@ def get_json(api: Any, path: str, node: Observed | None = None) -> Any:
     """Return the parsed body of a GET request. Raises ApiError unless the node itself has responded 2xx."""
     if isinstance(api, HttpClient):
         return api.document(path)
-    return resolve_awaitable(_checked(resolve_awaitable(api.get(path)), node).json())
+    response = _checked(resolve_awaitable(api.get(path)), node)
+    try:
+        return resolve_awaitable(response.json())
+    except ValueError:
+        if _other_path_of(response):  # The route may be right, and the node only busy for now.
+            raise _followed_redirect_error(response) from None
+        raise
 
 
 def get_text(api: Any, path: str, node: Observed | None) -> str:
@@ -69,26 +75,43 @@ def _checked(response: Any, node: Observed | None) -> Any:
 
 
 def _note_redirect(response: Any) -> None:
-    for first in list(getattr(response, "history", ()))[:1]:
-        asked, reached = (urlsplit(str(each.url)).path for each in (first, response))
-        if asked.rstrip("/") != reached.rstrip("/"):
-            _redirect_targets.get([]).append(reached or "/")
+    if path := _other_path_of(response):
+        _redirect_targets.get([]).append(path)
+
+
+def _first_response_of(response: Any) -> Any:
+    """Return the first redirect that the client has followed, or else the response itself."""
+    return next(iter(getattr(response, "history", ())), response)
+
+
+def _url_of(response: Any) -> str:
+    return str(getattr(response, "url", ""))
+
+
+def _other_path_of(response: Any) -> str | None:
+    """Return the path at which redirects have ended, unless it is the one that was requested."""
+    asked, reached = (urlsplit(_url_of(each)).path for each in (_first_response_of(response), response))
+    return None if asked.rstrip("/") == reached.rstrip("/") else reached or "/"
+
+
+def _followed_redirect_error(response: Any) -> ApiError:
+    first = _first_response_of(response)
+    return redirect_error(_status_of(first), {"location": _url_of(response)}, _url_of(first))
 
 
 def _error_of(response: Any, node: Observed | None) -> ApiError | None:
     status = _status_of(response)
-    url = str(getattr(response, "url", ""))
+    url = _url_of(response)
     if status >= HTTPStatus.BAD_REQUEST:
         reason = getattr(response, "reason", None) or getattr(response, "reason_phrase", "")
         return ApiError(status, str(reason), url)
     if status >= HTTPStatus.MULTIPLE_CHOICES:
         return redirect_error(status, getattr(response, "headers", {}), url)
     # The client may have followed a redirect to the leader, whose data all nodes would then share.
-    for first in list(getattr(response, "history", ()))[:1]:
-        own = (node.plan.address, node.plan.client_address, *node.plan.ports.values()) if node else ()
-        if _address_in(url) not in (_address_in(str(first.url)), *own):
-            return redirect_error(_status_of(first), {"location": url}, str(first.url))
-    return None
+    if _address_in(url) == _address_in(_url_of(_first_response_of(response))):
+        return None
+    own = (node.plan.address, node.plan.client_address, *node.plan.ports.values()) if node else ()
+    return None if _address_in(url) in own else _followed_redirect_error(response)
 
 
 def _status_of(response: Any) -> int:

@@ -87,6 +87,15 @@ def test_an_own_client_may_follow_a_redirect_to_the_same_node_and_handle_a_404(c
     assert cluster.wait_converged(within_s=0) == cluster.nodes
 
 
+@pytest.mark.parametrize(("target", "error"), [("/health", ConditionNotMet), ("/data/", ProgramError)])
+def test_a_page_that_is_not_json_ends_the_wait_unless_it_is_at_another_path(cluster_factory, target, error):
+    cluster = cluster_factory(program=replace(PAGES, connect=OwnClient), nodes=2)
+    cluster["s1"].api.put("/data/", json=[200, "<html>busy</html>", ""])
+    serve(cluster["s1"], None, status=302, location=target)
+    with pytest.raises(error):
+        cluster.wait_converged(within_s=0)
+
+
 @dataclass
 class Branch:
     name: str
@@ -238,3 +247,17 @@ def test_data_behind_a_redirect_to_another_path_gets_a_remark(cluster_factory, r
     cluster.parts.review(began)
     remarks = take_unchecked(cluster)
     assert [target in remark and "secret" not in remark for remark in remarks] == [True] * warns
+
+
+def test_a_redirect_hides_neither_another_path_nor_empty_data(cluster_factory):
+    cluster = cluster_factory(program=replace(PAGES, connect=OwnClient), nodes=2)
+    began = monotonic()
+    for node in cluster.nodes:
+        serve(node, {}, f"/login-{node.name}")
+        serve(node, None, status=302, location=f"/login-{node.name}")
+    cluster.wait_converged(within_s=0)
+    cluster.parts.review(began)
+    redirects, emptiness = take_unchecked(cluster)
+    assert "/login-s1" in redirects
+    assert "/login-s2" in redirects
+    assert "data=" in emptiness

@@ -41,23 +41,25 @@ class DoubtfulData:
                 self._compared_redirects[node.name] = path
 
     def describe(self, since: float) -> list[str]:
-        """Return a remark if a test, which began at a CLOCK_MONOTONIC time, may have compared no data."""
+        """Return remarks if a test, which began at a CLOCK_MONOTONIC time, may have compared no data."""
         compared, self._compared = self._compared, {}
         redirects, self._compared_redirects = self._compared_redirects, {}
+        remarks = []
         if redirects:  # A login page looks like a route that has moved, and its text may change too.
-            return [
+            paths = list(dict.fromkeys(redirects.values()))
+            remarks.append(
                 f"wait_converged() may have compared no data: the reads of {join_words(list(redirects))} "
-                f"were redirected to {next(iter(redirects.values()))}. If that is a login page, log in "
+                f"were redirected to {join_words(paths)}. If that is a login page, log in "
                 "within connect=. Otherwise, read that path directly"
-            ]
+            )
         is_empty = self._had_data.isdisjoint(compared)
         if is_empty and any(_has_written(node, since) for node in compared.values()):
-            return [
+            remarks.append(
                 f"wait_converged() has only compared empty data: data= returned nothing on "
                 f"{join_words(list(compared))} in every wait, although the test has written. Check data=, "
                 "and wait once while there is data"
-            ]
-        return []
+            )
+        return remarks
 
 
 def _has_written(node: Node, since: float) -> bool:
