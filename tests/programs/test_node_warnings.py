@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from cutheal import Command, ExternalProgram, ProgramError, Wsgi
+from cutheal import Command, ExternalProgram, LogLine, ProgramError, Wsgi
 from cutheal.harness.machine.logs.dead_threads import dead_threads
 from tests.programs import careless_node
 
@@ -75,6 +75,25 @@ def test_a_thread_is_reported_although_the_application_has_its_own_excepthook(st
     (line,) = warnings_after(cluster, code)
     assert "ZeroDivisionError" in line
     assert cluster["s1"].api.post("/", "result = len(seen), threading.excepthook is own").text == "(1, True)"
+
+
+WORKER_WITH_OWN_LOG = """
+import sys, threading
+sys.stderr = open("worker.log", "a")
+thread = threading.Thread(target=lambda: 1 / 0)
+thread.start()
+thread.join()
+print("working")
+threading.Event().wait()
+"""
+
+
+def test_a_thread_is_reported_although_its_node_has_no_socket_and_logs_to_a_file(cluster_factory):
+    command = Command([sys.executable, "-c", WORKER_WITH_OWN_LOG])
+    cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("working")), nodes=1)
+    cluster.parts.node_warnings.look()
+    (line,) = cluster.parts.node_warnings.take_dead_threads()
+    assert "ZeroDivisionError" in line
 
 
 def test_a_dead_thread_of_a_child_process_is_found_in_the_log(start):

@@ -85,6 +85,7 @@ def _record(kind: str, subject: str, detail: str = "") -> None:
 
 
 def _on_open(path: Any, _mode: object, flags: int) -> None:
+    _before_thread()
     if not flags & (os.O_WRONLY | os.O_RDWR):
         _note_file(READ, path)
         return
@@ -114,14 +115,33 @@ def _text_of(path: Any) -> str:
 
 
 def _on_connect(sock: Any, address: Any) -> None:
-    target = f"{'127.0.0.1' if address[0] == 'localhost' else address[0]}:{address[1]}"
+    if sock.type == sys.modules["_socket"].SOCK_STREAM:
+        _note_connection(address[0], address[1])
+
+
+def _note_connection(host: object, port: object) -> None:
+    target = f"{'127.0.0.1' if host == 'localhost' else host}:{port}"
     descriptor = posix.open(_journal + BARRED_SUFFIX, os.O_RDONLY)
     try:
         barred = posix.read(descriptor, 65_536).decode().split()
     finally:
         posix.close(descriptor)
-    if target in barred and sock.type == sys.modules["_socket"].SOCK_STREAM:
+    if target in barred:
         _record(CONNECT, target)
+
+
+def _watch_connections(loop_class: Any) -> None:
+    """Record the connections of uvloop, which opens them in C, without an audit event."""
+    create, on_connection = loop_class.create_connection, _contained(_note_connection)
+
+    async def create_connection(
+        loop: object, protocol_factory: object, host: object = None, port: object = None, **keywords: object
+    ) -> object:
+        on_connection(host, port)
+        return await create(loop, protocol_factory, host, port, **keywords)
+
+    create_connection.__wrapped__ = create  # type: ignore[attr-defined]
+    loop_class.create_connection = create_connection
 
 
 def _describe(error: BaseException) -> str:
@@ -150,13 +170,24 @@ def _on_thread_death(thread: Any) -> None:
         _record(DIED, f"thread {thread.name}", _describe(error))
 
 
+def _watch_once(module: str, name: str, watch: Callable[[Any], None]) -> None:
+    """Watch a class if the application has imported it."""
+    found = getattr(sys.modules.get(module), name, None)
+    if found is not None and found not in _watched_classes:
+        _watched_classes.add(found)
+        watch(found)
+
+
+def _before_thread(*_: object) -> None:
+    """Old versions of Python have no event for the start of a thread, so files and sockets call this too."""
+    _watch_once("threading", "Thread", _watch_threads)
+
+
 def _on_socket(*_: object) -> None:
-    """Watch the classes that have been imported. Every event loop creates a socket before it runs a task."""
-    for module, name in (("threading", "Thread"), ("asyncio", "BaseEventLoop"), ("uvloop", "Loop")):
-        found = getattr(sys.modules.get(module), name, None)
-        if found is not None and found not in _watched_classes:
-            _watched_classes.add(found)
-            (_watch_threads if module == "threading" else _watch_tasks)(found)
+    """Every event loop creates a socket before it runs a task."""
+    _before_thread()
+    _watch_once("asyncio", "BaseEventLoop", _watch_tasks)
+    _watch_once("uvloop", "Loop", _watch_tasks)
     _retract_seen_errors()
 
 
@@ -175,8 +206,10 @@ def _watch_tasks(loop_class: Any) -> None:
 
     create_task.__wrapped__ = create  # type: ignore[attr-defined]  # Libraries inspect its signature.
     loop_class.create_task, loop_class.call_exception_handler = create_task, call_exception_handler
-    if hasattr(loop_class, "_run_once"):  # uvloop iterates in C.
+    if hasattr(loop_class, "_run_once"):
         _watch_iterations(loop_class)
+    else:  # This is uvloop, which iterates in C.
+        _watch_connections(loop_class)
 
 
 def _watch_iterations(loop_class: Any) -> None:
@@ -227,6 +260,8 @@ def _retract_seen_errors() -> None:
 
 
 _HANDLERS: dict[str, Callable[..., None]] = {
+    "_thread.start_joinable_thread": _before_thread,  # from Python 3.13 on
+    "_thread.start_new_thread": _before_thread,
     "open": _on_open,
     "os.rename": lambda _source, target, *_: _note_file(WRITE, target),
     "socket.connect": _on_connect,

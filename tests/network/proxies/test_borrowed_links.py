@@ -55,6 +55,30 @@ def test_a_node_without_a_journal_is_found_by_polling(cluster_factory):
         cluster["s3"].api.post("/", connect)
 
 
+SHORT_CONNECTION_OF_UVLOOP = """
+import uvloop
+
+async def call():
+    _, writer = await asyncio.open_connection({link.host!r}, {link.port})
+    writer.close()
+    await writer.wait_closed()
+
+uvloop.run(call())
+"""
+
+
+def test_every_short_connection_of_uvloop_is_noticed(cluster_factory):
+    """Polling finds one of them now and then, but not all."""
+    pytest.importorskip("uvloop")
+    command = Command([sys.executable, careless_node.__file__, "{host}", "{port}"], env={"ALL": "{peers}"})
+    cluster = cluster_factory(program=ExternalProgram(command), nodes=3)
+    code = SHORT_CONNECTION_OF_UVLOOP.format(link=cluster["s1"].plan.links["s2"])
+    for _ in range(5):
+        with pytest.raises(FaultNotApplied, match=r"s3 .* s2 .* s1"), cluster.isolate("s3"):
+            cluster["s3"].api.post("/", code)
+        cluster.heal()
+
+
 def test_a_link_is_the_proxy_that_toxiproxy_lists(cluster):
     link = cluster["s1"].plan.links["s2"]
     (proxy,) = (proxy for proxy in cluster.toxiproxy.proxies().values() if proxy.listen == link)
