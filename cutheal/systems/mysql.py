@@ -35,7 +35,7 @@ from cutheal.systems.mysql_dialects import (
 from cutheal.systems.mysql_server import LIST_TIME_ZONES, PROBE, MySqlServer, schema_settings, time_zone_tool
 from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes, set_primary
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, Functions, free_port
-from cutheal.systems.settings import as_lines, is_on
+from cutheal.systems.settings import as_count, as_lines, is_on
 from cutheal.systems.software import Installation, client_library
 
 START = f"""#!/bin/sh
@@ -74,6 +74,7 @@ IS_WRITABLE = "SELECT CONCAT(@@read_only) IN ('0', 'OFF')"
 STREAMING_REPLICAS = "SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"
 
 SEMISYNC_SWITCHES = ("rpl_semi_sync_master_enabled", "rpl_semi_sync_source_enabled")
+SEMISYNC_DEFAULT_TIMEOUT_MS = 10_000
 
 LOSS_IN_FAILOVER = (
     "Unless a commit waits for a replica, a failover discards the commits that the new primary had not "
@@ -155,8 +156,8 @@ class MySQL(MySqlServer, Operated):
             },
             env={
                 "FIRST": names[0],
-                "AS_REPLICA": f"--loose-{self._cutheal_semisync_switch}=OFF"
-                if self._cutheal_semisync_switch
+                "AS_REPLICA": f"--loose-{self._cutheal_primary_switch}=OFF"
+                if self._cutheal_primary_switch
                 else "",
                 "FOLLOW": self._follow_statements("PRIMARY", port),
                 "INSTALL": dialect.install,
@@ -249,12 +250,21 @@ class MySQL(MySqlServer, Operated):
 
     @property
     def _cutheal_semisync_switch(self) -> str | None:
-        """The setting that makes commits wait for a replica, if it is on. Only the primary may have it on."""
+        """The setting that makes commits wait for a replica, if it is on."""
         return next((name for name in SEMISYNC_SWITCHES if is_on(self._setting(name))), None)
 
+    @property
+    def _cutheal_primary_switch(self) -> str | None:
+        """That setting, if its timeout is so long that a replica must not wait for replicas of its own."""
+        if switch := self._cutheal_semisync_switch:
+            timeout_ms = as_count(self._setting(switch.replace("enabled", "timeout"), 0))
+            if timeout_ms is None or timeout_ms > SEMISYNC_DEFAULT_TIMEOUT_MS:  # It may have a suffix.
+                return switch
+        return None
+
     def _cutheal_switch_semisync(self, node: Node, state: str) -> None:
-        if self._cutheal_semisync_switch:
-            node.api.query(f"SET GLOBAL {self._cutheal_semisync_switch} = {state}")
+        if self._cutheal_primary_switch:
+            node.api.query(f"SET GLOBAL {self._cutheal_primary_switch} = {state}")
 
     @property
     def _user(self) -> str:

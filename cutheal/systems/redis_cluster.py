@@ -139,8 +139,11 @@ class RedisCluster(RedisServer):
         return replication_offsets(leader, _same_shard(leader, others))
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
-        """Keep a primary down until it is replaced. With a new ID at its address, it never would be."""
-        if any(other.api.info("replication").get("master_host") == node.host for other in others):
+        """Keep a primary down while it can be replaced. With a new ID at its address, it never would be."""
+        replicas = [
+            other for other in others if other.api.info("replication").get("master_host") == node.host
+        ]
+        if any(map(_can_take_over, replicas)):
             raise ServerError(f"no replica has taken over from {node.name} yet")
 
     def default_key(self, nodes: Sequence[Node]) -> str:
@@ -181,6 +184,15 @@ def _same_shard(leader: Node, others: Sequence[Node]) -> list[Node]:
     return [
         node for node, member in selves.items() if other_shards.isdisjoint((member.id, member.primary_id))
     ]
+
+
+def _can_take_over(replica: Node) -> bool:
+    """Return whether a replica may stand for election, and still hears from a majority of the primaries."""
+    view = _members(replica.api)
+    myself = _myself(view)
+    primaries = [member for member in view if member.slots and member.id != myself.primary_id]
+    voters = [member for member in primaries if member.flags.isdisjoint(("fail", "fail?"))]
+    return "nofailover" not in myself.flags and 2 * len(voters) > SHARDS
 
 
 def _assign_slots(views: Mapping[Node, Sequence[Member]]) -> str | None:
