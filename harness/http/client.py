@@ -169,6 +169,26 @@ class HttpClient:
             ApiError: the status is 400 or above.
             Unreachable: the node did not respond.
         """
+        reply = self._cutheal_send(method, path, parameters, headers, body)
+        return _require_ok(f"{method} {self.url}{path}", reply)
+
+    def _ask_keeping_cookies(
+        self, method: str, path: str, headers: Mapping[str, str], body: str | None = None
+    ) -> HttpReply:
+        """Like `ask`, but keep the response's cookies for `call`, even if its status is an error."""
+        reply = self._cutheal_send(method, path, {}, headers, body)
+        if reply.cookies:
+            self._keep_cookies(path, reply)
+        return _require_ok(f"{method} {self.url}{path}", reply)
+
+    def _cutheal_send(
+        self,
+        method: str,
+        path: str,
+        parameters: Mapping[str, Any],
+        headers: Mapping[str, str],
+        body: str | None,
+    ) -> HttpReply:
         target = f"{path}?{urlencode(parameters, doseq=True)}" if parameters else path
         note_request()
         since_ns = monotonic_ns()
@@ -181,9 +201,6 @@ class HttpClient:
             message = f"{method} {self.url}{target}: no answer: {str(error) or type(error).__name__}"
             raise Unreachable(message, is_definite=isinstance(error, NotConnected)) from None
         self._record(since_ns, method, target, response.status)
-        if not response.is_ok:
-            outcome = response.headers.get(OUTCOME_HEADER.lower(), "")
-            raise ApiError(response.status, response.text.strip(), f"{method} {self.url}{path}", outcome)
         return response
 
     def get(self, path: str, **parameters: Any) -> "lazy_types.Response":
@@ -286,7 +303,6 @@ class HttpClient:
         return response
 
     def _keep_cookies(self, path: str, reply: HttpReply) -> None:
-        """Keep the cookies of a response to `ask`, as `call` does."""
         from urllib.request import Request  # noqa: PLC0415 - few stores set cookies
         from urllib.response import addinfourl  # noqa: PLC0415
 
@@ -328,6 +344,14 @@ class HttpClient:
             self._requests_session = Session()
             self._requests_session.trust_env = False
         return self._requests_session
+
+
+def _require_ok(request: str, reply: HttpReply) -> HttpReply:
+    if not reply.is_ok:
+        raise ApiError(
+            reply.status, reply.text.strip(), request, reply.headers.get(OUTCOME_HEADER.lower(), "")
+        )
+    return reply
 
 
 def _note_timeout_keyword(method: str, path: str, parameters: Mapping[str, Any]) -> None:

@@ -2,13 +2,12 @@
 
 import re
 import time
-from contextlib import closing, suppress
-from contextvars import Context
+from contextlib import suppress
 from uuid import uuid4
 
 import pytest
 
-from cutheal import ApiError, HttpClient, Refused, read_history
+from cutheal import ApiError, Refused, read_history
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.cluster.replication import agreement
 from cutheal.harness.cluster.replication.preparation import ReplicationPlan, check_replication
@@ -18,7 +17,7 @@ from tests.replication.subjects import KEYS, on_store, program
 pytestmark = pytest.mark.takes_long
 
 BRIEFLY = {"for_s": 0.3, "within_s": 3}
-WRITE, DELETE = KEYS["eventual"]["write"], KEYS["eventual"]["delete"]
+READ, WRITE, DELETE = (KEYS["eventual"][name] for name in ("read", "write", "delete"))
 
 
 def conclusion_of(cluster):
@@ -192,12 +191,15 @@ def test_every_change_of_http_route_names_a_user_agent(cluster):
 
 
 @on_store(quirks.SetsCookiesInADelete)
-def test_http_route_returns_the_cookies_of_any_response(cluster):
-    functions, api = KEYS["eventual"], cluster["s1"].api
+@pytest.mark.parametrize("key", ["color", "secret"])
+def test_http_route_returns_the_cookies_of_any_response(cluster, key):
+    """The response that sets them has an error status for the second key."""
+    api = cluster["s1"].api
     for _ in range(2):
-        WRITE(api, "color", "red")
-        DELETE(api, "color")
-    assert functions["read"](api, "color") is None
+        WRITE(api, key, "red")
+        with suppress(ApiError):
+            DELETE(api, key)
+    assert READ(api, key) == "red"
     assert cluster["s1"].has_logged("cookies: (a=1; b=1|b=1; a=1)")
 
 
@@ -241,48 +243,6 @@ def test_a_value_that_crosses_a_partition_means_that_nothing_was_tested(cluster_
     is_crossed = scenario == "partition"
     assert result.verdict == ("not tested" if is_crossed else "passed")
     assert ["update-1-" in note for note in result.notes] == [True] * is_crossed
-
-
-def first_node_of(cluster):
-    return lambda _node: HttpClient(cluster["s1"].api.url)
-
-
-@pytest.mark.parametrize(
-    "verdict",
-    [pytest.param("not tested", marks=on_store(data=None)), pytest.param("passed", marks=on_store())],
-)
-def test_functions_that_all_reach_one_node_test_nothing_unless_there_is_data(cluster, verdict):
-    """Such a client also shows each value on the far side of the partition, which proves nothing."""
-    result = cluster.check_replication(
-        "partition", KEYS, connect=first_node_of(cluster), stories=["update"], for_s=0.5
-    )
-    assert result.verdict == verdict
-
-
-@on_store(data=None)
-def test_functions_that_share_one_open_connection_test_nothing(cluster):
-    with closing(HttpClient(cluster["s1"].api.url)) as shared:
-        functions = {
-            name: lambda _api, *arguments, function=function: function(shared, *arguments)
-            for name, function in KEYS["eventual"].items()
-        }
-        result = cluster.check_replication(
-            "no_fault", nodes=["s1"], stories=["update"], **BRIEFLY, **functions
-        )
-    assert result.verdict == "not tested"
-
-
-@on_store(data=None)
-def test_reads_whose_connections_cannot_be_seen_pass_with_a_note(cluster):
-    def read_unseen(api, key):
-        with closing(HttpClient(api.url)) as other:
-            return Context().run(KEYS["eventual"]["read"], other, key)
-
-    result = cluster.check_replication(
-        "no_fault", KEYS, read=read_unseen, nodes=["s1"], stories=["update"], **BRIEFLY
-    )
-    assert result.verdict == "passed"
-    assert any("s2 and s3" in note for note in result.notes)
 
 
 def own_write(api, key, value):

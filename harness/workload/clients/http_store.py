@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
@@ -11,7 +11,6 @@ from urllib.parse import quote
 
 from cutheal.harness.checkers.history import Json
 from cutheal.harness.http.client import ACCEPT_ANY, ApiError, HttpClient
-from cutheal.harness.http.pool import HttpReply
 from cutheal.harness.workload.clients import REGISTER_MODELS, Functions, Store
 from cutheal.harness.workload.workload import Refused
 
@@ -79,7 +78,7 @@ def _get(api: HttpClient, target: str) -> Json:
 def _get_quickly(api: HttpClient, target: str) -> Json:
     """Bypass `requests` for a plain response, because a replication check makes thousands of reads."""
     if _can_ask(api, target):
-        reply = _ask(api, "GET", target, ACCEPT_ANY)
+        reply = api._ask_keeping_cookies("GET", target, ACCEPT_ANY)  # noqa: SLF001 - it is not meant for tests
         if reply.status == HTTPStatus.OK:
             with suppress(ValueError):
                 return json.loads(reply.body)
@@ -96,7 +95,8 @@ def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key
 
     request = ("PUT", _JSON_REQUEST, json.dumps(values[0])) if values else ("DELETE", ACCEPT_ANY, "")
     method, headers, body = request
-    reply = _ask(api, method, target, {**headers, "User-Agent": default_user_agent()}, body)
+    headers = {**headers, "User-Agent": default_user_agent()}
+    reply = api._ask_keeping_cookies(method, target, headers, body)  # noqa: SLF001
     if reply.status in _MOVED:
         raise Refused(f"{reply.status}, a redirect to {reply.headers.get('location')}")
 
@@ -104,15 +104,6 @@ def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key
 def _can_ask(api: HttpClient, target: str) -> bool:
     """`ask` sends no cookies, and does not quote its path."""
     return type(api) is HttpClient and not api.has_cookies and quote(target) == target
-
-
-def _ask(
-    api: HttpClient, method: str, target: str, headers: Mapping[str, str], body: str | None = None
-) -> HttpReply:
-    reply = api.ask(method, target, {}, headers, body)
-    if reply.cookies:
-        api._keep_cookies(target, reply)  # noqa: SLF001 - it is not meant for tests
-    return reply
 
 
 def _json_header(api: object) -> dict[str, Any]:

@@ -47,9 +47,11 @@ class SetsCookiesInADelete(LastWriterWins):
         print(f"cookies: {environ.get('HTTP_COOKIE')}")
         is_delete = environ["REQUEST_METHOD"] == "DELETE"
         self.delete_count += is_delete
-        names = ("a", "b") if is_delete and self.delete_count == 2 else ()
-        cookies = [("Set-Cookie", f"{name}=1; Path=/") for name in names]
-        return super().__call__(environ, lambda status, headers: start_response(status, headers + cookies))
+        if not is_delete or self.delete_count != 2:
+            return super().__call__(environ, start_response)
+        cookies = [("Set-Cookie", f"{name}=1; Path=/") for name in ("a", "b")]
+        start_response("401 Unauthorized" if environ["PATH_INFO"] == "/keys/secret" else "200 OK", cookies)
+        return []
 
 
 class KeepsDeletesToItself(LastWriterWins):
