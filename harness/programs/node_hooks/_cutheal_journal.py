@@ -184,7 +184,7 @@ def _before_thread(*_: object) -> None:
 
 
 def _on_socket(*_: object) -> None:
-    """Every event loop creates a socket before it runs a task."""
+    """An event loop creates a socket before it runs a task, except for uvloop outside the main thread."""
     _before_thread()
     _watch_once("asyncio", "BaseEventLoop", _watch_tasks)
     _watch_once("uvloop", "Loop", _watch_tasks)
