@@ -192,6 +192,14 @@ def test_a_stated_store_that_reads_from_another_node_gets_a_note(cluster_factory
     assert any("redis3" in note and "redis2" in note and "connect=" in note for note in notes)
 
 
+def test_connections_of_libpq_that_all_lead_to_the_primary_test_nothing(cluster_factory):
+    system = require(STORES["postgres"])
+    cluster = cluster_factory(program=system)
+    primary, connect = cluster.leader().plan, system.clients().replicated.connect
+    result = cluster.check_replication("no_fault", connect=lambda _node: connect(primary), **BRIEFLY)
+    assert result.verdict == "not tested"
+
+
 @dataclass(frozen=True)
 class RedisWithoutLibrary(Redis):
     def clients(self):

@@ -27,6 +27,9 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 
 T = TypeVar("T")
 
+CONFIRMING_READS = 3
+"""Another thread may talk to a node during one read, so that node has to answer these further ones too."""
+
 Shown = dict[str, dict[str, Value]]
 """For each key, what each node has returned. A node that did not respond is missing."""
 
@@ -180,24 +183,28 @@ class Replicas:
         return kind, result
 
     @property
-    def nodes_reached(self) -> set[str]:
-        """The nodes to which any client was seen to connect."""
-        return {node for client in self.clients.values() for node in client.nodes_used}
-
-    @property
     def do_clients_roam(self) -> bool:
         """Whether a client has connected to another node than its own, as after a redirect."""
         return any(client.nodes_used - {node} for node, client in self.clients.items())
 
-    def is_seen_to_read(self, node: str, key: str) -> bool:
-        """Return whether a node's reads use a known connection, which another client may have opened."""
+    def trace_reads(self, key: str) -> dict[str, set[str]]:
+        """Return the nodes that answer each client's reads, also over a shared connection or a library in C.
 
-        def count_bytes() -> list[int]:
-            return [client.received_bytes for client in self.clients.values()]
+        The set is empty if a read uses a file, a tool, or a connection that it closes again.
+        """
+        sources = {node: self._sources_of_reads(node, key) for node in self.clients}
+        for node, answering in sources.items():
+            if len(answering) == 1 and node not in answering:
+                self.stand_ins.setdefault(node, *answering)
+        return sources
 
-        before = count_bytes()
-        self.read([key], [node])
-        return bool(self.clients[node].nodes_used) or count_bytes() != before
+    def _sources_of_reads(self, node: str, key: str) -> set[str]:
+        client, read = self.clients[node], partial(self.read, [key], [node])
+        answering = client.nodes_answering(read)
+        for _ in range(CONFIRMING_READS):
+            if answering - {node}:
+                answering &= client.nodes_answering(read)
+        return answering
 
     def unsettled(
         self, keys: Iterable[str], legal: Mapping[str, Collection[Value]], *, is_final: bool

@@ -92,9 +92,8 @@ def account_for_cuts(store: CheckedStore, rounds: Sequence[Sequence[ActiveCut]])
 def account_for_comparisons(store: CheckedStore) -> None:
     """Say which nodes and which data the check has not really compared."""
     verdict, contents = store.verdict, store.contents
-    reached = store.replicas.nodes_reached
-    if len(reached) == 1 and not contents.show_changes:
-        _account_for_single_node(store, reached.pop())
+    if not contents.show_changes:
+        _account_for_reads(store)
     has_shards = store.system is not None and store.system.has_leader_per_key
     if not (has_shards and store.has_stated_functions):  # Those read the keys of other shards elsewhere.
         _account_for_stand_ins(store)
@@ -120,19 +119,23 @@ def account_for_comparisons(store: CheckedStore) -> None:
         )
 
 
-def _account_for_single_node(store: CheckedStore, reached: str) -> None:
-    """A read can also use a file, a tool or a library in C, and so reach its node without being seen."""
-    replicas, key = store.replicas, next(iter(store.keys.agreed_values))
-    others = [node for node in replicas.clients if node != reached]
-    if unseen := [node for node in others if not replicas.is_seen_to_read(node, key)]:
-        store.verdict.note(
-            f"cutheal saw connections only to {reached}, so it cannot confirm that the reads of "
-            f"{join_words(unseen)} reach those nodes; to be sure, give the program data="
+def _account_for_reads(store: CheckedStore) -> None:
+    """Without `data=`, the nodes are compared only if the reads reach more than one of them."""
+    replicas = store.replicas
+    sources = replicas.trace_reads(next(iter(store.keys.agreed_values)))
+    reached = {node: sources[node] | client.nodes_used for node, client in replicas.clients.items()}
+    all_reached = set[str]().union(*reached.values())
+    if len(all_reached) > 1:
+        return
+    if unseen := [node for node, names in reached.items() if not names and node not in all_reached]:
+        store.verdict.note_limit(
+            f"cutheal saw no connection for the reads of {join_words(unseen)}, so it cannot confirm that "
+            "they reach their nodes; to be sure, give the program data="
         )
     else:
         store.verdict.note_not_tested(
-            f"all functions reach {reached}, so no other node was compared; use the client that each "
-            "function receives, pass a connect= that stays with its node, or give the program data="
+            f"all functions reach {all_reached.pop()}, so no other node was compared; use the client that "
+            "each function receives, pass a connect= that stays with its node, or give the program data="
         )
 
 

@@ -111,10 +111,9 @@ class FunctionClient:
         """All nodes to which its functions were seen to connect."""
         return self._tracker.nodes_used if self._tracker else set()
 
-    @property
-    def received_bytes(self) -> int:
-        """The number of bytes that have arrived on the connections that its functions were seen to open."""
-        return self._tracker.received_bytes if self._tracker else 0
+    def nodes_answering(self, request: Callable[[], object]) -> set[str]:
+        """Return the nodes that are seen to send data to this process during a request."""
+        return self._tracker.nodes_answering(request) if self._tracker else set()
 
     def invoke(self, function: Callable[..., Any], *arguments: Json) -> Any:
         """Call a function with the connection, and return its result."""

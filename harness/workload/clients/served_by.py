@@ -2,12 +2,13 @@
 
 A client that is given the address of a Redis Sentinel, for example, sends its writes to the primary. An audit
 hook (PEP 578) reports the sockets that the client connects, and the kernel counts the bytes that each has
-received. A library that connects from C code, or from threads of its own, is not seen.
+received. The hook does not see a library that connects from C code, or from threads of its own. Only the
+slower `nodes_answering` does.
 """
 
 import socket
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ from functools import cache
 from typing import Any
 from weakref import ref
 
+from cutheal.harness.machine.sockets.open_connections import connections_to
 from cutheal.harness.machine.sockets.socket_state import received_bytes_of
 
 
@@ -68,11 +70,12 @@ class ServingNodeTracker:
             self._connections.append(_Connection(node, ref(connecting)))
             self.nodes_used.add(node)
 
-    @property
-    def received_bytes(self) -> int:
-        """The number of bytes that its open connections have received, whichever client has used them."""
-        sockets = filter(None, (connection.socket() for connection in self._connections))
-        return sum(received_bytes_of(sock) or 0 for sock in sockets)
+    def nodes_answering(self, request: Callable[[], object]) -> set[str]:
+        """Make a request, and return the nodes whose data has arrived on any open connection."""
+        before = connections_to(self._names_by_address)
+        request()
+        changed = connections_to(self._names_by_address) - before
+        return {self._names_by_address[connection.peer] for connection in changed}
 
     def _newest_responding_node(self) -> str | None:
         """Return the node of the newest connection that has received data since the last call."""

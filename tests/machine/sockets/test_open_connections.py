@@ -1,6 +1,9 @@
 """`connected_to` finds the connections that this process has left open, and no others."""
 
+import os
 import socket
+
+import pytest
 
 from cutheal.harness.machine.sockets.open_connections import DESCRIPTORS, connected_to
 
@@ -32,3 +35,17 @@ def test_a_socket_that_awaits_garbage_collection_does_not_count() -> None:
             assert connected_to({address}) == [address], "its file is held"
             del cycle
             assert connected_to({address}) == []
+
+
+@pytest.mark.needs_linux
+def test_a_default_timeout_does_not_make_the_connections_non_blocking() -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()) as client,
+    ):
+        socket.setdefaulttimeout(5)
+        try:
+            assert connected_to({f"127.0.0.1:{listener.getsockname()[1]}"})
+        finally:
+            socket.setdefaulttimeout(None)
+        assert os.get_blocking(client.fileno())

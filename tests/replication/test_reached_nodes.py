@@ -1,0 +1,113 @@
+"""A check without `data=` says so if its functions do not reach every node."""
+
+from contextlib import closing
+from contextvars import Context
+from functools import partial
+from itertools import count
+
+import pytest
+
+from cutheal import HttpClient
+from tests.replication.subjects import KEYS, on_store
+
+pytestmark = pytest.mark.takes_long
+
+ONE_STORY = {"stories": ["update"], "for_s": 0.3, "within_s": 3}
+FUNCTIONS = KEYS["eventual"]
+
+
+def unseen(function):
+    """Hide a function's connections from the audit hook, as those of a library in C are hidden."""
+    return lambda *arguments: Context().run(function, *arguments)
+
+
+def through(shared, function):
+    return lambda _api, *arguments: function(shared, *arguments)
+
+
+def once_connected(function, api, *arguments):
+    with closing(HttpClient(api.url)) as other:
+        return function(other, *arguments)
+
+
+def first_node_of(cluster):
+    return lambda _node: HttpClient(cluster["s1"].api.url)
+
+
+@pytest.fixture
+def shared(cluster):
+    with closing(HttpClient(cluster["s1"].api.url)) as client:
+        yield client
+
+
+@pytest.mark.parametrize(
+    "verdict",
+    [pytest.param("not tested", marks=on_store(data=None)), pytest.param("passed", marks=on_store())],
+)
+def test_functions_that_all_reach_one_node_test_nothing_unless_there_is_data(cluster, verdict):
+    """Such a client also shows each value on the far side of the partition, which proves nothing."""
+    result = cluster.check_replication(
+        "partition", KEYS, connect=first_node_of(cluster), stories=["update"], for_s=0.5
+    )
+    assert result.verdict == verdict
+
+
+@on_store(data=None)
+def test_functions_that_share_one_open_connection_test_nothing(cluster, shared):
+    functions = {name: through(shared, function) for name, function in FUNCTIONS.items()}
+    assert (
+        cluster.check_replication("no_fault", nodes=["s1"], **ONE_STORY, **functions).verdict == "not tested"
+    )
+
+
+@on_store(data=None)
+def test_a_library_in_c_that_reaches_only_one_node_tests_nothing(cluster):
+    functions = {name: unseen(function) for name, function in FUNCTIONS.items()}
+    result = cluster.check_replication("no_fault", connect=first_node_of(cluster), **ONE_STORY, **functions)
+    assert result.verdict == "not tested"
+
+
+@on_store(data=None)
+def test_a_library_in_c_that_reaches_every_node_passes_without_a_note(cluster):
+    functions = {name: unseen(function) for name, function in FUNCTIONS.items()}
+    result = cluster.check_replication("no_fault", **ONE_STORY, **functions)
+    assert (result.verdict, result.notes) == ("passed", [])
+
+
+@on_store(data=None)
+def test_reads_over_an_unseen_connection_to_the_only_writer_test_nothing(cluster, shared):
+    read = unseen(through(shared, FUNCTIONS["read"]))
+    result = cluster.check_replication("no_fault", KEYS, read=read, nodes=["s1"], **ONE_STORY)
+    assert result.verdict == "not tested"
+
+
+@on_store(data=None)
+def test_reads_that_one_of_several_writers_serves_get_a_note_for_each_other_node(cluster, shared):
+    result = cluster.check_replication("no_fault", KEYS, read=through(shared, FUNCTIONS["read"]), **ONE_STORY)
+    assert [[node in note for node in ("s1", "s2", "s3")] for note in sorted(result.notes)] == [
+        [True, True, False],
+        [True, False, True],
+    ]
+
+
+@on_store(data=None)
+def test_functions_whose_connections_cannot_be_seen_at_all_pass_with_a_note(cluster):
+    functions = {name: unseen(partial(once_connected, function)) for name, function in FUNCTIONS.items()}
+    result = cluster.check_replication("no_fault", **ONE_STORY, **functions)
+    assert result.verdict == "passed"
+    assert ["s1, s2 and s3" in note for note in result.notes] == [True]
+
+
+@on_store(data=None)
+def test_occasional_traffic_of_another_node_is_not_taken_for_the_answer_to_a_read(cluster, shared):
+    numbers = count()
+
+    @unseen
+    def read(api, key):
+        if next(numbers) % 2:
+            FUNCTIONS["read"](shared, key)
+        return once_connected(FUNCTIONS["read"], api, key)
+
+    result = cluster.check_replication("no_fault", KEYS, read=read, nodes=["s1"], **ONE_STORY)
+    assert result.verdict == "passed"
+    assert ["s2 and s3" in note for note in result.notes] == [True]
