@@ -91,11 +91,51 @@ def test_reads_that_one_of_several_writers_serves_get_a_note_for_each_other_node
 
 
 @on_store(data=None)
-def test_functions_whose_connections_cannot_be_seen_at_all_pass_with_a_note(cluster):
-    functions = {name: unseen(partial(once_connected, function)) for name, function in FUNCTIONS.items()}
+@pytest.mark.parametrize("hidden", [["read"], list(FUNCTIONS)], ids=["only the reads", "the writes too"])
+def test_reads_whose_connections_cannot_be_seen_pass_with_a_note(cluster, hidden):
+    functions = FUNCTIONS | {name: unseen(partial(once_connected, FUNCTIONS[name])) for name in hidden}
     result = cluster.check_replication("no_fault", **ONE_STORY, **functions)
     assert result.verdict == "passed"
     assert ["s1, s2 and s3" in note for note in result.notes] == [True]
+
+
+@on_store(data=None)
+def test_the_note_names_only_the_nodes_whose_reads_cannot_be_seen(cluster):
+    def read(api, key):
+        is_hidden = api.url == cluster["s3"].api.url
+        return (unseen(once_connected) if is_hidden else once_connected)(FUNCTIONS["read"], api, key)
+
+    result = cluster.check_replication("no_fault", KEYS, read=read, **ONE_STORY)
+    assert [[node in note for node in ("s1", "s2", "s3")] for note in result.notes] == [[False, False, True]]
+
+
+@on_store(data=None)
+def test_a_node_whose_unseen_reads_go_to_two_others_gets_a_note(cluster, shared):
+    with closing(HttpClient(cluster["s2"].api.url)) as second:
+
+        @unseen
+        def read(_api, key):
+            FUNCTIONS["read"](second, key)
+            return FUNCTIONS["read"](shared, key)
+
+        result = cluster.check_replication("no_fault", KEYS, read=read, **ONE_STORY)
+    assert [[node in note for node in ("s1", "s2", "s3")] for note in result.notes] == [[False, False, True]]
+
+
+@on_store(data=None)
+def test_functions_that_connect_to_their_node_for_each_call_pass_without_a_note(cluster):
+    functions = {name: partial(once_connected, function) for name, function in FUNCTIONS.items()}
+    result = cluster.check_replication("no_fault", **ONE_STORY, **functions)
+    assert (result.verdict, result.notes) == ("passed", [])
+
+
+@on_store(data=None)
+@pytest.mark.parametrize("hidden", [[], ["read"]], ids=["seen reads", "unseen reads"])
+def test_functions_that_connect_to_the_same_node_for_each_call_test_nothing(cluster, hidden):
+    functions = {name: partial(once_connected, function) for name, function in FUNCTIONS.items()}
+    functions |= {name: unseen(functions[name]) for name in hidden}
+    result = cluster.check_replication("no_fault", connect=first_node_of(cluster), **ONE_STORY, **functions)
+    assert result.verdict == "not tested"
 
 
 @on_store(data=None)

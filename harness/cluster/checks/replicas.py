@@ -190,7 +190,8 @@ class Replicas:
     def trace_reads(self, key: str) -> dict[str, set[str]]:
         """Return the nodes that answer each client's reads, also over a shared connection or a library in C.
 
-        The set is empty if a read uses a file, a tool, or a connection that it closes again.
+        The set is empty if a read uses a file, a tool, or a library in C that connects for each call. A node
+        that alone answers the reads of another is added to `stand_ins`.
         """
         sources = {node: self._sources_of_reads(node, key) for node in self.clients}
         for node, answering in sources.items():

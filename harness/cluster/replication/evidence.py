@@ -120,22 +120,22 @@ def account_for_comparisons(store: CheckedStore) -> None:
 
 
 def _account_for_reads(store: CheckedStore) -> None:
-    """Without `data=`, the nodes are compared only if the reads reach more than one of them."""
+    """Without `data=`, a node is compared only if reads reach it. Where the writes go does not prove that."""
     replicas = store.replicas
     sources = replicas.trace_reads(next(iter(store.keys.agreed_values)))
-    reached = {node: sources[node] | client.nodes_used for node, client in replicas.clients.items()}
-    all_reached = set[str]().union(*reached.values())
-    if len(all_reached) > 1:
-        return
-    if unseen := [node for node, names in reached.items() if not names and node not in all_reached]:
-        store.verdict.note_limit(
-            f"cutheal saw no connection for the reads of {join_words(unseen)}, so it cannot confirm that "
-            "they reach their nodes; to be sure, give the program data="
-        )
-    else:
+    reached_by_client = [sources[node] | client.nodes_used for node, client in replicas.clients.items()]
+    all_reached = set[str]().union(*reached_by_client)
+    if len(all_reached) == 1 and all(reached_by_client):
         store.verdict.note_not_tested(
             f"all functions reach {all_reached.pop()}, so no other node was compared; use the client that "
             "each function receives, pass a connect= that stays with its node, or give the program data="
+        )
+        return
+    unconfirmed = [node for node, answering in sources.items() if node not in answering]
+    if unseen := [node for node in unconfirmed if node not in replicas.stand_ins]:  # Those get another note.
+        store.verdict.note_limit(
+            f"cutheal could not follow the reads of {join_words(unseen)}, so it cannot confirm that they "
+            "reach their nodes; to be sure, give the program data="
         )
 
 

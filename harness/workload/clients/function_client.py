@@ -112,7 +112,7 @@ class FunctionClient:
         return self._tracker.nodes_used if self._tracker else set()
 
     def nodes_answering(self, request: Callable[[], object]) -> set[str]:
-        """Return the nodes that are seen to send data to this process during a request."""
+        """Return the nodes that this client connects to, or this process hears from, during a request."""
         return self._tracker.nodes_answering(request) if self._tracker else set()
 
     def invoke(self, function: Callable[..., Any], *arguments: Json) -> Any:

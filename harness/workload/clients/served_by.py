@@ -8,6 +8,7 @@ slower `nodes_answering` does.
 
 import socket
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -38,10 +39,14 @@ class ServingNodeTracker:
         _install_audit_hook()
         self._names_by_address = names_by_address
         self._connections: list[_Connection] = []
+        self._connect_counts = Counter[str]()
         self.node: str | None = None
         """The node that served the last operation, or None if that is unknown."""
-        self.nodes_used: set[str] = set()
+
+    @property
+    def nodes_used(self) -> set[str]:
         """All nodes to which the client was seen to connect."""
+        return set(self._connect_counts)
 
     @contextmanager
     def operation(self) -> Iterator[None]:
@@ -68,14 +73,19 @@ class ServingNodeTracker:
         node = self._names_by_address.get(":".join(map(str, address[:2])))
         if node is not None:
             self._connections.append(_Connection(node, ref(connecting)))
-            self.nodes_used.add(node)
+            self._connect_counts[node] += 1
 
     def nodes_answering(self, request: Callable[[], object]) -> set[str]:
-        """Make a request, and return the nodes whose data has arrived on any open connection."""
+        """Make a request, and return the nodes whose data has arrived on any open connection.
+
+        The nodes to which the client connects meanwhile count too, because it may close those connections.
+        """
+        earlier_counts = self._connect_counts.copy()
         before = connections_to(self._names_by_address)
         request()
         changed = connections_to(self._names_by_address) - before
-        return {self._names_by_address[connection.peer] for connection in changed}
+        newly_connected = set(self._connect_counts - earlier_counts)
+        return newly_connected | {self._names_by_address[connection.peer] for connection in changed}
 
     def _newest_responding_node(self) -> str | None:
         """Return the node of the newest connection that has received data since the last call."""
