@@ -37,6 +37,12 @@ OUTCOME_HEADER = "X-Outcome"
 KEYWORD_HINTS: dict[str, str] = {}
 """Maps a keyword of `requests` to the latest call that put it into the URL, for pytest's summary."""
 
+_INTERRUPTED = (HTTPStatus.REQUEST_TIMEOUT, 499)
+"""Servers and gateways send these when a running request times out or is canceled."""
+
+_ETCD_NO_SPACE = "mvcc: database space exceeded"
+"""etcd sends this with status 429, also for a write that it has applied."""
+
 _FOREIGN_ROUTE = re.compile(r"no such api:\w+:/(?!nacos|cutheal)")
 """Matches nodecore's response to a path that is nothing like one of its own."""
 _MISSING_MARK = (
@@ -48,7 +54,8 @@ class ApiError(CuthealError):
     """The node responded with an error status.
 
     `is_definite` is true if the request certainly had no effect and never will: either the node says so in
-    the header `X-Outcome`, or the status is a 4xx.
+    the header `X-Outcome`, or the status is a 4xx. The exceptions are 408, 499 and etcd's "database space
+    exceeded", which a server may send after it has begun the work.
 
     Example:
         with pytest.raises(ApiError) as caught:
@@ -62,7 +69,8 @@ class ApiError(CuthealError):
             self.args = (f"{self}; {_MISSING_MARK}",)
         self.status = status
         self.message = message
-        self.is_definite = outcome == "definite" or (not outcome and status < 500)
+        may_take_effect = leaves_outcome_open(status) or _ETCD_NO_SPACE in str(message)
+        self.is_definite = outcome == "definite" or not (outcome or may_take_effect)
 
 
 class Unreachable(CuthealError):
@@ -79,6 +87,11 @@ class Unreachable(CuthealError):
     def __init__(self, message: str, *, is_definite: bool = False) -> None:
         super().__init__(message)
         self.is_definite = is_definite
+
+
+def leaves_outcome_open(status: int) -> bool:
+    """Return whether a status is an error after which the request may have taken effect, or still may."""
+    return status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in _INTERRUPTED
 
 
 def redirect_error(status: int, headers: Mapping[str, str], url: str) -> ApiError:

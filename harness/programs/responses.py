@@ -6,11 +6,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from http import HTTPStatus
+from http.client import HTTP_PORT, HTTPS_PORT
 from typing import Any
 from urllib.parse import urlsplit
 
 from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.http.client import ApiError, HttpClient, redirect_error
+from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Observed
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -84,43 +86,64 @@ def _first_response_of(response: Any) -> Any:
     return next(iter(getattr(response, "history", ())), response)
 
 
-def _url_of(response: Any) -> str:
+def url_of(response: Any) -> str:
+    """Return the URL at which a response of any client was requested."""
     return str(getattr(response, "url", ""))
 
 
 def _other_path_of(response: Any) -> str | None:
     """Return the path at which redirects have ended, unless it is the one that was requested."""
-    asked, reached = (urlsplit(_url_of(each)).path for each in (_first_response_of(response), response))
+    asked, reached = (urlsplit(url_of(each)).path for each in (_first_response_of(response), response))
     return None if asked.rstrip("/") == reached.rstrip("/") else reached or "/"
 
 
 def _followed_redirect_error(response: Any) -> ApiError:
     first = _first_response_of(response)
-    return redirect_error(_status_of(first), {"location": _url_of(response)}, _url_of(first))
+    return redirect_error(status_of(first), {"location": url_of(response)}, url_of(first))
 
 
 def _error_of(response: Any, node: Observed | None) -> ApiError | None:
-    status = _status_of(response)
-    url = _url_of(response)
+    status = status_of(response)
+    url = url_of(response)
     if status >= HTTPStatus.BAD_REQUEST:
         reason = getattr(response, "reason", None) or getattr(response, "reason_phrase", "")
         return ApiError(status, str(reason), url)
     if status >= HTTPStatus.MULTIPLE_CHOICES:
         return redirect_error(status, getattr(response, "headers", {}), url)
     # The client may have followed a redirect to the leader, whose data all nodes would then share.
-    if _address_in(url) == _address_in(_url_of(_first_response_of(response))):
+    if is_same_node(url, url_of(_first_response_of(response)), node.plan if node else None):
         return None
-    own = (node.plan.address, node.plan.client_address, *node.plan.ports.values()) if node else ()
-    return None if _address_in(url) in own else _followed_redirect_error(response)
+    return _followed_redirect_error(response)
 
 
-def _status_of(response: Any) -> int:
+def is_same_node(location: str, asked_url: str, node: NodePlan | None) -> bool:
+    """Return whether the target of a redirect is on the node that got the request."""
+    try:
+        target = _address_in(location)
+    except ValueError:
+        return False
+    if target in ("", _address_in(asked_url)):
+        return True
+    if node is None:
+        return False
+    advertised = node.doors.get(node.name, {}).values()
+    own = (node.address, node.client_address, node.peer_address, *node.ports.values(), *advertised)
+    return target in (*own, _address_in(f"//{node.name}:{node.port}"))
+
+
+def status_of(response: Any) -> int:
+    """Return the status of a response of any client."""
     candidates = (getattr(response, name, None) for name in ("status_code", "status"))
     return next((status for status in candidates if isinstance(status, int)), HTTPStatus.OK)
 
 
 def _address_in(url: str) -> str:
-    return urlsplit(url).netloc.rpartition("@")[2].replace("localhost:", "127.0.0.1:")
+    """Return the `host:port` of a URL, or "" if the URL is relative."""
+    parts = urlsplit(url)
+    if not parts.hostname:
+        return ""
+    host = "127.0.0.1" if parts.hostname == "localhost" else parts.hostname
+    return f"{host}:{parts.port or (HTTPS_PORT if parts.scheme == 'https' else HTTP_PORT)}"
 
 
 def _text_of(response: Any) -> str:
@@ -130,7 +153,7 @@ def _text_of(response: Any) -> str:
 
 def _is_body(result: object, response: Any) -> bool:
     with suppress(ValueError, RuntimeError):  # The body is not JSON, or has been streamed.
-        if _status_of(response) == HTTPStatus.NOT_FOUND and not result:  # The function's word for "absent".
+        if status_of(response) == HTTPStatus.NOT_FOUND and not result:  # The function's word for "absent".
             return False
         return bool(result in (response.text, response.content) or result == json.loads(response.text))
     return False

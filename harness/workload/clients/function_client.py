@@ -20,6 +20,7 @@ from cutheal.harness.http.request_count import counting_requests
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import close_api, is_refusal
 from cutheal.harness.programs.wrapped_errors import is_error_of
+from cutheal.harness.workload.clients.http_outcomes import asking, require_known_outcome
 from cutheal.harness.workload.clients.served_by import ServingNodeTracker
 from cutheal.harness.workload.workload import Indeterminate, Refused, Unreplicated
 
@@ -90,8 +91,9 @@ class FunctionClient:
     def do(self, call: Call) -> Json:
         """Perform an operation, and return its result if it has one."""
         arguments = (call.key, call.value) if call.f in OPERATIONS_WITH_VALUE else (call.key,)
-        with self._tracker.operation() if self._tracker else nullcontext():
+        with asking(self._plan), self._tracker.operation() if self._tracker else nullcontext():
             result = self.invoke(self._functions[call.f], *arguments)
+            require_known_outcome(result)
         if call.f not in OPERATIONS_WITH_RESULT:
             return None
         try:

@@ -12,10 +12,14 @@ from urllib.parse import quote
 from cutheal.harness.checkers.history import Json
 from cutheal.harness.http.client import ACCEPT_ANY, ApiError, HttpClient
 from cutheal.harness.workload.clients import REGISTER_MODELS, Functions, Store
+from cutheal.harness.workload.clients.http_outcomes import raise_if_redirected_away, require_known_outcome
 from cutheal.harness.workload.workload import Refused
 
-_MOVED = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
-"""These ask the client to repeat its request elsewhere. Other redirects may follow a successful write."""
+_NOT_PERFORMED = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
+"""These ask the client to repeat its request, wherever they lead."""
+
+_MOVED = (HTTPStatus.MOVED_PERMANENTLY, *_NOT_PERFORMED)
+"""On the same node, a 301 does so too. A 302 or 303 to that node follows a successful write."""
 
 _JSON_REQUEST = {**ACCEPT_ANY, "Content-Type": "application/json"}
 
@@ -97,6 +101,7 @@ def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key
     method, headers, body = request
     headers = {**headers, "User-Agent": default_user_agent()}
     reply = api._ask_keeping_cookies(method, target, headers, body)  # noqa: SLF001
+    raise_if_redirected_away(reply.status, reply.headers, api.url + target)
     if reply.status in _MOVED:
         raise Refused(f"{reply.status}, a redirect to {reply.headers.get('location')}")
 
@@ -112,6 +117,9 @@ def _json_header(api: object) -> dict[str, Any]:
 
 
 def _require_handled(response: Any) -> Any:
-    if getattr(response, "status_code", None) in _MOVED:
-        raise Refused(f"{response.status_code}, a redirect to {response.headers.get('Location')}")
+    status = getattr(response, "status_code", None)
+    if status not in _NOT_PERFORMED:
+        require_known_outcome(response)
+    if status in _MOVED:
+        raise Refused(f"{status}, a redirect to {response.headers.get('Location')}")
     return response
