@@ -34,7 +34,8 @@ def http_route(path: str) -> Store:
             ...
 
     Args:
-        path: The route, with `{key}` in place of the key.
+        path: The route, with `{key}` in place of the key. A key is a piece of the URL, so write `%3F` for a
+            `?` that is not meant to begin a query. A key with a `#` is quoted.
 
     """
     if not path.startswith("/") or re.findall(r"\{(\w*)\}", path) != ["key"]:
@@ -42,7 +43,7 @@ def http_route(path: str) -> Store:
 
     def read(api: HttpClient, key: str, get: Callable[[HttpClient, str], Json] = _get) -> Json:
         try:
-            return get(api, path.format(key=key))
+            return get(api, _target(path, key))
         except ApiError as error:
             if error.status == HTTPStatus.NOT_FOUND:
                 return None
@@ -52,13 +53,13 @@ def http_route(path: str) -> Store:
         return read(api, key) or []
 
     def write(api: HttpClient, key: str, value: Json) -> None:
-        _require_handled(api.put(path.format(key=key), json.dumps(value), **_json_header(api)))
+        _require_handled(api.put(_target(path, key), json.dumps(value), **_json_header(api)))
 
     def add(api: HttpClient, key: str, value: Json) -> None:
-        _require_handled(api.post(path.format(key=key), json.dumps(value), **_json_header(api)))
+        _require_handled(api.post(_target(path, key), json.dumps(value), **_json_header(api)))
 
     def delete(api: HttpClient, key: str) -> None:
-        _require_handled(api.delete(path.format(key=key)))
+        _require_handled(api.delete(_target(path, key)))
 
     register: Functions = {"read": read, "write": write, "delete": delete}
     eventual: Functions = {
@@ -73,6 +74,19 @@ def http_route(path: str) -> Store:
         "set": elements,
         "counter": {"read": read, "add": add},
     }
+
+
+def _target(path: str, key: object) -> str:
+    """Put a key into a route. It is quoted only if a part of it, or of the route, would otherwise be lost.
+
+    Any other key is a piece of the URL as it stands, so it may have slashes, a query or escapes of its own.
+    """
+    text = f"{key}"
+    before, _, after = path.partition("{key}")
+    _, mark, query = text.partition("?")
+    begins_query = bool(mark) and "?" not in before
+    is_cut_off = "#" in text or (begins_query and (bool(after) or not query))
+    return path.format(key=quote(text) if is_cut_off else key)
 
 
 def _get(api: HttpClient, target: str) -> Json:
@@ -91,7 +105,7 @@ def _get_quickly(api: HttpClient, target: str) -> Json:
 
 def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key: str, *values: Json) -> None:
     """Write a value, or delete without one. Bypass `requests` until the node sets a cookie."""
-    target = path.format(key=key)
+    target = _target(path, key)
     if not _can_ask(api, target):
         change(api, key, *values)
         return
