@@ -17,6 +17,7 @@ from cutheal.clock import Pace, monotonic
 from cutheal.coroutines import wait_in_thread
 from cutheal.harness.cluster.cut_scope import CutScope
 from cutheal.harness.cluster.deployment import Deployment
+from cutheal.harness.cluster.leaders.role_logs import skimming_logs
 from cutheal.harness.cluster.nodecore_members import NodecoreClusterMembers
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
@@ -913,7 +914,8 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             no_answer,
             stories,
         )
-        return preparation.check_replication(self.parts, plan)
+        with skimming_logs():
+            return preparation.check_replication(self.parts, plan)
 
     def record(self) -> "lazy_types.Recording":
         """Record a history of client operations, faults and downtimes for the duration of a `with` block.

@@ -23,6 +23,7 @@ from cutheal.harness.cluster.leaders.election_groups import (
     is_alone,
 )
 from cutheal.harness.cluster.leaders.leader import Claim, Claims, claimed_leader, describe_views
+from cutheal.harness.cluster.leaders.role_logs import skimming_logs
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Roster
@@ -141,6 +142,7 @@ class LeaderFinder:
             return [tuple(node.name for node in self._roster.nodes)]
         return election_groups(self._voters())
 
+    @skimming_logs()
     def group_labels(self) -> dict[str, str]:
         """Return the name of each node's group for reports, which need none if there is only one group."""
         groups = self.groups()
@@ -228,6 +230,7 @@ class LeaderFinder:
         electorate = tuple(part.programs) if part else self._whole(group)
         return claimed_leader(claims, self._cut_off(electorate), deposed)
 
+    @skimming_logs()
     def look_again(self) -> list[Exception]:
         """Record who leads each group now. Return the errors of `leader=` instead of raising them."""
         errors = []
@@ -295,8 +298,10 @@ class LeaderFinder:
         return voters
 
     def _read_logs(self) -> None:
+        """Read the logs of the nodes that have no other way to report their roles."""
         for node in self._roster.nodes:
-            self._logged_claim(node)
+            if not (self._declaring_program(node) or self._election_of(node) or node.state.part):
+                self._logged_claim(node)
 
     def _logged_claim(self, node: Node) -> Claim | None:
         return self._roster.role_logs.claim_of(node, self._roster.nodes)
@@ -322,7 +327,8 @@ class LeaderFinder:
             return f"leader= returned {result!r}, which is not the name or address of a node"
         is_leader = result is True or follows == node.name
         # With several elections in one log, as for streams or shards, its last term may be that of another.
-        logged = None if node.state.part else self._logged_claim(node)
+        with skimming_logs():
+            logged = None if node.state.part else self._logged_claim(node)
         term = logged.term if logged and logged.is_leader == is_leader else None
         return Claim(is_leader=is_leader, term=term, follows=follows)
 

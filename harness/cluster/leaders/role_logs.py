@@ -1,24 +1,47 @@
 """Follows the logs of a cluster's nodes, and keeps what each node last said about its own role."""
 
-from collections.abc import Collection
-from dataclasses import dataclass
-from functools import reduce
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
 from threading import Lock
 
 from cutheal.harness.cluster.leaders.leader import Claim
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.machine.logs.leader_lines import claims_leadership, system_of, term_of
-from cutheal.harness.machine.logs.logs import LogFollower, Mark
+from cutheal.harness.machine.logs.leader_lines import ROLE_KEYWORDS, claims_leadership, system_of, term_of
+from cutheal.harness.machine.logs.log_search import blocks_with, line_start
+from cutheal.harness.machine.logs.logs import Mark
 from cutheal.harness.machine.processes import Process
 
 LINE_CHARACTERS_MAX = 4000
 """Only this much of a line is matched, which bounds the time that a huge line takes."""
 
+SKIMMED_BYTES = 4 << 20
+"""How much of each end of the unread part of a log is read while skimming."""
+
+_is_skimming: ContextVar[bool] = ContextVar("is_skimming", default=False)
+
+
+@contextmanager
+def skimming_logs() -> Iterator[None]:
+    """Skip the middle of large logs during a block, so that their size does not matter.
+
+    A role may then be out of date. That suits a caller who is still correct with any node as the leader.
+    Later calls outside such a block read what was skipped.
+    """
+    token = _is_skimming.set(True)
+    try:
+        yield
+    finally:
+        _is_skimming.reset(token)
+
 
 @dataclass(slots=True)
-class _FollowedLog:
-    process: Process
-    follower: LogFollower
+class _Position:
+    """How far a log has been read, and the latest claim up to there of the process that writes it."""
+
+    process: Process | None = None
+    offset_bytes: int = 0
     claim: Claim | None = None
 
 
@@ -26,7 +49,9 @@ class RoleLogs:
     """The roles that the nodes of one cluster have logged. The test and its nemesis may both read them."""
 
     def __init__(self) -> None:
-        self._logs: dict[str, _FollowedLog] = {}
+        self._positions: dict[str, _Position] = {}
+        self._first_skips: dict[str, _Position] = {}
+        """For each log that has been skimmed, the position up to which nothing was skipped."""
         self._lock = Lock()
         self.past_leaders: set[str] = set()
         """The nodes that have claimed leadership in a line that was read so far."""
@@ -37,34 +62,49 @@ class RoleLogs:
         """Return the latest role that a node's current process has logged, or None if there is none."""
         peers = {name for other in nodes if other is not node for name in (other.name, other.address)}
         with self._lock:
-            log = self._logs.get(node.name)
-            if log is None or log.process is not node.process:
-                start = node.state.log_start
-                if start.offset_bytes:  # The roles of earlier processes still show the node's group.
-                    earlier = log.follower if log else LogFollower(node.log.path, None)
-                    self._read(node.name, earlier, peers)
-                log = self._logs[node.name] = _FollowedLog(node.process, LogFollower(node.log.path, start))
-            log.claim = reduce(_next_claim, self._read(node.name, log.follower, peers), log.claim)
-            return log.claim
+            if not _is_skimming.get() and node.name in self._first_skips:
+                self._positions[node.name] = self._first_skips.pop(node.name)
+            position = self._positions.setdefault(node.name, _Position())
+            if position.process is not node.process:
+                start_bytes = node.state.log_start.offset_bytes
+                # The roles of earlier processes still show the node's group.
+                self._advance(node, position, start_bytes, peers)
+                position = self._positions[node.name] = _Position(node.process, start_bytes)
+            self._advance(node, position, node.log.last_complete_line_offset().offset_bytes, peers)
+            return position.claim
 
     def prepare_truncation(self, node: Node, nodes: Collection[Node], mark: Mark) -> None:
         """Read a log before it is truncated at a mark, because the node does not log its role again."""
         self.claim_of(node, nodes)
         with self._lock:
-            self._logs[node.name].follower = LogFollower(node.log.path, mark)
+            self._positions[node.name].offset_bytes = mark.offset_bytes
 
-    def _read(self, name: str, follower: LogFollower, peers: Collection[str]) -> list[Claim]:
-        """Return the claims in the new lines of a node's log."""
-        claims = []
-        for line in follower.read():
-            text = line[:LINE_CHARACTERS_MAX]
-            is_leader = None if text[:1].isspace() else claims_leadership(text, peers)
-            if is_leader is not None:
-                claims.append(Claim(is_leader=is_leader, term=term_of(text)))
-                self.systems[name] = self.systems.get(name) or system_of(text)
-            if is_leader:
-                self.past_leaders.add(name)
-        return claims
+    def _advance(self, node: Node, position: _Position, end_bytes: int, peers: Collection[str]) -> None:
+        if _is_skimming.get() and end_bytes - position.offset_bytes > 2 * SKIMMED_BYTES:
+            self._read(
+                node, position, line_start(node.log.path, position.offset_bytes + SKIMMED_BYTES), peers
+            )
+            self._first_skips.setdefault(node.name, replace(position))
+            position.offset_bytes = line_start(node.log.path, end_bytes - SKIMMED_BYTES)
+            if position.claim:  # An old term would make a rival with a newer one look like the successor.
+                position.claim = replace(position.claim, term=None)
+        self._read(node, position, end_bytes, peers)
+
+    def _read(self, node: Node, position: _Position, end_bytes: int, peers: Collection[str]) -> None:
+        """Take in the claims in a node's log from a position up to an offset."""
+        if end_bytes <= position.offset_bytes:
+            return
+        for lines in blocks_with(ROLE_KEYWORDS, node.log.path, position.offset_bytes, end_bytes):
+            for line in lines:
+                text = line[:LINE_CHARACTERS_MAX]
+                is_leader = None if text[:1].isspace() else claims_leadership(text, peers)
+                if is_leader is not None:
+                    claim = Claim(is_leader=is_leader, term=term_of(text))
+                    position.claim = _next_claim(position.claim, claim)
+                    self.systems[node.name] = self.systems.get(node.name) or system_of(text)
+                if is_leader:
+                    self.past_leaders.add(node.name)
+        position.offset_bytes = end_bytes
 
 
 def _next_claim(previous: Claim | None, claim: Claim) -> Claim:

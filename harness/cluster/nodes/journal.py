@@ -6,8 +6,9 @@ from pathlib import Path
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.machine.kernel import linux
-from cutheal.harness.machine.logs.dead_threads import UNKNOWN_ERROR, dead_threads
-from cutheal.harness.machine.logs.logs import LogFollower, Mark
+from cutheal.harness.machine.logs.dead_threads import DEATH_KEYWORDS, UNKNOWN_ERROR, dead_threads
+from cutheal.harness.machine.logs.log_search import blocks_with
+from cutheal.harness.machine.logs.logs import LogFile, LogFollower, Mark
 from cutheal.harness.programs.node_hooks import _cutheal_journal as hooks
 from cutheal.harness.programs.node_hooks import entries_of
 
@@ -21,7 +22,8 @@ class NodeJournal:
     def __init__(self, log_path: Path) -> None:
         self.path = log_path.with_suffix(".journal")
         self._entries = LogFollower(self.path, None)
-        self._log = LogFollower(log_path, None)
+        self._log = LogFile(log_path)
+        self._read_bytes = 0
         self._recorded_types: set[str] = set()
         """The errors that the journal has named. The log repeats those, and adds what children have met."""
         self._deaths = Counter[tuple[str, str]]()
@@ -30,14 +32,19 @@ class NodeJournal:
 
     def read(self) -> None:
         """Take in what the node has recorded and logged since the last call."""
-        logged = [death for lines in self._log.blocks() for death in dead_threads(lines)]
+        end_bytes = self._log.last_complete_line_offset().offset_bytes
+        blocks = blocks_with(DEATH_KEYWORDS, self._log.path, self._read_bytes, end_bytes)
+        logged = Counter(death for lines in blocks for death in dead_threads(lines))
+        self._read_bytes = end_bytes
         for kind, subject, detail in entries_of(self._entries.read()):
             if kind in (hooks.DIED, hooks.RETRACTED):
                 self._deaths[subject, detail] += 1 if kind == hooks.DIED else -1
                 self._recorded_types |= {_type_of(detail), UNKNOWN_ERROR}
             elif kind != hooks.CONNECT:
                 self.files[kind].add(os.path.realpath(subject))
-        self._deaths.update(death for death in logged if _type_of(death[1]) not in self._recorded_types)
+        self._deaths.update(
+            death for death in logged.elements() if _type_of(death[1]) not in self._recorded_types
+        )
 
     def note_open_files(self, pid: int) -> None:
         """Take in the files that a process in any language has open now."""
@@ -46,7 +53,7 @@ class NodeJournal:
 
     def on_log_truncated(self, mark: Mark) -> None:
         """Continue where the log now ends."""
-        self._log.offset_bytes = min(self._log.offset_bytes, mark.offset_bytes)
+        self._read_bytes = min(self._read_bytes, mark.offset_bytes)
 
     def take_deaths(self) -> list[str]:
         """Describe the threads and tasks that have died since the last call, in a line per type of error."""

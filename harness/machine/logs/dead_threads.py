@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 
 UNKNOWN_ERROR = "see its log"
 
-_KEYWORDS = ("xception", "panicked", "failed with")
-"""Every such message has one of these. Looking for them is far faster than any pattern."""
+DEATH_KEYWORDS = ("exception", "panicked", "failed with")
+"""Every such message has one of these, in any case. Looking for them is far faster than any pattern."""
 _WITH_ERROR = (
     re.compile(r'^Exception in (?P<subject>thread ".*?") (?P<error>.+)', re.MULTILINE),  # Java
     re.compile(
@@ -26,8 +26,6 @@ _CHAIN = ("During handling of the above exception", "The above exception was the
 def dead_threads(lines: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield each thread or task that has died, with its error."""
     text = "\n".join(lines)
-    if not any(word in text for word in _KEYWORDS):
-        return
     for pattern in _WITH_ERROR:
         for match in pattern.finditer(text):
             yield match["subject"], match["error"]

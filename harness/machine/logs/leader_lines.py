@@ -101,6 +101,26 @@ _FOLLOWS = re.compile(
     re.IGNORECASE,
 )
 
+ROLE_KEYWORDS = (
+    "lead",
+    "follow",
+    "master",
+    "primary",
+    "secondary",
+    "replica",
+    "candidate",
+    "election",
+    "transition",
+    "looking",
+    "observing",
+    "step",
+    "demot",
+    "synchronization",
+    "new cluster",
+    ":s ",
+)
+"""Every line that states a role has one of these, in any case. They are far faster to find than a pattern."""
+
 _HYPOTHETICAL = re.compile(
     r"\b(?:not|never|if|whether|unless|until|before|without|to|from|of) $", re.IGNORECASE
 )
@@ -127,6 +147,8 @@ def claims_leadership(text: str, peers: Collection[str] = ()) -> bool | None:
         text: The line.
         peers: The names and addresses of the other nodes. A sentence about one of them does not count.
     """
+    if not any(map(text.lower().__contains__, ROLE_KEYWORDS)):
+        return None
     for log_format in _LOG_FORMATS.values():
         if log_format.identifies.search(text):
             if log_format.leads.search(text):

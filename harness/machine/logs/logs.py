@@ -8,6 +8,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cutheal.harness.machine.logs.log_search import line_start
 from cutheal.harness.machine.logs.log_tail import (
     last_lines,
 )
@@ -40,9 +41,7 @@ class LogFile:
 
     def last_complete_line_offset(self) -> Mark:
         """Return the end of the last complete line."""
-        follower = LogFollower(self.path, None)
-        follower.find("(?!)")  # This pattern never matches, so the whole log is read.
-        return Mark(follower.offset_bytes)
+        return Mark(line_start(self.path, self.mark().offset_bytes))
 
     def cut_back(self, mark: Mark) -> None:
         """Truncate the log at the mark. Running processes are unaffected, because they use O_APPEND."""
