@@ -6,6 +6,7 @@ from urllib.parse import quote
 
 from cutheal import ProgramError
 from cutheal._compat.system_fields import naming_collision
+from cutheal.masking import learn_settings
 from cutheal.systems.ready_made import ReadyMade
 
 NAME = re.compile(r"\w[\w.-]{0,31}", re.ASCII)
@@ -31,6 +32,7 @@ class WithAccount(ReadyMade):
     database: str | int | None = None
 
     def __post_init__(self) -> None:
+        learn_settings({"password": self.password})
         super().__post_init__()
         if problem := self._account_problem():
             with naming_collision(self, problem.partition(":")[0]):

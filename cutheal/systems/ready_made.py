@@ -17,6 +17,7 @@ from cutheal._compat.system_fields import (
     naming_collision,
     store_version,
 )
+from cutheal.masking import learn_settings
 from cutheal.systems.admin.errors import NO_ANSWER
 from cutheal.systems.downloads import NotFetched
 from cutheal.systems.environment import environment_for
@@ -99,6 +100,7 @@ class ReadyMade(DistributedSystem):
         settings: object = self.settings
         if not isinstance(settings, Mapping) or not all(isinstance(name, str) for name in settings):
             raise ProgramError(f"{system}: settings: expected a dict of names and values, got {settings!r}")
+        learn_settings(flattened(self.settings))
         bin_dir: object = self.bin_dir
         if bin_dir is not None and not isinstance(bin_dir, str | Path):
             raise ProgramError(f"{system}: bin_dir: expected a directory, got {bin_dir!r}")

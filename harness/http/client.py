@@ -20,6 +20,7 @@ from cutheal.errors import CuthealError
 from cutheal.harness.http.own_requests import OwnRequests
 from cutheal.harness.http.pool import ConnectionPool, HttpReply, InvalidRequest, NotConnected
 from cutheal.harness.http.request_count import note_request
+from cutheal.masking import learn_from
 
 __tracebackhide__ = True  # pytest shows errors at the test's own line; --full-trace shows these frames
 
@@ -281,6 +282,7 @@ class HttpClient:
         if isinstance(parameters.get("headers"), Mapping):  # A string of that name is a query parameter.
             parameters = dict(parameters)
             headers = {**(headers or {}), **parameters.pop("headers")}
+        learn_from(f"{path} {parameters} {headers}")  # A response or a log may repeat a token.
         for name, value in parameters.items():
             if isinstance(value, Mapping):  # `requests` would silently send only its keys
                 raise TypeError(

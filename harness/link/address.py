@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from urllib.parse import SplitResult, parse_qs, quote, unquote, urlsplit
 
+from cutheal import masking
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.cut import PORT_MAX
 from cutheal.harness.faults.node_links import address_text
@@ -153,6 +154,7 @@ def parse_server(server: object) -> ServerAddress:
     if isinstance(server, os.PathLike):
         return ServerAddress(os.path.abspath(server))  # noqa: PTH100 - keeps symbolic links
     text = _as_text(server).strip()
+    masking.learn_from(text)
     if "://" in text or text.startswith("unix:"):
         return _parse_url(text)
     if text.startswith(("/", "./")):

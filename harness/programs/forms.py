@@ -15,6 +15,7 @@ from pathlib import Path
 from types import NoneType
 from typing import TYPE_CHECKING, Any, ClassVar, TypeGuard
 
+from cutheal import masking
 from cutheal._compat.own_host import OwnHostAlias, accepts_own_host
 from cutheal.dependencies import require
 from cutheal.harness.machine.processes.users import closed_parent
@@ -352,7 +353,7 @@ def _with_texts(files: Mapping[str, str | File], change: Callable[[str], str]) -
 
 
 def check_argv(argv: Sequence[object]) -> None:
-    """Raise ProgramError unless the value is a nonempty list of strings."""
+    """Raise ProgramError unless the value is a nonempty list of strings. Its secrets are learned."""
     if isinstance(argv, str):
         raise ProgramError(f"argv: expected a list such as {argv.split()!r}, got the string {argv!r}")
     if not argv:
@@ -360,10 +361,14 @@ def check_argv(argv: Sequence[object]) -> None:
     for argument in argv:
         if not isinstance(argument, str):
             raise ProgramError(f"argv: expected strings, got {argument!r}")
+    masking.learn_from(repr(argv))
+    masking.learn_tokens(argv)
 
 
 def check_env(env: Mapping[str, object]) -> None:
-    """Raise ProgramError unless every value is a string with valid placeholders."""
+    """Raise ProgramError unless every value is a string with valid placeholders. Its secrets are learned."""
+    masking.learn_settings(env)
+    masking.learn_tokens(env.values())
     for name, value in env.items():
         if not isinstance(value, str):
             raise ProgramError(f"env[{name!r}]: expected a string, got {value!r}")

@@ -1,7 +1,7 @@
 """Builds the JSON document that the HTML report renders, with times in milliseconds since the start.
 
 `page/data.js` unpacks the rows of this document. Whatever is omitted to limit its size is listed under
-"leftOut", so that nothing is dropped silently.
+"leftOut", so that nothing is dropped silently. Secrets are masked.
 """
 
 import re
@@ -34,7 +34,9 @@ from cutheal.harness.report.lanes import assign_lanes, first_client
 from cutheal.harness.report.leaders import Leadership, leaderships, observed_leaderships
 from cutheal.harness.report.node_logs import LoggedLine, SeenMessage
 from cutheal.harness.report.operation_phrases import describe_transaction
-from cutheal.harness.report.run_record import NodeRecord, RequestRecord, Span
+from cutheal.harness.report.run_record import NodeRecord, RequestRecord, Span, masked_record
+from cutheal.harness.report.secret_places import learn_from_places
+from cutheal.masking import learn_from, masked_data
 
 MAX_OPERATIONS = 100_000
 MAX_MESSAGES = 30_000
@@ -70,7 +72,9 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         BadHistory: A history is invalid.
     """
     bundle = read_bundle(path)
-    record = bundle.record
+    learn_from_places(path, bundle.record.secret_places)
+    learn_from(bundle.record.command)  # Earlier releases stored it unmasked.
+    record = masked_record(bundle.record)
     findings, unchecked = _check_histories(bundle.histories, model, budget_real_s)
     timeline = Timeline(
         bundle.begin_ns,
@@ -125,7 +129,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "leftOut": omitted,
         "open": unchecked,
     }
-    return document | _client_section(bundle.operations, findings, timeline, omitted)
+    return masked_data(document | _client_section(bundle.operations, findings, timeline, omitted))
 
 
 def _keep_last(items: Sequence[T], limit: int, noun: str, omitted: list[str]) -> Sequence[T]:

@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -32,6 +33,7 @@ from cutheal.harness.machine.processes.process_errors import ProcessDied
 from cutheal.harness.machine.waits.waiting import WaitTimeout, WithDifferences
 from cutheal.harness.network.forwarding.preview import preview
 from cutheal.harness.report.failure_reason import exception_message
+from cutheal.masking import masked_data
 from cutheal.text_files import read_json_text
 
 RUN_FILE = "run.json"
@@ -156,6 +158,14 @@ class RequestRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     count: int = 1
 
 
+class SecretPlace(NamedTuple):
+    """Where a raw file of the bundle has a secret, in bytes."""
+
+    file: str
+    offset: int
+    size: int
+
+
 class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     """A failed test, such as `RunRecord(test="test_a.py::test_cut", failed_ns=7, clock_ns=0)`."""
 
@@ -188,6 +198,7 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     requests: tuple[RequestRecord, ...] = ()
     failovers: tuple[FailoverRecord, ...] = ()
     drills: tuple[DrillRecord, ...] = ()
+    secret_places: tuple[SecretPlace, ...] = ()
 
     @property
     def pace(self) -> Pace:
@@ -276,6 +287,11 @@ def _link_message(server: str, message: Message) -> LinkMessage:
         is_lost=message.fate not in (None, Fate.DELAYED, Fate.TRUNCATED),
         fault=message.fate,
     )
+
+
+def masked_record(record: RunRecord) -> RunRecord:
+    """Return a record without secrets. This comes before anything shortens its texts."""
+    return msgspec.convert(masked_data(msgspec.to_builtins(record)), RunRecord)
 
 
 def write_record(bundle: Path, record: RunRecord) -> None:

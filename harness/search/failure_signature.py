@@ -13,6 +13,7 @@ from typing import Self
 import cutheal
 from cutheal._compat.signatures import modern_signature
 from cutheal.harness.search.syntax_trees import statement_at
+from cutheal.masking import masked
 
 _INSTALLED_PACKAGE = re.compile(r"[/\\](site-packages|lib/python[^/\\]*)[/\\]")
 _CUTHEAL_DIR = Path(cutheal.__file__).parent
@@ -65,9 +66,9 @@ def _is_user_code(filename: str) -> bool:
 
 
 def summarize_error(failure: BaseException) -> str:
-    """Return the error's type and first line. If that line ends with a colon, the next one is included."""
+    """Return the error's type and first line, without secrets. After a colon, the next line is included."""
     error_type = type(failure).__name__
-    lines = [line.strip() for line in str(failure).splitlines() if line.strip()]
+    lines = [line.strip() for line in masked(str(failure)).splitlines() if line.strip()]
     if not lines:
         return error_type
     line_count = 2 if lines[0].endswith(":") else 1

@@ -11,6 +11,7 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, Self
 
+from cutheal.masking import masked, masked_data
 from cutheal.workflow_commands import escape_json, escape_on_github
 
 
@@ -133,8 +134,8 @@ def print_result(arguments: argparse.Namespace, document: dict[str, Any], text: 
     """Print a command's result on stdout: `document` with `--json`, and `text` otherwise."""
     # Escape what stdout cannot encode, such as a lone surrogate, or "é" in an ASCII locale.
     encoding = sys.stdout.encoding or "utf-8"
-    shown = text.encode(encoding, errors="backslashreplace").decode(encoding)
-    print(escape_json(json.dumps(document)) if arguments.json else escape_on_github(shown))
+    shown = masked(text).encode(encoding, errors="backslashreplace").decode(encoding)
+    print(escape_json(json.dumps(masked_data(document))) if arguments.json else escape_on_github(shown))
 
 
 def stdout_has_reader() -> bool:
@@ -156,7 +157,7 @@ def flush_stdout() -> None:
 
 def print_diagnostic(text: str) -> None:
     """Print an error or a notice on stderr, prefixed with `cutheal:`."""
-    print(escape_on_github(f"cutheal: {text}"), file=sys.stderr)
+    print(escape_on_github(f"cutheal: {masked(text)}"), file=sys.stderr)
 
 
 TERMINAL_UPDATE_INTERVAL_S = 0.2
@@ -185,7 +186,7 @@ class Progress:
 
     def log(self, text: str) -> None:
         """Print a permanent line."""
-        text = escape_on_github(text)
+        text = escape_on_github(masked(text))
         sys.stderr.write(f"\r{CLEAR_TO_END_OF_LINE}{text}\n" if self._is_terminal else f"{text}\n")
 
     def update(self, text: str) -> None:
@@ -193,7 +194,7 @@ class Progress:
         if time.monotonic() - self._last_update < self._interval_s:
             return
         self._last_update = time.monotonic()
-        text = escape_on_github(text)
+        text = escape_on_github(masked(text))
         if self._is_terminal:
             sys.stderr.write(f"\r{text[:STATUS_CHARS_MAX]}{CLEAR_TO_END_OF_LINE}")
         else:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cutheal import masking
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.addresses import startup_status
 from cutheal.harness.cluster.nodes.crashes import NodeCrashes
@@ -117,6 +118,8 @@ class NodeLifecycle:
         start = node.program.start(self._launch_plan())
         write_files(node.data_dir, start.files)
         given = repr((start.argv, start.env, start.files))
+        masking.learn_from(given)
+        masking.learn_settings(dict(start.env))
         node.is_told_port = re.search(rf"\b{node.local_plan.port}\b", given) is not None
         if start.user:
             start = replace(start, env=(*login_variables(start.user), *start.env))

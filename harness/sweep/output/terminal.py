@@ -12,6 +12,7 @@ from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import FindingGroup, RequestOutcome, RequestRecord, SweepFinding
+from cutheal.masking import masked
 from cutheal.workflow_commands import escape_on_github
 
 ITEMS_MAX = 5
@@ -23,7 +24,7 @@ UNLISTED_GROUPS_MAX = 2
 
 def print_line(console: Console, text: str, style: str = "") -> None:
     """Print one line of untrusted text, which neither rich, the terminal nor GitHub Actions interprets."""
-    line = escape_on_github(printable(text)).encode(console.encoding, "backslashreplace")
+    line = escape_on_github(printable(masked(text))).encode(console.encoding, "backslashreplace")
     console.print(Text(line.decode(console.encoding), style), soft_wrap=True)
 
 

@@ -1,0 +1,141 @@
+"""Recognizes a secret by its name or by the text around it, as in `password=...` or `redis://:...@host`.
+
+Node logs can be large, so each pattern takes linear time: it begins with a keyword or a delimiter, and
+either consumes what it has scanned or stops at the next place where it could begin.
+"""
+
+import re
+from collections.abc import Iterator
+
+Span = tuple[int, int]
+
+_PASSWORD = r"pass(?:word|wd|phrase)|(?<!by)(?<!com)pass|pwd"
+_NAME = (
+    rf"(?:{_PASSWORD}|secret|token|auth|authorization|credentials?|cookie|session[-_]?id|secret_key_base"
+    r"|(?:api|app|access|account|auth|encryption|license|master|private|secret|signing)[-_]?key)"
+)
+"""How the name of a secret ends. Its beginning does not count, since `token_count` is no secret."""
+
+_SETTING_NAME = re.compile(rf"(?:{_NAME}|[-_.](?:key|pw|pin))[-_]?\d*$", re.IGNORECASE)
+_PASSWORD_NAME = re.compile(_PASSWORD, re.IGNORECASE)
+
+_QUOTE = r"""(?:\\{0,3}["']|&quot;|&#(?:34|39|x27);)"""
+_SCHEME = r"(?:(?:bearer|basic|token|apikey) )?"
+_QUOTED = rf"[bE]?(?P<quote>{_QUOTE})(?![\s,)\]}}]){_SCHEME}(?P<quoted>(?:(?!(?P=quote))(?:\\.|[^\n]))*+)"
+"""The closing quote is optional, because the text may have been shortened."""
+_BARE = rf"""{_SCHEME}(?![=(\[{{<]|f["'])(?P<bare>(?:(?![,;][\w ]{{1,30}}=|</|\\[rn])[^\s&"'`])++)"""
+_VALUE = rf"(?:{_QUOTED}|{_BARE})"
+_NEXT_WORD = rf"(?:{_QUOTE}, ?(?=b?{_QUOTE})| {{1,8}})"
+"""What separates two arguments, in a list or on a command line."""
+_IN_URL = r'(?:(?!://)[^\s"])'
+_IN_AUTHORITY = r'[^\s"/]'
+_IN_REDIS = r"requirepass|masterauth|auth-pass \S{1,40}"
+_NO_WORD = r"(?![A-Z]?[a-z]{1,15}(?![\w-]))"
+_IN_NAMES = r"pass|pwd|secret|token|auth|credential|cookie|session[-_]?id|key(?<=[-_a-z]key)"
+
+_FORMS = [
+    (re.compile(hint), re.compile(pattern, re.IGNORECASE))
+    for hint, pattern in (
+        (_IN_NAMES, rf"(?P<name>{_NAME}){_QUOTE}?(?P<separator> {{0,40}}[=:] {{0,8}}){_VALUE}"),
+        (_IN_NAMES, rf"-(?<![\w-]-)[\w-]{{0,40}}?(?P<name>{_NAME}){_NEXT_WORD}(?!-){_VALUE}"),
+        ("requirepass|auth", rf"\b(?P<name>{_IN_REDIS})(?P<separator>{_NEXT_WORD}){_VALUE}"),
+        ("auth", rf"\b(?:authorization|(?-i:AUTH)){_QUOTE}, ?{_QUOTED}"),
+        ("auth", rf"auth ?= ?\w{{0,20}}\({_QUOTE}[^\s,]{{0,80}}, ?{_QUOTED}"),
+        ("password |identified ", rf"\b(?P<name>password|identified (?:with \w{{1,40}} )?by) {_QUOTED}"),
+        ("header value", rf"header value:? {_QUOTED}"),  # how requests and http.client refuse one
+        ("bearer |basic |auth ", rf"\b(?-i:(?:Bearer|Basic|AUTH) {_NO_WORD})(?P<bare>[\w.~+/=-]{{6,}})"),
+        ("cookie: ", r"""\bcookie: (?P<bare>[\w.-]{1,80}=(?:(?!\\[rn])[^\r\n"'])*+)"""),
+        ("@", rf"""://[^\s/:"'\[]*+:(?!\d{{1,5}}[/?#,'])(?P<url>{_IN_AUTHORITY}+|{_IN_URL}+)@"""),
+        ("@tcp|@unix", r":(?P<url>[^\s:]+)@(?:tcp|unix)\("),  # Go's MySQL driver
+        ("private key", r"PRIVATE KEY-----(?:\\n|\s)*+(?P<quoted>(?:\\n|[\w+/=\s]){40,})"),
+    )
+]
+"""Pairs of a hint, which is much faster to search for in lowercase text, and the form that contains it."""
+
+_SUSPECTS = [
+    re.compile(r"""://[^\s/:@"'\[]*+:(?!\d*+[/?#,.])([^\s/@"'.]++)\.\.\."""),  # the start of a shortened URL
+    re.compile(r"""\.\.\.([^\s/@"'.]++)@(?=[\w\[])"""),  # its end
+    re.compile(r"""[?&](?:key|sig|signature|session|jwt)=([^\s&"'#)]{8,})""", re.IGNORECASE),
+]
+_SUSPECTS_IF_TOKENS = [
+    re.compile(r"""[?&][\w.-]{1,40}=([^\s&"'#)]++)"""),
+    re.compile(r"://([\w.~%-]++):?@"),
+]
+
+_ANY_HINT = re.compile("|".join(dict.fromkeys(hint.pattern for hint, _ in _FORMS)))
+_NO_VALUE = re.compile(r"|none|null|nil|true|false|yes|no|on|off|\.*", re.IGNORECASE)
+_PLACEHOLDER = re.compile(r"\*+|\$\{?[A-Z_][A-Z\d_]*\}?|\{[a-z_][\w.\[\]()']*\}|%s|\$\d", re.ASCII)
+_CODE = re.compile(r"str|bytes|int|[A-Z]+(?:_[A-Z]+)+|self\.\w+|[A-Za-z_][\w.]*[(\[](?:[a-z_.\d]*|\).*)")
+"""Tracebacks quote source code, in which the value of `password=` is usually an expression."""
+_WORDS = re.compile(r"[a-z]+|[A-Z]+|[a-z]*+(?:[A-Z][a-z]{2,}+)++")
+_FURTHER_WORD = re.compile(r",? [A-Za-z]")
+_LONG_RUN = re.compile(r"[A-Za-z\d]{12,}")
+_PERCENT_ESCAPE = re.compile(r"%[\dA-F]{2}")
+_COUNTER_DIGITS_MAX = 7
+
+
+def find_secrets(text: str) -> Iterator[Span]:
+    """Yield the start and the end of each secret in a text. They may overlap."""
+    lowercase = text.lower()
+    if not _ANY_HINT.search(lowercase):
+        return
+    for hint, form in _FORMS:
+        for match in form.finditer(text) if hint.search(lowercase) else ():
+            if span := _secret_in(match):
+                yield span
+
+
+def find_suspects(text: str) -> Iterator[Span]:
+    """Yield the parts of URLs that may be secrets, but may also be data that a finding has to name."""
+    if not any(hint in text for hint in ("?", "&", "@", "://")):
+        return
+    for form in _SUSPECTS:
+        yield from (match.span(1) for match in form.finditer(text))
+    for form in _SUSPECTS_IF_TOKENS:
+        yield from (match.span(1) for match in form.finditer(text) if looks_like_token(match[1]))
+
+
+def is_secret_setting(name: str, value: str) -> bool:
+    """Return whether a variable, an option or a setting is a secret according to its name."""
+    is_switch = len(value) == 1 or _NO_VALUE.fullmatch(value)
+    return bool(_SETTING_NAME.search(name)) and not (is_switch or _PLACEHOLDER.fullmatch(value))
+
+
+def looks_like_token(text: str) -> bool:
+    """Return whether a text has a long run of letters and digits that is neither words nor a number."""
+    runs = (run.rstrip("0123456789") for run in _LONG_RUN.findall(_PERCENT_ESCAPE.sub(" ", text)))
+    return any(run and not _WORDS.fullmatch(run) for run in runs)
+
+
+def _secret_in(match: re.Match[str]) -> Span | None:
+    groups = match.groupdict()
+    kind = next(kind for kind in ("url", "quoted", "bare") if groups.get(kind) is not None)
+    name, value = groups.get("name", ""), match[kind]
+    if kind == "url":
+        return None if _PLACEHOLDER.fullmatch(value) else match.span(kind)
+    if kind == "bare":
+        value = value.rstrip(",;:)]}>\\")
+        if _is_code(name, value) or _is_prose(match, value):
+            return None
+    return None if _is_harmless(name, value) else (match.start(kind), match.start(kind) + len(value))
+
+
+def _is_harmless(name: str, value: str) -> bool:
+    if _NO_VALUE.fullmatch(value) or _PLACEHOLDER.fullmatch(value):
+        return True
+    if _PASSWORD_NAME.search(name):
+        return name in ("PWD", "OLDPWD") and value.startswith("/")
+    return value.isdecimal() and len(value) <= _COUNTER_DIGITS_MAX  # such as a fencing token
+
+
+def _is_code(name: str, value: str) -> bool:
+    is_same_name = value.rpartition(".")[2].lower() == name.lower()
+    return is_same_name or (_CODE.fullmatch(value) is not None and not looks_like_token(value))
+
+
+def _is_prose(match: re.Match[str], value: str) -> bool:
+    """Return whether the value begins a phrase, as in "password: expected a string"."""
+    start = match.start("bare")
+    if " " not in match.groupdict().get("separator", "") or start != match.end("separator"):
+        return False
+    return bool(_WORDS.fullmatch(value) and _FURTHER_WORD.match(match.string, start + len(value)))
