@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
+from cutheal.excerpt import printable
 from cutheal.harness.faults.cut import kinds_between_nodes
 from cutheal.harness.report.document import Document
 from cutheal.harness.report.svg_layout import SvgLayout
@@ -104,8 +105,8 @@ def github_summary(failures: Sequence[Failed]) -> str:
     size = 0
     for failure in failures:
         section = (
-            f"<h3>{escape(failure.headline)}</h3>\n"
-            f"<p><code>{escape(failure.test)}</code></p>\n"
+            f"<h3>{escape(printable(failure.headline))}</h3>\n"
+            f"<p><code>{escape(printable(failure.test))}</code></p>\n"
             f"<pre>{escape(failure.chart)}</pre>\n\n"
         )
         size += len(section.encode("utf-8", errors="replace"))
