@@ -133,8 +133,24 @@ def test_the_delete_of_a_missing_key_is_named_if_it_explains_a_finding(remedy, c
     history = history_of(script, conflicts=conflicts)
     findings = check_eventual(history).findings
     assert findings
-    explanations = [excuse for excuse in excuses_for(findings, history) if '"k"' in excuse]
+    explanations = [excuse for excuse in excuses_for(findings, history) if "missing key" in excuse]
     assert [remedy in excuse and "s2" in excuse for excuse in explanations] == ([True] if remedy else [])
+
+
+@pytest.mark.parametrize(
+    ("is_blamed", "script"),
+    [
+        (True, "s1 write a; s1 write! b; end b"),
+        (True, "s1 write a; s1 delete!; end -"),
+        (False, "s1 write a; s1 delete!; s1 write b; end -"),
+        (False, "s1 write a; s1 write! b; end -"),
+    ],
+)
+def test_a_refusal_is_blamed_only_if_the_nodes_show_its_effect(is_blamed, script):
+    history = history_of(script)
+    findings = check_eventual(history).findings
+    assert findings
+    assert any("5xx" in excuse for excuse in excuses_for(findings, history)) is is_blamed
 
 
 def test_a_history_with_an_unknown_promise_is_refused():

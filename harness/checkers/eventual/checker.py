@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from math import inf
 
 from cutheal.excerpt import join_words, pluralize
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
@@ -20,6 +21,8 @@ PROBLEMS = {
 }
 """The kinds of findings, in the order in which they are reported."""
 
+_DELETE_WITHOUT_EFFECT = "a deleted value is still on all nodes"
+
 _CHANGES_IN_EVIDENCE = 3
 
 
@@ -35,7 +38,7 @@ def check_eventual(history: History) -> Conclusion:
             unread.append((key, missing))
             continue
         checked += len(successful(subhistory, "write", "delete"))
-        if finding := _examine(subhistory, finals, ChangeOrder(subhistory, circumstances)):
+        if finding := _examine(subhistory, finals, circumstances):
             findings.append(finding)
 
     def rank(finding: Finding) -> tuple[int, int]:
@@ -51,6 +54,34 @@ def legal_values_by_key(history: History) -> dict[Value, list[Value]]:
     circumstances = Circumstances.of(history)
     subhistories = group_map_operations(history.operations)
     return {key: ChangeOrder(subhistories[key], circumstances).legal_values() for key in subhistories}
+
+
+def describe_problems(findings: Sequence[Finding], history: History) -> dict[Anomaly, str]:
+    """Return `PROBLEMS` in the words that fit these findings of a history."""
+    subhistories, circumstances = group_map_operations(history.operations), Circumstances.of(history)
+    effects = {
+        _has_delete_taken_effect(subhistories[finding.key], circumstances)
+        for finding in findings
+        if finding.kind is Anomaly.RESURRECTED
+    }
+    has_no_effect = False in effects and True not in effects
+    return PROBLEMS | ({Anomaly.RESURRECTED: _DELETE_WITHOUT_EFFECT} if has_no_effect else {})
+
+
+def _has_delete_taken_effect(subhistory: Sequence[Operation], circumstances: Circumstances) -> bool | None:
+    """Return whether a key's last acknowledged delete was seen to remove its value, or None if no read tells.
+
+    A value that a read finds only after a further fault or heal may have been away meanwhile.
+    """
+    for delete in successful(subhistory, "delete")[-1:]:
+        reads = [read for read in successful(subhistory, "read") if read.invoked > delete.invoked]
+        if any(read.result is None for read in reads):
+            return True
+        later_ns = (time_ns for time_ns in circumstances.boundaries_ns if time_ns > (delete.returned_ns or 0))
+        next_boundary_ns = next(later_ns, inf)
+        if any(read.node == delete.node and read.invoked_ns < next_boundary_ns for read in reads):
+            return False
+    return None
 
 
 def describe_value(value: Value) -> str:
@@ -75,8 +106,9 @@ def describe_ending(legal: Sequence[Value], finals: Mapping[str, Operation]) -> 
 
 
 def _examine(
-    subhistory: Sequence[Operation], finals: Mapping[str, Operation], order: ChangeOrder
+    subhistory: Sequence[Operation], finals: Mapping[str, Operation], circumstances: Circumstances
 ) -> Finding | None:
+    order = ChangeOrder(subhistory, circumstances)
     legal = order.legal_values()
     reads = {read.result: read for read in finals.values()}
     if len(reads) == 1 and reads.keys() <= set(legal):
@@ -85,7 +117,10 @@ def _examine(
     kind, evidence = _classify(
         changes, sorted(reads.values(), key=lambda read: read.result not in legal), order
     )
-    what = f"{PROBLEMS[kind]}: {describe_ending(legal, finals)}"
+    has_no_effect = (
+        kind is Anomaly.RESURRECTED and _has_delete_taken_effect(subhistory, circumstances) is False
+    )
+    what = f"{_DELETE_WITHOUT_EFFECT if has_no_effect else PROBLEMS[kind]}: {describe_ending(legal, finals)}"
     return Finding(kind=kind, key=subhistory[0].key, what=what, operations=tuple(evidence))
 
 

@@ -5,7 +5,9 @@ Advice that is followed hides the finding, so each kind is given only with evide
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain, islice
 
+from cutheal.excerpt import excerpt
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful
@@ -17,6 +19,8 @@ from cutheal.harness.faults.facts import FaultKind
 
 Subhistory = Sequence[Operation]
 
+_RESPONSE_CHARS_MAX = 240
+
 
 def excuses_for(findings: Sequence[Finding], history: History) -> list[str]:
     """Return the advice for some findings. An argument is named only if it would excuse all of them."""
@@ -27,8 +31,11 @@ def excuses_for(findings: Sequence[Finding], history: History) -> list[str]:
     stated = Circumstances.of(history)
     any_wins = stated._replace(latest_wins=False)
 
-    explanations = (text for subhistory in subhistories for text in _misleading_deletes(subhistory, stated))
-    excuses = list(filter(None, [next(explanations, None)]))
+    explanations = chain(
+        (text for subhistory in subhistories for text in _misleading_deletes(subhistory, stated)),
+        (text for subhistory in subhistories for text in _misleading_refusals(subhistory, stated)),
+    )
+    excuses = list(islice(explanations, 1))
     if all(_is_legal(subhistory, any_wins) for subhistory in subhistories):
         excuses.append('If either of two writes that did not see each other may win, pass conflicts="any".')
     elif history.promises.conflicts != "avoid" and all(
@@ -50,8 +57,7 @@ def _is_legal(subhistory: Subhistory, circumstances: Circumstances) -> bool:
 def _misleading_deletes(subhistory: Subhistory, circumstances: Circumstances) -> Iterator[str]:
     """Explain a finding that is none if the response to the delete of a missing key was misleading."""
     for delete in _deletes_of_missing_key(subhistory):
-        unsure = replace(delete, outcome=Outcome.INFO, returned=None)
-        if not _is_legal([unsure if other is delete else other for other in subhistory], circumstances):
+        if not _is_legal(_with_unknown_outcome(subhistory, delete), circumstances):
             continue
         request = f"the delete of {abbreviate(delete.key)}, for which it had shown no value"
         if delete.outcome is Outcome.OK:
@@ -64,6 +70,29 @@ def _misleading_deletes(subhistory: Subhistory, circumstances: Circumstances) ->
                 f"{delete.node} refused {request}, but the delete took effect. If your store leaves a "
                 "tombstone for a missing key, make that delete succeed, or let delete= ignore its error."
             )
+
+
+def _misleading_refusals(subhistory: Subhistory, circumstances: Circumstances) -> Iterator[str]:
+    """Explain a finding in which the nodes show the effect of a change that was reported to have none."""
+    finals = {read.result for read in final_reads(subhistory).values()}
+    unexplained = finals.difference(ChangeOrder(subhistory, circumstances).legal_values())
+    changes = [operation for operation in subhistory if operation.f != "read"]
+    for change in reversed(changes):
+        if change.outcome is not Outcome.FAIL or change.value not in unexplained:
+            continue
+        if change.f == "delete" and successful(changes[changes.index(change) :], "write"):
+            continue  # A value can vanish in many ways, and a later write would have restored it.
+        response = excerpt(" ".join(change.error.split()), _RESPONSE_CHARS_MAX) or "no reason"
+        yield (
+            f"The {change.f} of {abbreviate(change.key)} counts as refused ({response}), and yet it seems to "
+            "have taken effect. If a request can still take effect, its outcome is unknown. Respond to it "
+            "with a 5xx status, or let your function raise Indeterminate."
+        )
+
+
+def _with_unknown_outcome(subhistory: Subhistory, change: Operation) -> Subhistory:
+    unknown = replace(change, outcome=Outcome.INFO, returned=None)
+    return [unknown if other is change else other for other in subhistory]
 
 
 def _deletes_of_missing_key(subhistory: Subhistory) -> Iterator[Operation]:
