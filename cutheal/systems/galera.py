@@ -168,6 +168,13 @@ class Galera(MySqlServer):
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         """Galera counts only the current members, so it survives one failure after another down to two."""
+        if not old.is_running and all(
+            node.api.status().get("wsrep_cluster_status") != "Primary" for node in others
+        ):
+            return (
+                "Galera needs a majority of its last primary component, in which a node that was cut off "
+                "has no vote"
+            )
         if len(others) != 1:
             return None
         options = others[0].api.value("SELECT @@wsrep_provider_options")

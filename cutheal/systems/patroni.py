@@ -284,6 +284,13 @@ class Patroni(PostgresServer):
         )
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
+        servers = [node for node in others if self.serves_clients(node.name)]
+        if (
+            not old.is_running
+            and servers
+            and self._cutheal_lacks_synchronous_standby(_members_among(servers))
+        ):
+            return "in synchronous_mode, Patroni promotes only a synchronous standby, and there is none"
         store = list(self._etcd().programs(old.name.rpartition("pg")[0]))
         return majority_problem("etcd members", store, others) or super().failover_problem(old, others, key)
 
@@ -301,19 +308,17 @@ class Patroni(PostgresServer):
 
     def _why_not_electable(self, servers: Sequence[Node]) -> str | None:
         """A member can win an election only when the configuration store has caught up with its state."""
-        names = [node.name for node in servers]
-        members = [
-            member
-            for member in servers[0].api.rest.document("/cluster")["members"]
-            if member["name"] in names
-        ]
+        members = _members_among(servers)
         running = [member for member in members if member.get("state") in ("running", "streaming")]
         if len(running) < len(servers):
             return f"Patroni lists {len(running)} of {len(servers)} members as running"
-        needs_sync = self._dynamic.get("synchronous_mode") and len(servers) > 1
-        if needs_sync and not any(member["role"] in ("sync_standby", "quorum_standby") for member in members):
+        if len(servers) > 1 and self._cutheal_lacks_synchronous_standby(members):
             return "Patroni has not chosen a synchronous standby"
         return None
+
+    def _cutheal_lacks_synchronous_standby(self, members: Sequence[Mapping[str, Any]]) -> bool:
+        roles = {member["role"] for member in members}
+        return bool(self._dynamic.get("synchronous_mode")) and not roles & {"sync_standby", "quorum_standby"}
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if not self.serves_clients(node.name):
@@ -366,3 +371,10 @@ def _is_healthy(api: PatroniApi) -> bool:
 def _is_primary(api: PatroniApi) -> bool:
     status = api.rest.document("/patroni")
     return status.get("state") == "running" and status.get("role") in ("master", "primary")
+
+
+def _members_among(servers: Sequence[Node]) -> list[Mapping[str, Any]]:
+    """Return what the configuration store says about some servers."""
+    names = [node.name for node in servers]
+    members = servers[0].api.rest.document("/cluster")["members"]
+    return [member for member in members if member["name"] in names]

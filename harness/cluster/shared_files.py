@@ -39,7 +39,7 @@ def describe_shared_files(journals: Mapping[str, NodeJournal], started_ns: int, 
     shared = defaultdict(list)
     for path, names in sorted(writers.items()):
         users = names | readers[path]
-        if len(users) > 1 and path not in logs and not _NOT_DATA.search(path):
+        if len(users) > 1 and path not in logs and is_named_like_data(path):
             since_ns = started_ns if len(names) > 1 else ready_ns
             if _has_changed(path, since_ns) or _has_changed(f"{path}-wal", since_ns):
                 shared[", ".join(sorted(users))].append(path)
@@ -48,6 +48,11 @@ def describe_shared_files(journals: Mapping[str, NodeJournal], started_ns: int, 
         files = printable(first) + (f" and {pluralize(len(others), 'other file')}" if others else "")
         lines.append(f"{group} share {files}; keep each node's data in its data_dir")
     return lines
+
+
+def is_named_like_data(path: str) -> bool:
+    """Return False for a path that looks like that of a log, a lock or a cache."""
+    return not _NOT_DATA.search(path)
 
 
 def _users(journals: Mapping[str, NodeJournal], kind: str) -> dict[str, set[str]]:

@@ -184,6 +184,8 @@ class DistributedSystem(ABC):
     def failover_problem(self, old: Any, others: Sequence[Any], key: str | None) -> str | None:  # noqa: ARG002 - subclasses use them
         """Return why `others`, which run and are connected, could not accept writes without `old`, or None.
 
+        A replication check also calls this if no node takes writes after it has killed `old`.
+
         Example:
             return "no majority would be left; restart a node first" if len(others) < 2 else None
         """

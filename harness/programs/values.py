@@ -4,7 +4,7 @@ Python's own `==` does not do: it equates 1 with True, and tells NaN from NaN an
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from typing import Any
 
@@ -122,6 +122,16 @@ def entries_of(value: Hashable) -> tuple[str, ...]:
     if isinstance(value, _Set):
         return tuple(sorted(map(str, value.items)))
     return tuple(map(str, value.items)) if isinstance(value, _List) else (str(value),)
+
+
+def leaves_of(value: Hashable) -> Iterator[str]:
+    """Yield the text of each scalar in a comparable value, preceded by the keys that lead to it."""
+    if isinstance(value, _Mapping):
+        yield from (f"{key}: {leaf}" for key, item in value.items.items() for leaf in leaves_of(item))
+    elif isinstance(value, _List | _Set):
+        yield from (leaf for item in value.items for leaf in leaves_of(item))
+    else:
+        yield str(value)
 
 
 def _comparable_scalar(value: object, text_of: Callable[[object], str]) -> Hashable:

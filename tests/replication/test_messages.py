@@ -65,12 +65,85 @@ def test_a_check_that_has_tested_nothing_fails_only_a_strict_run(inner, pytester
 @on_store(quirks.KeepsDeletesToItself)
 def test_a_slow_check_says_what_it_waits_for(cluster, monkeypatch):
     lines = []
-    monkeypatch.setattr(progress, "FIRST_REPORT_REAL_S", 0.5)
-    monkeypatch.setattr(progress, "REPORT_INTERVAL_REAL_S", 0.5)
+    monkeypatch.setattr(progress, "LONG_WAIT_REAL_S", 0.5)
+    monkeypatch.setattr(progress, "WAIT_INTERVAL_REAL_S", 0.5)
     monkeypatch.setattr(cluster["s1"].state, "on_progress", lines.append)
     with pytest.raises(AssertionError):
         cluster.check_replication("bridge", KEYS, within_s=2)
     assert re.search(r"bridge.*step 1 .*waiting.*first-delete-1-4", lines[-1])
+
+
+@on_store()
+def test_a_healthy_check_reports_only_its_steps(cluster, monkeypatch):
+    lines = []
+    monkeypatch.setattr(progress, "STEP_INTERVAL_REAL_S", 0)
+    monkeypatch.setattr(progress, "LONG_WAIT_REAL_S", 600)
+    monkeypatch.setattr(cluster["s1"].state, "on_progress", lines.append)
+    cluster.check_replication("partition", KEYS, stories=["update"], for_s=0.3)
+    assert any("step 2 " in line for line in lines)
+    assert [line for line in lines if "waiting" in line or "update-1-" in line] == []
+
+
+@on_store()
+def test_the_summary_has_the_measured_duration_of_the_longest_fault(cluster):
+    """`flapping` keeps no fault for as long as `for_s`."""
+    cluster.check_replication("flapping", KEYS, stories=["update"], for_s=2, durable=False)
+    cuts = [fault for fault in read_history(cluster.histories[-1]).faults if fault.facts.cut]
+    longest_s = max(cut.until_ns - cut.since_ns for cut in cuts) / 1e9 / cluster.time_scale
+    (row,) = cluster.parts.replication_rows
+    assert float(row[-1].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06 if longest_s < 2 else 0.6)
+
+
+def failure_of(cluster, scenario, **arguments):
+    with pytest.raises(AssertionError) as failure:
+        cluster.check_replication(scenario, KEYS, **{"for_s": 0.5, "within_s": 2, **arguments})
+    return str(failure.value)
+
+
+def names_s1(_api):
+    return "s1"
+
+
+@pytest.mark.parametrize(
+    "reads",
+    [
+        pytest.param("own", marks=on_store(quirks.StopsPullingAfterACut, leader=names_s1)),
+        pytest.param("own", marks=on_store(quirks.StopsPullingAfterACut, leader=names_s1, data=None)),
+        pytest.param("of_s1", marks=on_store(quirks.StopsPullingAndReadsElsewhere, leader=names_s1)),
+    ],
+)
+def test_a_failure_begins_with_a_stuck_node_and_quotes_the_logs(cluster, reads):
+    message = failure_of(cluster, "partition", nodes=["s1"], stories=["update", "create"])
+    assert message.startswith("s3 has shown no change")
+    assert ("own contents" in message) is (reads == "of_s1")
+    assert re.search(r"s3 .*\n +\d+ times: pull \d+ failed", message)
+    assert re.search(r"leader s1 .*\n +\d+ times: warning: s3 is behind", message)
+
+
+@on_store(quirks.KeepsDeletesToItselfAfterACut)
+def test_a_node_that_gets_only_some_changes_is_not_called_stuck(cluster):
+    assert failure_of(cluster, "partition", stories=["update", "delete"]).startswith("The nodes differ")
+
+
+@pytest.mark.parametrize(
+    "has_come_back",
+    [
+        pytest.param(False, marks=on_store(quirks.IgnoresDeletes)),
+        pytest.param(False, marks=on_store(quirks.IgnoresDeletesDuringACut)),
+        pytest.param(True, marks=on_store(quirks.ForgetsDeletesInARestart)),
+    ],
+)
+def test_a_value_is_said_to_come_back_only_if_its_delete_had_an_effect(cluster, has_come_back):
+    headline = failure_of(cluster, "partition", stories=["delete"]).partition("\n")[0]
+    assert "deleted value" in headline
+    assert ("came back" in headline) is has_come_back
+
+
+@pytest.mark.parametrize("story", ["update", "delete"])
+@on_store(quirks.RefusesWhatItAppliesDuringACut)
+def test_a_refused_change_that_took_effect_is_shown_with_its_response(cluster, story):
+    message = " ".join(failure_of(cluster, "partition", stories=[story]).split())
+    assert re.search(r"404.*5xx.*Indeterminate", message)
 
 
 @on_store(quirks.DropsDeletesWhenAlone)
@@ -123,3 +196,4 @@ def test_a_fixed_primary_is_advised_only_if_the_node_has_not_refilled_itself(clu
     with pytest.raises(AssertionError, match="s1 had returned empty") as failure:
         cluster.check_replication("empty_node", KEYS, stories=["delete", "untouched"], for_s=0.3, within_s=2)
     assert ("nodes=['s1']" in str(failure.value)) is is_advised
+    assert not is_advised or str(failure.value).startswith("s1 has shown no change")

@@ -268,11 +268,12 @@ def test_contents_that_never_change_get_a_note(cluster):
     assert "data=" in note
 
 
-@on_store(quirks.RenewsLeases)
-def test_unrelated_entries_may_keep_changing(cluster):
+@pytest.mark.parametrize("quirk", [quirks.RenewsLeases, quirks.RenewsLeasesNamedLikeKeys])
+def test_unrelated_entries_may_keep_changing(cluster_factory, quirk):
+    cluster = cluster_factory(program=program(quirks.make_app, {"QUIRK": quirk.__name__}), nodes=3)
     result = cluster.check_replication("partition", KEYS, stories=["delete"], for_s=0.5, within_s=20)
     assert result.verdict == "passed"
-    assert [note for note in result.notes if "again" in note] == []
+    assert [note for note in result.notes if "again" in note or "gone" in note] == []
 
 
 @on_store(quirks.RenewsLeases, data=lambda api: {"all": api.get("/keys").json()})

@@ -2,6 +2,7 @@
 
 from contextlib import closing
 from dataclasses import dataclass, replace
+from functools import partial
 
 import pytest
 
@@ -139,6 +140,24 @@ def test_the_promises_are_those_of_the_system_unless_the_test_has_its_own(cluste
     assert promises(REDIS) == ("any", False)  # The system cannot vouch for the order of other functions.
     with pytest.raises(ValueError, match="durable=False"):
         promises(durable=True, within_s=3)
+
+
+def test_what_setup_leaves_uncommitted_on_postgres_is_kept(cluster_factory):
+    def execute(statement, connection, *values):
+        with connection.transaction():
+            cursor = connection.execute(statement, values)
+            return next(iter(cursor.fetchone() or ()), None) if cursor.description else None
+
+    result = cluster_factory(program=require(Postgres(nodes=3))).check_replication(
+        "no_fault",
+        setup=lambda connection, _keys: connection.execute("CREATE TABLE t (k text PRIMARY KEY, v text)"),
+        write=partial(execute, "INSERT INTO t VALUES (%s, %s) ON CONFLICT (k) DO UPDATE SET v = excluded.v"),
+        delete=partial(execute, "DELETE FROM t WHERE k = %s"),
+        read=partial(execute, "SELECT v FROM t WHERE k = %s"),
+        nodes=["pg1"],
+        **BRIEFLY,
+    )
+    assert result.verdict == "passed"
 
 
 # ---- which nodes are hit, and which are read ----
@@ -355,4 +374,7 @@ def test_a_store_keeps_its_promises_in_every_scenario(cluster_factory, store, sc
         assert "No setting" in words_of(failure)
     else:
         expected = "not applicable" if scenario in RULED_OUT.get(store, ()) else "passed"
-        assert cluster.check_replication(scenario).verdict == expected
+        result = cluster.check_replication(scenario)
+        assert result.verdict == expected
+        if scenario == "failover" and store == "galera":
+            assert any("majority" in note and "primary component" in note for note in result.notes)

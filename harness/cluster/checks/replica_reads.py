@@ -5,10 +5,11 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Any, cast
 
+from cutheal.clock import Pace
 from cutheal.harness.checkers import Conclusion, Inconclusive, Value, Verdict, check_deletes
 from cutheal.harness.checkers.eventual.checker import check_eventual, legal_values_by_key
 from cutheal.harness.checkers.grouping import successful
-from cutheal.harness.checkers.history import Call, History, Kind
+from cutheal.harness.checkers.history import Call, FaultSpan, History, Kind
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.checks.replicas import Replicas, happens, why_not_whole
 from cutheal.harness.cluster.parts import ClusterParts
@@ -27,6 +28,12 @@ HOLD_MIN_NODE_S = 1.0
 _UNUSED_NUMBERS = range(900_001, 900_021)
 _VALUE = "900000.1"
 """It has the form of the clients' values, and equals none of them."""
+
+
+def longest_fault_real_s(faults: Iterable[FaultSpan], pace: Pace) -> float:
+    """Return the wall-clock duration of the longest of those faults of a history that have ended."""
+    spans_ns = (pace.real(fault.until_ns) - pace.real(fault.since_ns) for fault in faults if fault.until_ns)
+    return max(spans_ns, default=0) / 1e9
 
 
 def _further_keys(model: Any) -> list[Any]:
@@ -75,11 +82,7 @@ class ReplicaReads:
 
     def _hold_real_s(self, history: History) -> float:
         """Return a third of the longest fault, because the pauses between retries grow while one lasts."""
-        real_ns = history.pace.real
-        spans_ns = (
-            real_ns(fault.until_ns) - real_ns(fault.since_ns) for fault in history.faults if fault.until_ns
-        )
-        third_real_s = min(max(spans_ns, default=0) / 3e9, self._within_real_s)
+        third_real_s = min(longest_fault_real_s(history.faults, history.pace) / 3, self._within_real_s)
         return max(HOLD_MIN_NODE_S / self._cluster.deployment.speed, third_real_s)
 
     def check_deletes(self, keys: Sequence[str], *, needs_setup: bool) -> Conclusion:

@@ -4,15 +4,14 @@ The dangerous moments are short, and a real server takes seconds to restart. So 
 are aimed: at a write to the node's files, or at a change that it has just begun to show.
 """
 
-import os
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext
 from itertools import dropwhile
-from pathlib import Path
 
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.agreement import has_data_files
+from cutheal.harness.cluster.replication.data_files import Files, describe_files
 from cutheal.harness.cluster.replication.stage import QUICK_POLL_REAL_S, Round, Stage
 from cutheal.harness.cluster.replication.stories import DELETE
 from cutheal.harness.programs.protocol import Capability, View
@@ -28,15 +27,15 @@ WATCHED_KEYS = 4
 POLL_REAL_S = 0.002
 FILE_POLL_REAL_S = 0.0005
 
-Files = dict[str, tuple[int, int]]
-"""The size of each file, and the time of its last change."""
-
 
 def few_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """The node is killed as soon as it shows anything new, which it may not have stored yet."""
     with _catching_up(stage, a, b, c, FEW_KEYS) as victim:
-        victim.kill_at_progress()
-        if victim.is_behind():
+        if not victim.kill_at_progress():
+            stage.store.verdict.note(
+                f"{c.name} did not begin to catch up in time to be killed at that moment; raise for_s="
+            )
+        elif victim.is_behind():
             victim.kill_at_progress()
 
 
@@ -86,16 +85,18 @@ class _Victim:
         self._store.run_for(latencies * self._latency_real_s)
         self._restart_cut_off()
 
-    def kill_at_progress(self) -> None:
-        """Kill the node as soon as it shows a further change, if it does."""
+    def kill_at_progress(self) -> bool:
+        """Kill the node as soon as it shows a further change. Return whether it has shown one in time."""
         self._reconnect()
-        if self._store.happens(
+        has_progressed = self._store.happens(
             f"{self._node.name} to catch up",
             lambda: any(map(self._has_caught_up_on, self._outdated)),
             self._store.for_real_s,
             poll_real_s=POLL_REAL_S,
-        ):
+        )
+        if has_progressed:
             self._stage.restart(self._node)
+        return has_progressed
 
     def kill_at_writes(self) -> None:
         """Kill the node at its first write and, if it is then still behind, at its second.
@@ -107,7 +108,7 @@ class _Victim:
             return
         self._restart_cut_off()
         if self.is_behind() and self._reconnect_until_write():
-            self._await_write(_describe_files(self._node.data_dir), self._latency_real_s)
+            self._await_write(describe_files(self._node.data_dir), self._latency_real_s)
             self._stage.restart(self._node)
 
     def _reconnect(self) -> None:
@@ -129,14 +130,14 @@ class _Victim:
         store.happens(f"{node.name} to start", is_ready, store.for_real_s, poll_real_s=QUICK_POLL_REAL_S)
 
     def _reconnect_until_write(self) -> bool:
-        before = _describe_files(self._node.data_dir)
+        before = describe_files(self._node.data_dir)
         self._reconnect()
         return self._await_write(before, self._stage.fraction(1 / 2))
 
     def _await_write(self, before: Files, within_real_s: float) -> bool:
         return self._store.happens(
             f"{self._node.name} to write to its files",
-            lambda: _describe_files(self._node.data_dir) != before,
+            lambda: describe_files(self._node.data_dir) != before,
             within_real_s,
             poll_real_s=FILE_POLL_REAL_S,
         )
@@ -166,16 +167,6 @@ def _catching_up(stage: Stage, a: Node, b: Node, c: Node, key_count: int) -> Ite
 
 def _stores_in_files(stage: Stage, node: Node) -> bool:
     return stage.is_durable and has_data_files(node)
-
-
-def _describe_files(directory: Path) -> Files:
-    files = {}
-    for parent, _, names in os.walk(directory):
-        for path in (Path(parent, name) for name in names):
-            with suppress(OSError):  # The node has just removed it.
-                status = path.stat()
-                files[str(path)] = status.st_size, status.st_mtime_ns
-    return files
 
 
 ROUNDS: tuple[Round, ...] = (few_changes, few_changes_half_stored, many_changes)

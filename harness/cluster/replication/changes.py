@@ -10,6 +10,7 @@ from cutheal.harness.cluster.replication.failure import failure_with_lines
 from cutheal.harness.cluster.replication.player import change_of
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import PROBE
+from cutheal.harness.cluster.replication.suspects import Suspects
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -29,7 +30,8 @@ def await_writers(store: CheckedStore) -> list[str]:
 
     if not store.happens("the nodes to take writes", are_enough, store.within_real_s):
         errors = [store.replicas.errors[name] for name in refusing]
-        raise failure_with_lines(store, f"Writes fail on {join_words(list(refusing))}", errors)
+        problem = f"Writes fail on {join_words(list(refusing))}"
+        raise failure_with_lines(store, problem, errors, suspects=Suspects(list(refusing)))
     return [name for name in store.writers if name not in refusing]
 
 

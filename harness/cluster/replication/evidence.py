@@ -105,6 +105,12 @@ def account_for_comparisons(store: CheckedStore) -> None:
         )
     if contents.restless:
         verdict.note("not compared, because the nodes' contents kept changing", _some(contents.restless))
+    if vanished := contents.vanished_entries():
+        verdict.note(
+            "data that the nodes had before the check is gone from all of them; unless it has expired, the "
+            "store has lost it",
+            f"{len(vanished):,} of the entries of data=, namely {_some(vanished)}",
+        )
     deleted = [key for key, value in store.keys.agreed_values.items() if value is None]
     if listed := [contents.entries_by_key[key] for key in deleted if key in contents.entries_by_key]:
         verdict.note(

@@ -34,7 +34,7 @@ def pending_writes(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
             flow.add_client(share, pause_real_s=stage.fraction(1 / 6))
         if successor := stage.await_successor(a):
             filled = 0
-            while filled <= flow.unacknowledged and stage.await_write([successor]):
+            while filled <= flow.unacknowledged and stage.require_write(successor, a):
                 filled += 1
             flow.add_client(last)
             stage.run_for(1 / 30)  # The write has to reach the log before the heal.
@@ -66,7 +66,7 @@ def longer_stale_log(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
         if successor:
             with stage.down(successor):
                 cut.heal()
-                stage.await_write([node for node in stage.nodes if node is not successor])
+                stage.require_majority_write(killed=successor)
 
 
 def kill_under_load(stage: Stage, a: Node, _b: Node, _c: Node) -> None:

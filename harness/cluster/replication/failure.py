@@ -7,7 +7,7 @@ from textwrap import wrap
 from cutheal.excerpt import LINE_CHARS_MAX, WRAP_COLUMNS, excerpt, pluralize
 from cutheal.failure_facts import with_facts
 from cutheal.harness.checkers import Anomaly, Finding, Operation, Value
-from cutheal.harness.checkers.eventual.checker import PROBLEMS, describe_ending
+from cutheal.harness.checkers.eventual.checker import describe_ending, describe_problems
 from cutheal.harness.checkers.eventual.excuses import excuses_for, exits_of
 from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
@@ -16,6 +16,7 @@ from cutheal.harness.checkers.grouping import final_reads, group_map_operations,
 from cutheal.harness.checkers.history import History
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.stories import PROBE
+from cutheal.harness.cluster.replication.suspects import NO_SUSPECTS, Suspects, find_stuck, quote_logs
 
 STORIES_TOLD = 3
 """For each kind of finding, so many stories are told in full. The others are named."""
@@ -25,12 +26,18 @@ _COLUMNS = WRAP_COLUMNS - len("E       ")
 
 
 def failure_with_lines(
-    store: CheckedStore, problem: str, details: Iterable[str], *remarks: str, key: str | None = None
+    store: CheckedStore,
+    problem: str,
+    details: Iterable[str],
+    *remarks: str,
+    key: str | None = None,
+    suspects: Suspects = NO_SUSPECTS,
 ) -> AssertionError:
     """Return a failure that the model has no finding for. `key` names the key that it concerns, if any."""
     lines = [*explain_first(list(details), lambda line: excerpt(line, LINE_CHARS_MAX)), *remarks]
-    headline = f"{problem} {store.moment}"
-    return _failure(store, headline, [headline, *(f"  {line}" for line in lines)], [key] if key else [])
+    headline = f"{suspects.preamble}{problem} {store.moment}"
+    body = [*(f"  {line}" for line in lines), *quote_logs(store, suspects)]
+    return _failure(store, headline, [headline, *body], [key] if key else [])
 
 
 def failure_with_stories(
@@ -38,13 +45,17 @@ def failure_with_stories(
 ) -> AssertionError:
     """Return a failure with one paragraph for each kind of finding. They are sorted by kind."""
     subhistories = group_map_operations(history.operations)
-    headline = f"{PROBLEMS[findings[0].kind].capitalize()} {store.moment}"
+    suspects = find_stuck(store, history)
+    problems = describe_problems(findings, history)
+    headline = f"{suspects.preamble}{problems[findings[0].kind].capitalize()} {store.moment}"
     known_losses = _known_losses(store, history, findings)
     lines: list[str] = []
     for kind, group in groupby(findings, lambda finding: finding.kind):
         of_kind = list(group)
-        problem = f"Also, {PROBLEMS[kind]}" if lines else headline
+        problem = f"Also, {problems[kind]}" if lines else headline
         lines.append(f"{problem} ({len(of_kind)} of {pluralize(len(store.keys.stories), 'key')})")
+        if len(lines) == 1:
+            lines += quote_logs(store, suspects)
         lines += _tell_stories(store, history, [str(finding.key) for finding in of_kind])
         if kind is Anomaly.DIVERGED:
             lines += _paragraph(_explain_divergence(store, do_contents_differ=do_contents_differ))

@@ -1,7 +1,7 @@
 """Names the keys and values of one check, and remembers which story each key belongs to."""
 
 import re
-from collections.abc import Callable, Collection, Hashable, Iterable
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from itertools import count, islice
 
 from cutheal.harness.cluster.replication.stories import (
@@ -41,8 +41,11 @@ class Keys:
         """How many changes each key had had by then."""
         self._series = series
         self._key_numbers, self._value_numbers = count(1), count(1)
-        self._by_number: dict[str, str] = {}
-        self._number_pattern = re.compile(rf"[a-z]-{series}-(\d+)")
+        self._names: dict[str, str] = {}
+        """For the number of each key, the key without its unusual suffix."""
+        self._checked: dict[str, str] = {}
+        """For each of those names, the whole key, unless its value does not matter."""
+        self._number_pattern = re.compile(rf"-{series}-(\d+)")
 
     def new(
         self,
@@ -61,14 +64,17 @@ class Keys:
             number for number in islice(self._key_numbers, _CANDIDATES_MAX) if prefers(key_of(number))
         )
         number = next(preferred, None) or next(self._key_numbers)
-        key = self._by_number[str(number)] = key_of(number)
+        name = self._names[str(number)] = key_of(number).removesuffix(suffix)
+        key = self._checked[name] = key_of(number)
         self.first_values[key] = self.new_value() if first_value is None else first_value
         self.stories[key] = story
         return key
 
     def new_unchecked(self, suffix: str) -> str:
         """Return an unused key whose value does not matter."""
-        return f"trial-{self._series}-{next(self._key_numbers)}{suffix}"
+        number = next(self._key_numbers)
+        name = self._names[str(number)] = f"trial-{self._series}-{number}"
+        return name + suffix
 
     def new_value(self) -> str:
         """Return an unused value."""
@@ -90,9 +96,20 @@ class Keys:
 
     def named_in(self, text: str) -> str | None:
         """Return the key that a text contains, as in `/items/delete-1-7`, unless it has several or none."""
-        numbers = self._number_pattern.findall(text)
-        return self._by_number.get(numbers[0]) if len(numbers) == 1 else None
+        names = set(self._names_in(text))
+        return self._checked.get(names.pop()) if len(names) == 1 else None
+
+    def are_named_in(self, text: str) -> bool:
+        """Return whether a text contains any of the keys."""
+        return any(self._names_in(text))
 
     def are_mentioned_in(self, text: str) -> bool:
-        """Return whether a text has something that looks like one of the keys or values."""
-        return bool(self._number_pattern.search(text) or _VALUE.search(text))
+        """Return whether a text contains any of the keys, or something that looks like one of the values."""
+        return self.are_named_in(text) or bool(_VALUE.search(text))
+
+    def _names_in(self, text: str) -> Iterator[str]:
+        """Yield the keys in a text without their suffixes. A store may escape those, or change the case."""
+        for match in self._number_pattern.finditer(text):
+            name = self._names.get(match[1])
+            if name and text[max(0, match.end() - len(name)) : match.end()].lower() == name:
+                yield name

@@ -60,6 +60,16 @@ class Leadership:
             return error.reason
         return None
 
+    def why_no_writes_without(self, killed: Node) -> str | None:
+        """Return what in a whole system's design keeps the other nodes from taking writes, if it says so."""
+        if not (system := self._store.system):
+            return None
+        formation = Formation(self._parts.deployment, self._parts.leaders, system)
+        try:
+            return formation.failover_problem(killed, self._key)
+        except Exception:  # noqa: BLE001 - a system may query the killed node, and then has no explanation
+            return None
+
     def await_successor(self, old: Node) -> Node | None:
         """Replace a whole system's leader, which is cut off or down. Return the successor, if one comes."""
         try:

@@ -41,10 +41,10 @@ def in_lockstep(
             if threads:
                 clients.has_begun.wait(store.within_real_s)
             yield
-            if not ends_with_block:
-                store.happens(
-                    "the clients to finish", lambda: all(map(Future.done, threads)), store.within_real_s
-                )
+            if not ends_with_block and not store.happens(
+                "the clients to finish", lambda: all(map(Future.done, threads)), store.within_real_s
+            ):
+                store.verdict.note("writes were too slow to send all concurrent changes; raise within_s=")
         finally:
             clients.stopping.set()
     for thread in threads:

@@ -87,7 +87,7 @@ class Player:
                 left = pluralize(len(keys) - played, "key")
                 store.verdict.note(f"writes were too slow to play the stories of {left}; raise within_s=")
                 return
-            store.progress.report(f"waiting for the requests of {key}")
+            store.progress.report_step()
             if self._taker(here) or self._await_taker(here):
                 self._look_for_shards(there)
             self._play_story(key, here, there)
@@ -129,7 +129,7 @@ class Player:
     def _play_story(self, key: str, here: str, there: str) -> None:
         story = self._keys.stories[key]
         values = self._keys.new_values(key, story.here)
-        node, has_succeeded = self.send(here, key, values, reads_back=story.is_conflict)
+        node, has_succeeded = self.send(here, key, values, reads_back=story.is_conflict or story.reads_back)
         if node is None:
             self._unplayed_keys[here].append(key)
             self._keys.skipped[key] = "The story was skipped, because no node took writes."

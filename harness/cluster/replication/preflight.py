@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from contextlib import closing, nullcontext
 from functools import partial
+from typing import Any
 
 from cutheal.excerpt import excerpt, join_words
 from cutheal.harness.checkers.eventual.checker import describe_value
@@ -36,6 +37,8 @@ def set_up(store: CheckedStore, setup: Callable[..., object], connect: Connect |
         try:
             with closing(usual.connected_by(connect)) if connect else nullcontext(usual) as client:
                 replicas.guarded(f"setup= on {node}", partial(client.invoke, setup, []))
+                if connect:
+                    replicas.guarded(f"the commit of setup= on {node}", partial(client.invoke, _commit))
         except (Refused, Indeterminate) as error:
             errors.append(str(error))
             return False
@@ -45,9 +48,16 @@ def set_up(store: CheckedStore, setup: Callable[..., object], connect: Connect |
         raise _mistake("setup= has failed on every node", errors[-1])
 
 
+def _commit(connection: Any) -> None:
+    """Commit what `setup` has left open on a DB-API connection, because closing that would roll it back."""
+    if hasattr(type(connection), "commit"):  # A client of MongoDB takes any attribute for a database.
+        connection.commit()
+
+
 def try_functions(store: CheckedStore, leadership: Leadership) -> None:
     """Write, read and delete without a fault, and learn which nodes take writes."""
     store.contents.ignore_present_differences()
+    store.contents.note_earlier_entries()
     written = _write_through_each_node(store)
     if not (store.do_all_take_writes or store.do_followers_refuse):
         _note_refusals(store, list(written), leadership)

@@ -6,13 +6,14 @@ from threading import get_ident
 from cutheal.clock import monotonic
 from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 
-FIRST_REPORT_REAL_S = 20.0
-"""Most checks have ended by then."""
+STEP_INTERVAL_REAL_S = 60.0
+"""A check that proceeds as usual names its step this often. Most have ended before the first line."""
 
 LONG_WAIT_REAL_S = 10.0
-"""One wait that lasts this long gets the first line sooner, as a slow start does."""
+"""A wait that lasts this long is unusual. A shorter one is not reported, because it looks like a finding."""
 
-REPORT_INTERVAL_REAL_S = 20.0
+WAIT_INTERVAL_REAL_S = 20.0
+"""The time between two lines during a long wait."""
 
 
 class Progress:
@@ -22,20 +23,27 @@ class Progress:
         self.step = "the setup"
         self._scenario = scenario
         self._on_progress = on_progress
-        self._began = monotonic()
-        self._reported_at: float | None = None
+        self._began = self._printed_at = monotonic()
         self._test_thread = get_ident()
 
-    def report(self, activity: str, since: float | None = None) -> None:
-        """Print the step and an activity if a line is due. `since` is the time at which that began."""
+    def report_step(self) -> None:
+        """Print the step, if no line has been printed for a while."""
+        if monotonic() - self._printed_at >= STEP_INTERVAL_REAL_S:
+            self._print(self.step)
+
+    def report_wait(self, description: str, began: float) -> None:
+        """Print what is being awaited since `began` if that takes unusually long, or else the step."""
         now = monotonic()
-        elapsed_real_s = now - self._began
-        if self._reported_at is None:
-            is_due = elapsed_real_s >= FIRST_REPORT_REAL_S or now - (since or now) >= LONG_WAIT_REAL_S
+        has_reported_it = self._printed_at >= began + LONG_WAIT_REAL_S
+        due = self._printed_at + WAIT_INTERVAL_REAL_S if has_reported_it else began + LONG_WAIT_REAL_S
+        if now >= due:
+            self._print(f"{self.step}, waiting for {description}")
         else:
-            is_due = now - self._reported_at >= REPORT_INTERVAL_REAL_S
-        if not is_due or get_ident() != self._test_thread:  # No other thread may suspend pytest's capture.
+            self.report_step()
+
+    def _print(self, activity: str) -> None:
+        if get_ident() != self._test_thread:  # No other thread may suspend pytest's capture.
             return
-        self._reported_at = now
-        line = f"still checking {self._scenario}, after {elapsed_real_s:.0f} s: in {self.step}, {activity}"
+        self._printed_at = monotonic()
+        line = f"still checking {self._scenario}, after {self._printed_at - self._began:.0f} s: in {activity}"
         self._on_progress(excerpt(line, LINE_CHARS_MAX))

@@ -37,6 +37,8 @@ class ResultBuilder:
     def __init__(self, scenario: str) -> None:
         self.result = ReplicationResult(scenario)
         self.has_scenario_passed = False
+        self.longest_fault = "-"
+        """The measured duration of the scenario's longest fault, for the summary."""
         self._remarks: dict[str, Remark] = {}
 
     def note(self, text: str, evidence: str | None = None) -> None:
@@ -47,9 +49,9 @@ class ResultBuilder:
         """Like `note`, for a fact that follows from the arguments. The summary says it once for a run."""
         self._add(RemarkKind.CHECK_LIMIT, text)
 
-    def note_untested_timers(self, duration: str) -> None:
+    def note_untested_timers(self) -> None:
         """Tell the summary alone what holds for every check, and so is no note about this one."""
-        text = f"timers of the store that are longer than a fault, which lasted about {duration}; see for_s="
+        text = "timers of the store that are longer than the longest fault; see for_s="
         self._remarks[text] = Remark(RemarkKind.CHECK_LIMIT, text)
 
     def note_not_tested(self, text: str, evidence: str | None = None) -> None:
@@ -94,7 +96,8 @@ class ResultBuilder:
             verdict += " after the scenario"
         if notes := self._texts(RemarkKind.CHECK_NOTE):
             verdict += f", with {pluralize(len(notes), 'note')}"
-        return [result.scenario, verdict, str(result.keys), f"{result.acknowledged} of {result.sent}"]
+        acknowledged = f"{result.acknowledged} of {result.sent}"
+        return [result.scenario, verdict, str(result.keys), acknowledged, self.longest_fault]
 
     def _add(self, kind: RemarkKind, text: str, evidence: str | None = None) -> None:
         if text not in self._remarks:

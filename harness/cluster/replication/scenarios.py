@@ -157,8 +157,7 @@ def _empty_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
     stage.note_emptied(a)
     stage.settle()
     stage.await_writers()
-    stage.play(second, a, b)
-    stage.finish_stories()
+    stage.play_without_fault(second, a, b)
 
 
 def _empty_node_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
@@ -168,6 +167,7 @@ def _empty_node_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
         first = stage.only_new(first)
     with stage.during(stage.separate(a), f"{a.name} had been cut off"):
         stage.restart(a, wipe=True)
+        stage.wipe_audit.after_isolated_start(a, second)
         stage.play(first, a, b)
         stage.play(second, b, c)
     stage.note_emptied(a, " inside a partition")
@@ -201,8 +201,7 @@ def _backlog(stage: Stage, a: Node, b: Node, _c: Node) -> None:
 def _everything_deleted(stage: Stage, a: Node, b: Node, _c: Node) -> None:
     """A store in which everything was deleted must not be taken for a new one."""
     first, _ = stage.prepare()
-    stage.play(first, a, b)
-    stage.finish_stories()
+    stage.play_without_fault(first, a, b)
     stage.settle()
     with stage.during(stage.separate(a), f"{a.name} had been cut off from the deletion of all keys"):
         stage.delete_all(b)

@@ -65,6 +65,8 @@ class CheckedStore:
     arguments: Sequence[str]
 
     began: float = field(default_factory=monotonic)
+    agreed_at: float = 0.0
+    """The CLOCK_MONOTONIC time at which the nodes last agreed on all keys."""
     moment: str = "without any fault"
     """What has happened last. It completes the first line of a failure."""
     do_all_take_writes: bool = True
@@ -101,7 +103,7 @@ class CheckedStore:
         def poll() -> object:
             result = condition()
             if not result:
-                self.progress.report(": ".join([f"waiting for {name}", *last_seen[:1]]), began)
+                self.progress.report_wait(": ".join([name, *last_seen[:1]]), began)
             return result
 
         return happens(self.parts, name, poll, within_real_s, poll_real_s)
@@ -109,7 +111,8 @@ class CheckedStore:
     def run_for(self, real_s: float) -> None:
         """Let the nodes run, unless the duration is negative."""
         if real_s > 0:
-            self.happens(f"{self.format_duration(real_s)} to pass", lambda: False, real_s)
+            name = f"{self.format_duration(real_s)} to pass"
+            happens(self.parts, name, self.progress.report_step, real_s, POLL_REAL_S)
 
     def format_duration(self, real_s: float) -> str:
         """Format a duration in the unit of `for_s` and `within_s`."""

@@ -26,6 +26,7 @@ class Story(NamedTuple):
         there: The requests to the second node.
         is_new: Whether the key has no value at first.
         waits: Whether the second node is sent its requests only once it shows those of the first.
+        reads_back: Whether the first node is read after its requests, which shows if they have taken effect.
     """
 
     name: str
@@ -33,6 +34,7 @@ class Story(NamedTuple):
     there: tuple[Action, ...] = ()
     is_new: bool = False
     waits: bool = False
+    reads_back: bool = False
 
     @property
     def is_conflict(self) -> bool:
@@ -42,7 +44,7 @@ class Story(NamedTuple):
 
 # The plain stories come first, because a node that refuses writes is sent only a few.
 STORIES = (
-    Story("delete", (DELETE,)),
+    Story("delete", (DELETE,), reads_back=True),
     Story("update", (WRITE,)),
     Story("create", (WRITE,), is_new=True),
     Story("untouched"),

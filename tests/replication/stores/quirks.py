@@ -360,6 +360,152 @@ class LeavesATombstoneAndRefuses(LastWriterWins):
             raise NoSuchKey
 
 
+class NoticesCuts(LastWriterWins):
+    """It is correct. s3 finds out for each change whether it can reach s2."""
+
+    reaches, on_ping = GoesOnAlone.reaches, GoesOnAlone.on_ping
+
+    @property
+    def is_cut_off(self):
+        return self.name == "s3" and not self.reaches("s2")
+
+
+class IgnoresDeletesDuringACut(NoticesCuts):
+    def change(self, key, value):
+        if value is not None or not self.is_cut_off:
+            super().change(key, value)
+
+
+class RefusesWhatItAppliesDuringACut(NoticesCuts):
+    def change(self, key, value):
+        super().change(key, value)
+        if self.is_cut_off:
+            raise NoSuchKey
+
+
+class RemembersACut(LastWriterWins):
+    """It is correct. s3 notes when a pull has failed after the keys of a scenario have been created."""
+
+    was_cut_off = False
+
+    def sync(self, peer):
+        try:
+            super().sync(peer)
+        except Unavailable:
+            self.was_cut_off |= self.name == "s3" and any("first" not in key for key in list(self.entries))
+            raise
+
+
+class StopsPullingAfterACut(RemembersACut):
+    """s3 and s1 keep logging that, among the lines of an access log."""
+
+    def sync(self, peer):
+        for _ in range(3):
+            print(f"access {peer} {time.time_ns()}\nserved {peer}\npolled {peer}", flush=True)
+        if self.was_cut_off:
+            print(f"pull {time.time_ns()} failed", flush=True)
+            return
+        if self.name == "s1":
+            print(f"warning: s3 is behind at {time.time_ns()}", flush=True)
+        super().sync(peer)
+
+
+class StopsPullingAndReadsElsewhere(StopsPullingAfterACut):
+    def read(self, key):
+        return self.call("s1", "read", key=key) if self.was_cut_off else super().read(key)
+
+    def on_read(self, key):
+        return self.read(key)
+
+
+class KeepsDeletesToItselfAfterACut(RemembersACut):
+    def merge(self, entry):
+        if entry["value"] is not None or entry["stamp"][1] == self.name or not self.was_cut_off:
+            super().merge(entry)
+
+
+class KeepsItsJournalElsewhere(LastWriterWins):
+    """Only its identity is in its directory. It opens the journal for each change."""
+
+    def start(self):
+        self.path = Path(f"{self.directory}.db")
+        self.path.touch()
+        for line in self.load().splitlines():
+            self.apply(json.loads(line))
+        return super().start()
+
+    def load(self):
+        return self.path.read_text()
+
+    def commit(self, record):
+        with self.lock, self.path.open("a") as file:
+            print(json.dumps(record), file=file)
+            self.apply(record)
+
+
+class LogsHereAndKeepsItsJournalElsewhere(KeepsItsJournalElsewhere):
+    def commit(self, record):
+        super().commit(record)
+        with (self.directory / "server.log").open("a") as file:
+            print("stored", record["key"], file=file)
+
+
+class HidesItsJournalElsewhere(KeepsItsJournalElsewhere):
+    """No read of the journal is seen, as with a program in another language."""
+
+    def load(self):
+        with self.path.open("r+") as file:
+            return file.read()
+
+
+class ExportsItsChanges(LastWriterWins):
+    """This is correct. It also appends each change to a file elsewhere, which it never reads."""
+
+    def commit(self, record):
+        super().commit(record)
+        with Path(f"{self.directory}.export").open("a") as file:
+            print(json.dumps(record), file=file)
+
+
+class ForgetsCustomersInARestart(LastWriterWins):
+    def commit(self, entry):
+        if entry["key"].startswith("customer"):
+            self.apply(entry)
+        else:
+            super().commit(entry)
+
+
+class ReversesConflictsInARestart(LastWriterWins):
+    """After a restart, the other one of two conflicting writes wins."""
+
+    def start(self):
+        self.has_restarted = self.journal.tell() > 0
+        return super().start()
+
+    def value(self, key):
+        rivals = {entry["value"]: entry["stamp"] for entry in self.feed if entry["key"] == key}
+        if self.has_restarted and len(rivals) == 2 and None not in rivals and key.startswith("both-create"):
+            return min(rivals, key=rivals.get)
+        return super().value(key)
+
+    def merge(self, entry):
+        """Keep the losers too."""
+        with self.lock:
+            if entry not in self.feed:
+                self.commit(entry)
+
+    def apply(self, entry):
+        self.feed.append(entry)
+        self.entries[entry["key"]] = max(
+            entry, self.entries.get(entry["key"], entry), key=lambda rival: rival["stamp"]
+        )
+
+
+class RenewsLeasesNamedLikeKeys(RenewsLeases):
+    def change(self, key, value):
+        super().change(key.replace("lease-s", "shard-1-"), value)
+
+
 def wait_by_time_of_day():
     """Wait as `threading` does on conda-forge's Python."""
     deadline = (ctypes.c_long * 2)(*divmod(time.time_ns() + round(SYNC_INTERVAL_S * 1e9), 10**9))

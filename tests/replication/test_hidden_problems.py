@@ -1,0 +1,160 @@
+"""A check that finds no illegal value still reports an outage, a wipe without effect, and suspect data."""
+
+from dataclasses import dataclass
+
+import pytest
+
+from cutheal import DistributedSystem, Refused
+from tests.replication.stores import quirks
+from tests.replication.subjects import KEYS, on_store, program
+
+pytestmark = pytest.mark.takes_long
+
+BRIEFLY = {"for_s": 0.3, "stories": ["update", "untouched"]}
+WRITE = KEYS["eventual"]["write"]
+
+
+def notes_with(phrase, result):
+    return [note for note in result.notes if phrase in note]
+
+
+# ---- outages ----
+
+
+def refusing_while(is_refused):
+    def write(api, key, value):
+        if is_refused():
+            raise Refused("no leader")
+        WRITE(api, key, value)
+
+    return write
+
+
+def is_down(cluster, *names):
+    return [node.name for node in cluster.nodes if not node.is_running] in [[name] for name in names]
+
+
+@on_store(leader=lambda _api: "s1")
+def test_a_majority_that_takes_no_write_in_a_failover_has_tested_nothing(cluster):
+    write = refusing_while(lambda: is_down(cluster, "s2", "s3"))
+    result = cluster.check_replication("failover", KEYS, write=write, for_s=0.3, within_s=3)
+    assert result.verdict == "not tested"
+    assert notes_with("majority", result)
+
+
+@dataclass(frozen=True)
+class Pairs(DistributedSystem):
+    """A system that needs its second node, and may say so."""
+
+    explanation: str | None
+    name = "pairs"
+
+    def programs(self, prefix):
+        store = program(quirks.make_app, {"QUIRK": "LastWriterWins"}, netns=True)
+        return {f"{prefix}s{number}": store for number in (1, 2, 3)}
+
+    def url(self, addresses):
+        return f"http://{addresses[0]}"
+
+    def write(self, leader, others, key):
+        pass
+
+    def failover_problem(self, old, others, key):  # noqa: ARG002
+        return None if old.is_running else self.explanation
+
+
+@pytest.mark.parametrize(("explanation", "verdict"), [("it needs s2", "passed"), (None, "not tested")])
+def test_an_outage_is_only_a_note_if_the_system_explains_it(cluster_factory, explanation, verdict):
+    cluster = cluster_factory(program=Pairs(explanation))
+    write = refusing_while(lambda: is_down(cluster, "s1", "s2") and not is_slowed(cluster))
+    result = cluster.check_replication("failover", KEYS, write=write, for_s=0.3, within_s=3)
+    assert result.verdict == verdict
+    (note,) = notes_with("majority", result)
+    assert ("it needs s2" in note) is bool(explanation)
+
+
+def is_slowed(cluster):
+    """Only the last round slows the links."""
+    return any("slow" in fault.description for fault in cluster.faults)
+
+
+@on_store()
+def test_a_node_that_takes_no_write_while_another_is_away_gets_a_note(cluster):
+    write = refusing_while(lambda: is_down(cluster, "s3"))
+    result = cluster.check_replication(
+        "concurrent_clients", KEYS, write=write, stories=["stream-create"], for_s=0.3, within_s=3
+    )
+    assert result.verdict == "passed"
+    assert notes_with("s1 took no write", result)
+
+
+# ---- wipes ----
+
+
+@pytest.mark.parametrize(
+    ("quirk", "scenario", "durable"),
+    [
+        (quirks.LogsHereAndKeepsItsJournalElsewhere, "empty_node", False),
+        (quirks.HidesItsJournalElsewhere, "empty_node", True),
+        (quirks.HidesItsJournalElsewhere, "empty_node_in_partition", False),
+    ],
+    ids=["by_the_file", "by_the_restart", "by_a_read"],
+)
+def test_a_wipe_that_leaves_the_data_has_tested_nothing(cluster_factory, quirk, scenario, durable):
+    cluster = cluster_factory(program=program(quirks.make_app, {"QUIRK": quirk.__name__}), nodes=3)
+    result = cluster.check_replication(scenario, KEYS, durable=durable, **BRIEFLY)
+    assert result.verdict == "not tested"
+    assert notes_with("no node was emptied", result)
+
+
+@on_store(quirks.HidesItsJournalElsewhere)
+def test_a_file_elsewhere_that_may_be_an_export_gets_only_a_note(cluster):
+    result = cluster.check_replication("empty_node", KEYS, durable=False, **BRIEFLY)
+    assert result.verdict == "passed"
+    assert notes_with("s3.db", result)
+
+
+@pytest.mark.parametrize(
+    "durable",
+    [
+        pytest.param(False, marks=on_store(quirks.InMemory)),
+        pytest.param(True, marks=on_store(quirks.ExportsItsChanges)),
+    ],
+)
+def test_a_wipe_that_empties_its_node_gets_no_note(cluster, durable):
+    result = cluster.check_replication("empty_node", KEYS, durable=durable, **BRIEFLY)
+    assert (result.verdict, result.notes) == ("passed", [])
+
+
+# ---- data that changes by itself ----
+
+
+def nested_contents(api):
+    return {"tables": {"shop": api.get("/keys").json()}}
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        pytest.param("customer1", marks=on_store(quirks.ForgetsCustomersInARestart)),
+        pytest.param("tables", marks=on_store(quirks.ForgetsCustomersInARestart, data=nested_contents)),
+    ],
+)
+def test_earlier_data_that_vanishes_from_all_nodes_gets_a_note(cluster, entry):
+    for key in ("customer1", "product1"):
+        WRITE(cluster["s1"].api, key, "kept")
+    cluster.wait_converged(within_s=30)
+    result = cluster.check_replication("no_fault", KEYS, **BRIEFLY)
+    (note,) = result.notes
+    assert (result.verdict, note.split()[-1]) == ("passed", entry)
+
+
+@pytest.mark.parametrize("data", ["/keys", None])
+def test_an_agreed_value_that_changes_without_a_write_gets_a_note(cluster_factory, data):
+    store = program(quirks.make_app, {"QUIRK": "ReversesConflictsInARestart"}, data=data)
+    result = cluster_factory(program=store, nodes=3).check_replication(
+        "partition", KEYS, stories=["both-create"], for_s=0.3
+    )
+    (note,) = result.notes
+    assert result.verdict == "passed"
+    assert "both-create-1-" in note
