@@ -30,6 +30,31 @@ def test_contents_that_only_a_read_repairs_have_not_converged(cluster):
         cluster.check_replication("no_fault", KEYS, for_s=0.3, within_s=0.5)
 
 
+def test_contents_are_compared_between_nodes_that_run_different_programs(cluster_factory):
+    nodes = {
+        name: program(quirks.make_app, {"QUIRK": "OnlyReadsReplicate", "ROLE": name})
+        for name in ("s1", "s2", "s3")
+    }
+    with pytest.raises(AssertionError, match=r"first-write-1-2: .*no such key"):
+        cluster_factory(nodes=nodes).check_replication("no_fault", KEYS, for_s=0.3, within_s=0.5)
+
+
+@on_store(quirks.ForgetsAKeyInACut, data=None)
+def test_without_contents_a_key_that_nothing_has_changed_is_read_again_after_a_fault(cluster):
+    with pytest.raises(AssertionError, match=r"\A.*s3 had been cut off"):
+        cluster.check_replication("partition", KEYS, stories=["untouched"], for_s=1, within_s=2)
+    assert {finding.kind for finding in conclusion_of(cluster).findings} == {"diverged"}
+
+
+@pytest.mark.parametrize("data", ["/keys", None])
+def test_a_node_has_to_serve_reads_after_the_heal_without_a_restart(cluster_factory, data):
+    store = program(quirks.make_app, {"QUIRK": "FailsReadsAfterACut"}, data=data)
+    with pytest.raises(AssertionError, match=r"\AReads fail on s3 .*s3 had been cut off.*\n.*503"):
+        cluster_factory(program=store, nodes=3).check_replication(
+            "partition", KEYS, stories=["update"], for_s=1, within_s=2
+        )
+
+
 def contents_with_one_prefix(api):
     return {f"key: {key}": value for key, value in api.get("/keys").json().items()}
 

@@ -384,15 +384,19 @@ class RefusesWhatItAppliesDuringACut(NoticesCuts):
 
 
 class RemembersACut(LastWriterWins):
-    """It is correct. s3 notes when a pull has failed after the keys of a scenario have been created."""
+    """It is correct. Until it restarts, s3 notes when a pull fails after a scenario has created its keys."""
 
     was_cut_off = False
+
+    def start(self):
+        self.can_notice = self.name == "s3" and not self.journal.tell()
+        return super().start()
 
     def sync(self, peer):
         try:
             super().sync(peer)
         except Unavailable:
-            self.was_cut_off |= self.name == "s3" and any("first" not in key for key in list(self.entries))
+            self.was_cut_off |= self.can_notice and any("first" not in key for key in list(self.entries))
             raise
 
 
@@ -422,6 +426,22 @@ class KeepsDeletesToItselfAfterACut(RemembersACut):
     def merge(self, entry):
         if entry["value"] is not None or entry["stamp"][1] == self.name or not self.was_cut_off:
             super().merge(entry)
+
+
+class ForgetsAKeyInACut(RemembersACut):
+    """After a cut, s3 lacks the keys that nothing has changed, until it restarts."""
+
+    def value(self, key):
+        return None if self.was_cut_off and key.startswith("untouched") else super().value(key)
+
+
+class FailsReadsAfterACut(RemembersACut):
+    """After a cut, s3 serves no read until it restarts. Its contents are correct."""
+
+    def read(self, key):
+        if self.was_cut_off:
+            raise Unavailable
+        return super().read(key)
 
 
 class KeepsItsJournalElsewhere(LastWriterWins):
