@@ -29,13 +29,25 @@ def differences_if_long(seen: object, expected: object) -> list[str]:
 def describe_differences(seen: object, expected: object) -> list[str]:
     """Return the first differences, such as "s3.orders: missing 7" for nested dictionaries of lists."""
     found = islice(_compare(seen, expected, ()), DIFFERENCES_MAX + 1)
-    lines = [printable(f"{'.'.join(path)}: {text}" if path else text) for path, text in found]
+    lines = [printable(f"{_describe_path(path)}: {text}" if path else text) for path, text in found]
     if len(lines) > DIFFERENCES_MAX:
         lines[-1] = "... and more differences"
     return lines
 
 
 _Path = tuple[str, ...]
+"""The steps to a part of a value, each of the form `.name` or `[index]`."""
+
+
+def _describe_path(path: _Path) -> str:
+    text = "".join(path)
+    return text[1:] if text.startswith(".") else f"item {text}"
+
+
+def _step_to(key: object) -> str:
+    text = _shorten(str(key))
+    is_name = any(map(str.isalpha, text))
+    return f".{text}" if is_name else f"[{_shorten(repr(key))}]"
 
 
 def _compare(seen: Any, expected: Any, path: _Path) -> Iterator[tuple[_Path, str]]:
@@ -56,13 +68,13 @@ def _compare_parts(seen: Any, expected: Any, path: _Path) -> Iterator[tuple[_Pat
         yield from _members(missing, [key for key in seen if key not in expected], path)
         for key in expected:
             if key in seen:
-                yield from _compare(seen[key], expected[key], (*path, _shorten(str(key))))
+                yield from _compare(seen[key], expected[key], (*path, _step_to(key)))
     elif isinstance(seen, AbstractSet) and isinstance(expected, AbstractSet):
         yield from _members(sorted(expected - seen, key=repr), sorted(seen - expected, key=repr), path)
     elif type(seen) is type(expected):
         if names := _field_names(seen):
             for name in names:
-                yield from _compare(getattr(seen, name), getattr(expected, name), (*path, name))
+                yield from _compare(getattr(seen, name), getattr(expected, name), (*path, f".{name}"))
         elif isinstance(seen, list | tuple):
             yield from _compare_sequences(seen, expected, path)
 
@@ -82,7 +94,7 @@ def _compare_sequences(
             return
         yield path, f"got {len(seen):,} items, expected {len(expected):,}"
     for index, (actual, wanted) in enumerate(zip(seen, expected, strict=False)):
-        yield from _compare(actual, wanted, (*path, str(index)))
+        yield from _compare(actual, wanted, (*path, _step_to(index)))
 
 
 def _without(items: Sequence[Any], others: Sequence[Any]) -> list[Any]:

@@ -56,7 +56,10 @@ def failure_reason(error: str, facts: FailureFacts, statement: str = "", speed: 
         reason = _explain_wait(facts.wait, facts.divergence, statement, speed)
     elif facts.divergence:
         own_message = None if message[0].startswith("assert ") else message[0].rstrip(":")
-        reason = facts.divergence + (f"; {own_message}" if own_message else "")
+        if own_message:
+            reason = f"{facts.divergence}; {own_message}"
+        else:
+            reason = _with_subject(facts.divergence, _asserted_in(statement), MAX_LENGTH)
     else:
         reason = _explain_comparison(message[0], statement) or message[0].rstrip(":")
     parts = [reason, facts.client_errors] if facts.client_errors else [reason]
@@ -99,22 +102,38 @@ def _truncate(text: str, length: int = MAX_LENGTH) -> str:
     return text if len(text) <= length else f"{text[: length - 3]}..."
 
 
+def _with_subject(difference: str, subject: str | None, length: int) -> str:
+    """Add the code whose value differs, as far as there is room. A difference may name only an index."""
+    room = length - len(f"{difference}, in ")
+    if subject is None or room <= len("..."):
+        return _truncate(difference, length)
+    return f"{difference}, in {_truncate(subject, room)}"
+
+
+def _asserted_in(statement: str) -> str | None:
+    assertion = next(iter(_parse(statement).body), None)
+    return _source_of(assertion.test, statement) if isinstance(assertion, ast.Assert) else None
+
+
 def _explain_wait(wait: TimedOutWait, divergence: str | None, statement: str, speed: float) -> str:
     duration = f"{wait.waited_real_s * speed:.1f} s"
+    call = _find_wait_call(statement)
+    subject = _subject_of(call.args[0], statement) if call and call.args else None
     if divergence:
         ending = f" (waited {duration})"
-        return _truncate(divergence.removeprefix(_DEFAULT_SERVICE_PREFIX), MAX_LENGTH - len(ending)) + ending
-    call = _find_wait_call(statement)
+        difference = divergence.removeprefix(_DEFAULT_SERVICE_PREFIX)
+        return _with_subject(difference, subject, MAX_LENGTH - len(ending)) + ending
     if call is None or len(call.args) < 2:
         condition = _truncate(wait.condition, _SUBJECT_LENGTH)
         return f"{condition}: timed out after {duration}; last seen: {wait.last_seen}"
-    observed, expected = call.args[:2]
-    if isinstance(observed, ast.Lambda):
-        observed = observed.body
-    subject = _truncate(_source_of(observed, statement), _SUBJECT_LENGTH)
     ending = f" after {duration}"
     seen = _truncate(f"{subject} was {wait.last_seen}", MAX_LENGTH - len(ending) - len("..."))
-    return f"{seen}{ending}, expected {_source_of(expected, statement)}"
+    return f"{seen}{ending}, expected {_source_of(call.args[1], statement)}"
+
+
+def _subject_of(observed: ast.expr, statement: str) -> str:
+    expression = observed.body if isinstance(observed, ast.Lambda) else observed
+    return _truncate(_source_of(expression, statement), _SUBJECT_LENGTH)
 
 
 def _explain_comparison(message: str, statement: str) -> str | None:

@@ -30,7 +30,7 @@ from cutheal.harness.link.proxy.commands import Fate, Message
 from cutheal.harness.link.registry import ServerLinks
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.process_errors import ProcessDied
-from cutheal.harness.machine.waits.waiting import WaitTimeout, WithDifferences
+from cutheal.harness.machine.waits.waiting import WaitTimeout, WithDifferences, with_first_line
 from cutheal.harness.network.forwarding.preview import preview
 from cutheal.harness.report.failure_reason import exception_message
 from cutheal.masking import masked_data
@@ -334,7 +334,7 @@ def _failure_facts(raised: BaseException | None) -> FailureFacts:
     facts = attached_facts(raised)
     timeout = raised.__context__
     if isinstance(raised, ConditionNotMet) and isinstance(timeout, WaitTimeout):
-        last_seen = timeout.last_seen.partition("\n")[0]
+        last_seen = with_first_line(timeout.last_seen).partition("\n")[0]
         wait = TimedOutWait(_encodable(timeout.name), timeout.waited_real_s, _encodable(last_seen))
         if isinstance(timeout.last_seen, WithDifferences) and timeout.last_seen.differences:
             facts = replace(facts, divergence=timeout.last_seen.differences[0])

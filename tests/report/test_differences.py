@@ -12,7 +12,10 @@ from cutheal.differences import DIFFERENCES_MAX, describe_differences, differenc
         ({"a": {"b": 1, "c": 2}}, {"a": {"b": 1, "c": 3}}, ["a.c: got 2, expected 3"]),
         ({"a": 1}, {"b": 1}, ["missing 'b'", "unexpected 'a'"]),
         ([1, 2, 2], [1, 2], ["unexpected 2"]),
-        ([2, 1], [1, 2], ["0: got 2, expected 1", "1: got 1, expected 2"]),
+        ([2, 1], [1, 2], ["item [0]: got 2, expected 1", "item [1]: got 1, expected 2"]),
+        ({7: {"a": 1}}, {7: {"a": 2}}, ["item [7].a: got 1, expected 2"]),
+        ({"": 1}, {"": 2}, ["item ['']: got 1, expected 2"]),
+        ({"a": [1]}, {"a": [2]}, ["a[0]: got 1, expected 2"]),
         ({1, "a"}, {1}, ["unexpected 'a'"]),
         ([1], (1,), ["got [1], expected (1,)"]),
         (Instance("a", 1, weight=2), Instance("a", 2), ["port: got 1, expected 2"]),
@@ -29,7 +32,7 @@ def test_large_values_give_a_few_short_lines() -> None:
     assert len(lines) == DIFFERENCES_MAX + 1
     assert "tea" in lines[0]
     assert "ale" in lines[0]
-    assert len(lines[0]) < 130
+    assert len(lines[0]) < 140
 
 
 def test_values_that_cannot_be_compared_have_no_differences() -> None:

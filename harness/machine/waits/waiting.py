@@ -32,6 +32,20 @@ condition.
 Polling more often is not free, because each poll of a cluster costs CPU time on all of its nodes.
 """
 
+JOINED_CHARS_MAX = 120
+"""How much of a list of observations is put on one line. A longer list also follows in full."""
+
+
+def with_first_line(description: str) -> str:
+    """Return the description of an observation such that its first line, which summaries quote, has text."""
+    if description.partition("\n")[0].strip():
+        return description
+    joined = "; ".join(filter(None, map(str.strip, description.splitlines())))
+    if len(joined) <= JOINED_CHARS_MAX:
+        return joined or "nothing"
+    beginning, _, _ = joined[:JOINED_CHARS_MAX].rpartition(" ")
+    return f"{beginning} ...{description}"
+
 
 class WithDifferences(str):
     """The description of a wait's last observation, which also knows how that differs from the goal."""
@@ -60,7 +74,7 @@ class WaitTimeout(CuthealError):
     """
 
     def __init__(self, name: str, waited_real_s: float, last_seen: str) -> None:
-        message = f"waited {waited_real_s:.3f} s for {name}; last seen: {last_seen}"
+        message = f"waited {waited_real_s:.3f} s for {name}; last seen: {with_first_line(last_seen)}"
         differences = last_seen.differences if isinstance(last_seen, WithDifferences) else ()
         super().__init__("\n".join([*differences, message]))
         self.name = name
@@ -132,7 +146,8 @@ def wait_for(  # noqa: PLR0913 - the rarely used arguments are keyword-only
             pause(min(interval, remaining))
     except BaseException as error:
         if not isinstance(error, Exception):  # Ctrl-C or pytest-timeout is aborting the test.
-            error.add_note(f"while waiting for {name}; last seen: {observe_error or describe(seen)}")
+            last_seen = with_first_line(observe_error or describe(seen))
+            error.add_note(f"while waiting for {name}; last seen: {last_seen}")
         raise
     return seen
 

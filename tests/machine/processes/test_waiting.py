@@ -36,6 +36,18 @@ def test_a_timeout_names_the_condition_the_duration_and_the_last_state():
     assert caught.value.waited_real_s >= 0.01
 
 
+@pytest.mark.parametrize(
+    ("description", "beginning"),
+    [("", "nothing"), ("\n  s1: up\n  s2: down", "s1: up; s2: down"), ("\n  s1: up" * 99, "s1: up; s1: up")],
+    ids=["empty", "short", "long"],
+)
+def test_the_first_line_of_a_timeout_says_what_was_seen(description, beginning):
+    with pytest.raises(WaitTimeout) as caught:
+        wait_for("a leader", lambda: description, lambda _: False, 0, describe=str)
+    assert f": {beginning}" in str(caught.value).splitlines()[0]
+    assert str(caught.value).count("s1") >= description.count("s1")
+
+
 @pytest.mark.parametrize("deadline_real_s", [60, 0])
 def test_an_interrupt_ends_the_wait_at_once(deadline_real_s):
     written: list[str] = []
