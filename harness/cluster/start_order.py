@@ -9,9 +9,14 @@ from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 
 from cutheal.failure_facts import attached_facts
-from cutheal.harness.cluster.nodes.addresses import startup_status
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.nodes.startup import boot_timeout_hint, last_log_line, log_tail, with_progress
+from cutheal.harness.cluster.nodes.startup import (
+    boot_timeout_hint,
+    last_log_line,
+    log_tail,
+    startup_status,
+    with_progress,
+)
 from cutheal.harness.cluster.waiting.waits import BOOT_POLL_REAL_S, NodeDied, Waits
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.part import Part
@@ -143,7 +148,7 @@ class OrderedStart:
         def describe(view: View | str) -> str:
             blocker = self._blocker
             status = f"{blocker.name}: {startup_status(blocker.state, view)}"
-            hint = boot_timeout_hint(blocker.program, view)
+            hint = boot_timeout_hint(blocker.state, view, self._within_s)
             return f"{status}\n{log_tail(blocker.name, blocker.log)}{hint}"
 
         def progress(view: View | str) -> str:

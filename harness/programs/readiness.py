@@ -18,15 +18,17 @@ from cutheal.harness.programs.protocol import Observed, ProgramError, View
 if TYPE_CHECKING:
     from cutheal.harness.programs.containers import Container
 
-NO_PORT_HINT = 'if it does not listen on a port, use ready=LogLine("...")'
-BUFFERING_HINT = "if it buffers its output, run it as `stdbuf -oL COMMAND`"
-
 MAX_ERROR_CHARS = 200
 """An error response is shortened, because it may be a whole HTML page."""
 
 
-def _not_ready(reason: str, *hints: str) -> View:
-    return View(ready=False, lines=(f"not ready: {reason}", *hints))
+def _not_ready(reason: str) -> View:
+    return View(ready=False, lines=(f"not ready: {reason}",))
+
+
+def unmet(check: "ReadyCheck") -> View:
+    """Return the view of a node that fails a check, if there is no more to say."""
+    return _not_ready(f"it still has {check.when}")
 
 
 class ReadyCheck(Protocol):
@@ -50,7 +52,7 @@ class ReadyCheck(Protocol):
 
     def missing(self, node: Observed) -> View | None:
         """Return a view that explains why the node is not ready, or None if it is."""
-        return None if self.holds(node) else _not_ready(f"it still has {self.when}")
+        return None if self.holds(node) else unmet(self)
 
     def shown(self, node: Observed) -> str:  # noqa: ARG002 - only containers have more to report
         """Return the evidence that a node is ready, or "" if there is nothing to add to `when`."""
@@ -78,7 +80,7 @@ class TcpOpen(ReadyCheck):
         """Try to connect, and return why the node is not ready, or None."""
         if all(accepts(node.plan.host, port) for port in {node.plan.port, node.plan.peer_port}):
             return None
-        return _not_ready(f"it still has {self.when}", NO_PORT_HINT)
+        return unmet(self)
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +142,7 @@ class LogLine(ReadyCheck):
         """Search the output since the node's latest start, and return why it is not ready, or None."""
         if node.has_logged(self.pattern):
             return None
-        return _not_ready(f"it still has {self.when}", BUFFERING_HINT)
+        return unmet(self)
 
 
 @dataclass(frozen=True, slots=True)

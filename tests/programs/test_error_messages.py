@@ -134,6 +134,47 @@ def test_a_startup_timeout_names_the_readiness_condition(cluster_factory, runs, 
         cluster_factory(program=ExternalProgram(runs, boot_real_s=0.5, ready=ready), nodes=1)
 
 
+@pytest.mark.parametrize(
+    ("runs", "ready", "advice"),
+    [
+        (Wsgi(wrong.never_listens), TcpOpen(), ["factory"]),
+        (Function(wrong.never_listens), TcpOpen(), ["ready=LogLine"]),
+        (Command(["sleep", "600"]), TcpOpen(), ["ready=LogLine"]),
+        (Command(["sh", "-c", "exec sleep 600", "{port}"]), TcpOpen(), []),
+        (Command(["sleep", "600"]), LogLine("open"), ["stdbuf"]),
+        (Function(wrong.never_listens), LogLine("open"), []),
+    ],
+)
+def test_the_advice_on_a_slow_start_fits_the_node_and_appears_once(cluster_factory, runs, ready, advice):
+    with pytest.raises(ConditionNotMet) as late:
+        cluster_factory(program=ExternalProgram(runs, boot_real_s=0.1, ready=ready), nodes=2)
+    assert re.findall("factory|ready=LogLine|stdbuf|boot_real_s=", str(late.value)) == [
+        *advice,
+        "boot_real_s=",
+    ]
+
+
+@pytest.mark.cluster(program=ExternalProgram(Wsgi(wrong.makes_silence)), nodes=1)
+def test_a_wait_with_its_own_deadline_does_not_advise_a_longer_start(cluster):
+    cluster["s1"].pause()
+    with pytest.raises(ConditionNotMet) as late:
+        cluster.wait_ready(within_s=0)
+    assert "boot_real_s=" not in str(late.value)
+
+
+@pytest.mark.parametrize(("status", "is_blamed"), [(404, True), (500, True), (408, False), (503, False)])
+def test_only_a_rejection_blames_the_path_of_the_data(cluster_factory, status, is_blamed):
+    def data(_api):
+        raise ApiError(status, "no data", "GET /data")
+
+    def start(boot_real_s):
+        program = ExternalProgram(Wsgi(wrong.makes_silence), data=data, boot_real_s=boot_real_s)
+        cluster_factory(program=program, nodes=1)
+
+    error = match_timeout(start, lambda error: "no data" in error and error)
+    assert ("boot_real_s=" not in error) is is_blamed
+
+
 ADDRESSES_6 = Path("/proc/net/if_inet6")
 HAS_IPV6 = ADDRESSES_6.exists() and "0" * 31 + "1" in ADDRESSES_6.read_text()
 
@@ -206,7 +247,8 @@ def test_a_slow_restart_reports_its_progress(cluster_factory, monkeypatch):
     script = f"[ ! -e begun ] || exec {elsewhere}; touch begun; exec {server}"
     program = ExternalProgram(Command(["sh", "-c", script], netns=True, port=8000))
     s1 = cluster_factory(program=program, nodes=1, time_scale=0.05).nodes[0]
-    monkeypatch.setattr("cutheal.harness.cluster.nodes.lifecycle.boot_timeout_s", lambda *_: 40)
+    for module in ("lifecycle", "startup"):
+        monkeypatch.setattr(f"cutheal.harness.cluster.nodes.{module}.boot_timeout_s", lambda *_: 40)
     with pytest.raises(WaitTimeout, match="boot_real_s="):
         s1.restart()
     assert "s1 listens on port 4369, but not yet on 8000" in messages[-1]

@@ -3,14 +3,13 @@
 from contextlib import suppress
 
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
-from cutheal.harness.cluster.nodes.startup import summarize_view
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.sockets.ports import check_refused
 from cutheal.harness.machine.sockets.server_owner import Holder, Server, server_at
 from cutheal.harness.machine.sockets.sockets import ANY, listening_addresses
 from cutheal.harness.programs import protocol
-from cutheal.harness.programs.protocol import Capability, Unsupported, View
+from cutheal.harness.programs.protocol import Capability, Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -69,11 +68,6 @@ def check_ports_closed(node: NodeState) -> None:
     addresses = {plan.address, plan.peer_address, *plan.ports.values()}
     with outside_hosts():
         check_refused(sorted(addresses - {""}))
-
-
-def startup_status(node: NodeState, view: View | str) -> str:
-    """Explain in one line why the node is not ready yet."""
-    return wrong_address_hint(node) or summarize_view(view)
 
 
 def wrong_address_hint(node: NodeState) -> str:

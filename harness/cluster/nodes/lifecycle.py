@@ -17,7 +17,6 @@ from msgspec import structs
 
 from cutheal import masking
 from cutheal.clock import monotonic
-from cutheal.harness.cluster.nodes.addresses import startup_status
 from cutheal.harness.cluster.nodes.crashes import NodeCrashes
 from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
 from cutheal.harness.cluster.nodes.environment import is_ready_made, with_journal
@@ -28,6 +27,7 @@ from cutheal.harness.cluster.nodes.startup import (
     boot_timeout_hint,
     boot_timeout_s,
     last_log_line,
+    startup_status,
     with_progress,
 )
 from cutheal.harness.cluster.nodes.state import NodeState
@@ -398,6 +398,7 @@ class NodeLifecycle:
         node = self._node
         timeouts = node.log.timeouts
         program = node.program
+        within_s = boot_timeout_s(program, timeouts.time_scale)
 
         def is_ready(view: View | str) -> bool:
             return isinstance(view, View) and view.ready
@@ -415,8 +416,8 @@ class NodeLifecycle:
             f"{node.name} {program.ready_when}",
             self.outline_or_reason,
             with_progress(is_ready, node.name, describe, node.on_progress),
-            timeouts.real_s(boot_timeout_s(node.program, timeouts.time_scale)),
-            describe=lambda view: describe(view) + boot_timeout_hint(program, view),
+            timeouts.real_s(within_s),
+            describe=lambda view: describe(view) + boot_timeout_hint(node, view, within_s),
             interrupt=raise_if_dead,
             stalled_s_since=timeouts.stalled_s_since,
         )

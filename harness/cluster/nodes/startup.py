@@ -8,8 +8,13 @@ from typing import TypeVar
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
+from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
+from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.machine.logs.node_log import NodeLog
+from cutheal.harness.programs.external import ExternalProgram
+from cutheal.harness.programs.forms import Command, Function, Wsgi
 from cutheal.harness.programs.protocol import Program, Rejection, View
+from cutheal.harness.programs.readiness import LogLine, TcpOpen, unmet
 
 T = TypeVar("T")
 
@@ -50,13 +55,43 @@ def with_progress(
     return check_and_report
 
 
-def boot_timeout_hint(program: Program, view: View | str) -> str:
-    """Return a line to append to a timeout's message, with the remedy that suits the node's last view."""
+def startup_status(node: NodeState, view: View | str) -> str:
+    """Explain in one line why the node is not ready yet."""
+    return wrong_address_hint(node) or summarize_view(view)
+
+
+def boot_timeout_hint(node: NodeState, view: View | str, within_s: float) -> str:
+    """Return lines to append to the message of a wait for a node's start, with the remedies that suit it."""
     if isinstance(view, Rejection):
         return "\nthe node is up, but rejects that request; correct the path, or the route that serves it"
-    if not program.boot_real_s:
-        return ""
-    return f"\nit has {program.boot_real_s:g} s to start; set boot_real_s= on its program to allow more"
+    program = node.program
+    hints = [_readiness_hint(node, view)]
+    # A test's own wait may have a shorter deadline, which `boot_real_s=` does not change.
+    if program.boot_real_s and within_s >= boot_timeout_s(program, node.log.timeouts.time_scale):
+        limit = f"it has {program.boot_real_s:g} s to start"
+        if node.part:
+            hints.append(f"{limit}, which is the boot_real_s= in the description of {node.part}")
+        else:
+            hints.append(f"{limit}; set boot_real_s= on its program to allow more")
+    return "".join(f"\n{hint}" for hint in hints if hint)
+
+
+def _readiness_hint(node: NodeState, view: View | str) -> str | None:
+    """Return why this kind of node may fail its readiness check although nothing is wrong with it."""
+    program = node.program
+    if not isinstance(program, ExternalProgram) or node.part:
+        return None
+    runs, check = program.runs, program.ready
+    if not isinstance(check, TcpOpen | LogLine) or view != unmet(check) or wrong_address_hint(node):
+        return None
+    if isinstance(check, LogLine):
+        is_unbuffered = isinstance(runs, Wsgi | Function)
+        return None if is_unbuffered else "if it buffers its output, run it as `stdbuf -oL COMMAND`"
+    if isinstance(runs, Wsgi):
+        return "a Wsgi node listens only after its factory has returned the application"
+    if program.ports.get("") or (isinstance(runs, Command) and runs.names_its_port):
+        return None
+    return 'if it does not listen on a port, use ready=LogLine("...")'
 
 
 def summarize_view(view: View | str) -> str:

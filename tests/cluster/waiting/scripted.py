@@ -30,7 +30,7 @@ class ScriptedNode:
         self.program = roster.spec.program
         self.plan = SimpleNamespace(members=NAMES, stage_path="/nonexistent/stage")
         self.log = SimpleNamespace(last_lines=lambda _: [f"{name}-log"])
-        self.state = Mock(working_directory="/srv/shop")
+        self.state = Mock(working_directory="/srv/shop", program=self.program, part=None)
         crashes = Mock(take=lambda: None, doubt=lambda: None)
         self.lifecycle = SimpleNamespace(
             outline_or_reason=self.view_or_reason,
