@@ -96,6 +96,7 @@ nav:
           - guides/leaders.md
           - guides/triggers.md
           - guides/disks.md
+          - guides/crash-points.md
           - guides/clocks.md
           - guides/rolling-upgrades.md
       - Investigation:

@@ -33,6 +33,8 @@ from .harness.checkers.history import History as History
 from .harness.checkers.history import HistoryClosed as HistoryClosed
 from .harness.checkers.history.reader import read_history as read_history
 from .harness.cluster.cluster import Cluster as Cluster
+from .harness.cluster.crash_points.point import CrashPoint as CrashPoint
+from .harness.cluster.crash_points.points import CrashPoints as CrashPoints
 from .harness.cluster.drills.results import DRILLS as DRILLS
 from .harness.cluster.drills.results import DrillResult as DrillResult
 from .harness.cluster.drills.results import NotRecovered as NotRecovered

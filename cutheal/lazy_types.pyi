@@ -6,6 +6,7 @@ from toxiproxy import Toxiproxy as Toxiproxy
 
 from .harness.cluster.checks.checked_workload import CheckedWorkload as CheckedWorkload
 from .harness.cluster.checks.recording import Recording as Recording
+from .harness.cluster.crash_points.points import CrashPoints as CrashPoints
 from .harness.cluster.drills.results import DrillResult as DrillResult
 from .harness.cluster.nemesis.factory import NemesisFactory as NemesisFactory
 from .harness.cluster.nodes.disk import NodeDisk as NodeDisk

@@ -29,6 +29,7 @@ class RemarkKind(Enum):
     RESTARTED = "restarted", Display.EACH, "tests in which a node with restart= has exited"
     DEAD_THREAD = "dead_thread", Display.EACH, "tests in which a thread or task of a node has died"
     SHARED_FILE = "shared_file", Display.EACH, "tests whose nodes share a data file, which no partition cuts"
+    CRASH_POINTS = "crash_points", Display.EACH, "tests that tried crash points"
 
     SERVICE_FAILED = (
         "service_failed",

@@ -395,14 +395,20 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         plan = DrillPlan(event, operation, done, allow, node, for_s, within_real_s, callers, key)
         return Drill(self.parts, plan).start()
 
-    def restore(self) -> None:
+    def restore(self, *, files: str | Path | None = None) -> None:
         """Heal all faults, start or resume every node that is not running, and wait until all are ready.
 
         Example:
             cluster.fail_over()
             cluster.restore()  # The next test can use the same cluster.
+
+        Args:
+            files: The directory of a crash point in a bundle. All nodes are then restarted from those files.
         """
-        self.parts.restore()
+        if files is None:
+            self.parts.restore()
+        else:
+            self.parts.restore_files(Path(files))
 
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
@@ -467,6 +473,35 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             Unsupported: The cluster was not created with `disk=True`.
         """
         return self._faults.lose_power(seed)
+
+    def crash_points(
+        self, *, power_loss: bool = False, budget_real_s: float = 120
+    ) -> "lazy_types.CrashPoints":
+        """Record what the nodes do to their disks during a block, and then restart them from its instants.
+
+        Each turn of the loop kills all nodes, and starts them from the files that they had just before one
+        step of one node. Steps that look alike are tried once, and rare ones first. After the loop, the nodes
+        run on the files that they had before it. This call is experimental.
+
+        Example:
+            with cluster.crash_points() as points:
+                s1.api.post("/orders", "book")
+                acknowledged_at = time.monotonic()
+            for point in points:
+                cluster.wait_ready(within_s=30)
+                if acknowledged_at < point.time:
+                    assert s1.api.get("/orders") == ["book"]
+
+        Args:
+            power_loss: Whether each point also loses what the nodes had not synced.
+            budget_real_s: After this many wall-clock seconds, the loop begins no further point.
+
+        Raises:
+            Unsupported: The cluster lacks `disk=True`, or its nodes share a volume. At the end of the block:
+                the recording is too large, or the test has changed a running node's files or the members.
+            FaultNotApplied: No node has changed a file during the block.
+        """
+        return self.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s)
 
     def heal(self) -> None:
         """Heal every network, clock and disk fault, and verify the result.
@@ -998,3 +1033,5 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             self.parts.settle_failovers()
         finally:
             self._release()
+            for run in self.parts.crash_point_runs:
+                run.remove_files()

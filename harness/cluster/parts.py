@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from cutheal.harness.cluster.checks.recording import Recording
+    from cutheal.harness.cluster.crash_points.points import CrashPoints
+    from cutheal.harness.cluster.crash_points.run import CrashPointRun
     from cutheal.harness.cluster.drills.results import DrillRecord
     from cutheal.harness.cluster.nemesis.factory import NemesisFactory
     from cutheal.harness.cluster.systems.failover_audit import PastFailover
@@ -71,6 +73,7 @@ class ClusterParts:
         """The faults that the test has tied to an event."""
         self.failovers: list[PastFailover] = []
         self.drills: list[DrillRecord] = []
+        self.crash_point_runs: list[CrashPointRun] = []
         self.replication_rows: list[list[str]] = []
         """The table's row for each replication check that no summary has yet."""
         self.workloads: list[Workload] = []
@@ -106,6 +109,24 @@ class ClusterParts:
         from cutheal.harness.cluster.checks.recording import Recording
 
         return Recording(self)
+
+    def crash_points(self, *, power_loss: bool, budget_real_s: float) -> "CrashPoints":
+        """Implement `Cluster.crash_points`."""
+        from cutheal.harness.cluster.crash_points.points import CrashPoints
+        from cutheal.harness.cluster.crash_points.run import CrashPointRun
+
+        return CrashPoints(CrashPointRun(self, power_loss=power_loss, budget_real_s=budget_real_s))
+
+    def crash_point_since(self, since: float) -> "CrashPointRun | None":
+        """Return the run from whose crash point the nodes were last started, after a CLOCK_MONOTONIC time."""
+        runs = (run for run in reversed(self.crash_point_runs) if run.current and run.restored_at >= since)
+        return next(runs, None)
+
+    def restore_files(self, directory: "Path") -> None:
+        """Implement `Cluster.restore` with `files=`."""
+        from cutheal.harness.cluster.crash_points.saved_point import start_from_saved_point
+
+        start_from_saved_point(self, directory)
 
     def only_system(self, member: str) -> "Part":
         """Return the one whole system, or raise Unsupported for the member of `Cluster` that needs it."""
@@ -166,6 +187,8 @@ class ClusterParts:
         self.remarks.add(RemarkKind.DEAD_THREAD, *self.node_warnings.take_dead_threads())
         self.remarks.add(RemarkKind.SHARED_FILE, *self.node_warnings.shared_files())
         self.remarks.add(RemarkKind.UNCHECKED, *self.waits.doubtful_data.describe(since))
+        for run in self.crash_point_runs:
+            run.add_summary()
         for drill in self.drills_since(since):
             self.remarks.add(RemarkKind.DRILL_WARNING, *(f"{drill.title}: {text}" for text in drill.warnings))
 

@@ -19,7 +19,7 @@ from cutheal.harness.report.fault_timeline import active_at, describe_fault, des
 from cutheal.harness.report.findings import ReportFinding
 from cutheal.harness.report.leaders import Leadership
 from cutheal.harness.report.operation_phrases import describe_effect, describe_request, describe_response
-from cutheal.harness.report.run_record import NodeRecord, RunRecord, Span
+from cutheal.harness.report.run_record import CrashPointRecord, NodeRecord, RunRecord, Span
 
 RECENT_NS = 60_000_000_000
 """The headline does not mention a fault that ended longer than this before the failure."""
@@ -65,7 +65,9 @@ def headline(
     # An upgrade lasts for the rest of the run, so it gets a clause of its own instead of displacing a fault.
     other_faults = [span for span in timeline.faults if span.facts.kind != FaultKind.UPGRADE]
     without_upgrades = timeline._replace(faults=other_faults)
-    if record.failure and record.failure.headline:
+    if record.crash_point and not record.has_passed:
+        text, failed_ns = _crash_point_headline(record, record.crash_point), record.failed_ns
+    elif record.failure and record.failure.headline:
         text, failed_ns = record.failure.headline, record.failed_ns
     elif findings and failed_by_checker(record):
         # A checker has a finding for each key, and the headline speaks for all of them.
@@ -138,10 +140,32 @@ def replace_addresses(text: str, nodes: Iterable[NodeRecord]) -> str:
     return text
 
 
-def _exception_headline(record: RunRecord, timeline: Timeline) -> str:
+def _reason(record: RunRecord) -> str:
     failure = record.failure or FailureFacts()
     statement = record.code.statement if record.code else ""
-    reason = replace_addresses(failure_reason(record.error, failure, statement, record.speed), record.nodes)
+    return replace_addresses(failure_reason(record.error, failure, statement, record.speed), record.nodes)
+
+
+def _crash_point_headline(record: RunRecord, point: CrashPointRecord) -> str:
+    """Name the steps of the node that has exited or, if none has, those for which the point was chosen."""
+    failure = record.failure or FailureFacts()
+    node = failure.node_exit.node if failure.node_exit else None
+    text = failure.headline or _reason(record)
+    if node in point.for_nodes and not failure.headline:
+        verb = "does not start" if node in point.unstarted else "exits"
+        text = f"{node} {verb} after {point.for_nodes[node]}: it {text.removeprefix(f'{node} ')}"
+    elif not any(description in text for description in (point.description, *point.for_nodes.values())):
+        text = f"{text}; after {point.description}"
+    if point.mapped_file:
+        return (
+            f"not tested: {point.mapped_file} has a shared mapping, so this crash may be impossible; {text}"
+        )
+    return text
+
+
+def _exception_headline(record: RunRecord, timeline: Timeline) -> str:
+    failure = record.failure or FailureFacts()
+    reason = _reason(record)
     if not record.failed_ns or (record.drills and "NotRecovered" in record.error):  # That names its event.
         return reason
     active = active_at(timeline.faults, record.failed_ns)

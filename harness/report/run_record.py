@@ -18,6 +18,7 @@ from cutheal._compat import prose
 from cutheal.clock import Pace, monotonic_ns, wall_ns
 from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.cluster.crash_points.point import describe_for
 from cutheal.harness.cluster.drills.results import DrillRecord
 from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.cluster.nodes.node import Node
@@ -158,6 +159,22 @@ class RequestRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     count: int = 1
 
 
+class CrashPointRecord(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The crash point from which the nodes had been started when the test failed.
+
+    Args:
+        description: Such as "a crash of all nodes, with s2 between writing `a` and syncing `a`".
+        for_nodes: The same instant for a sentence about each node: "a crash between writing `b` and ...".
+        unstarted: The nodes that had not been ready since.
+        mapped_file: A file whose changes through a shared mapping may be out of order at this point.
+    """
+
+    description: str
+    for_nodes: dict[str, str]
+    unstarted: tuple[str, ...] = ()
+    mapped_file: str | None = None
+
+
 class SecretPlace(NamedTuple):
     """Where a raw file of the bundle has a secret, in bytes."""
 
@@ -198,6 +215,7 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     requests: tuple[RequestRecord, ...] = ()
     failovers: tuple[FailoverRecord, ...] = ()
     drills: tuple[DrillRecord, ...] = ()
+    crash_point: CrashPointRecord | None = None
     secret_places: tuple[SecretPlace, ...] = ()
 
     @property
@@ -251,6 +269,7 @@ def record_of(  # noqa: PLR0913 - keyword-only fields of the record
             span for prefix, cluster in clusters for span in _cluster_faults(prefix, cluster, began_s)
         ),
         drills=tuple(drill for _, cluster in clusters for drill in cluster.parts.drills_since(began_s)),
+        crash_point=next(_crash_points(clusters, began_s), None),
         failovers=tuple(
             failover for prefix, cluster in clusters for failover in _failovers(prefix, cluster, began_s)
         ),
@@ -361,6 +380,14 @@ def _cluster_faults(prefix: str, cluster: Cluster, began_s: float) -> list[Span]
         replace(span, what=any_name.sub(prefixed, span.what), name=any_name.sub(prefixed, span.label))
         for span in spans
     ]
+
+
+def _crash_points(clusters: Sequence[tuple[str, Cluster]], began_s: float) -> Iterator[CrashPointRecord]:
+    for _, cluster in clusters:
+        if (run := cluster.parts.crash_point_since(began_s)) and (point := run.current):
+            for_nodes = {name: describe_for(point, name) for name in point.positions}
+            unstarted = tuple(name for name in point.positions if not run.has_started(name))
+            yield CrashPointRecord(str(point), for_nodes, unstarted, point.mapped_file)
 
 
 def _failovers(prefix: str, cluster: Cluster, began_s: float) -> Iterator[FailoverRecord]:

@@ -76,6 +76,8 @@ class NodeLifecycle:
         """Whether a process of the node has got the test's environment."""
         self.awaits_forming = False
         """Whether `form=` has yet to finish. What `data=` and `members=` read may not exist until then."""
+        self.ready_at = 0.0
+        """The CLOCK_MONOTONIC time at which a wait has last found the node to be ready."""
         self.reset_watchers: list[Callable[[NodeState, bool], None]] = []
         """Called with True when the node's data is wiped, and with False before each new process starts."""
         self._launcher = launcher
@@ -214,6 +216,7 @@ class NodeLifecycle:
                 node.client.discard()
             node.links.listening(node.name)  # This also starts forwarding the node's ports.
         self.crashes.on_ready()
+        self.ready_at = monotonic()
         return report.note
 
     def retire(self) -> None:

@@ -139,6 +139,8 @@ class DiskControl(OldDiskNames):
         self.sync_warning: str | None = None
         """A warning that this disk cannot see `sync()`. It is appended to the description of any loss."""
         self._control = CommandClient(address, RESPONSE_TIMEOUT_REAL_S)
+        self.control_address = address
+        """For cutheal itself, which records the disk through it."""
         self._node = node
         self._note = note
         self._slow_faults: list[DiskFault] = []

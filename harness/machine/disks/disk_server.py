@@ -22,9 +22,11 @@ from cutheal.harness.machine.control_channel import CommandServer, listen_unix
 from cutheal.harness.machine.disks.corruption import FileCorrupter
 from cutheal.harness.machine.disks.disk_control import BLOCK_SYNCS, NO_DISK
 from cutheal.harness.machine.disks.fuse_session import FuseSession
-from cutheal.harness.machine.disks.inodes import DirectoryEntry
+from cutheal.harness.machine.disks.inodes import ROOT, DirectoryEntry
 from cutheal.harness.machine.disks.mount import ACK, FUSE_FD, diagnose_fuse
 from cutheal.harness.machine.disks.open_files import OpenFiles
+from cutheal.harness.machine.disks.recording.commands import REPLACING_COMMANDS, RecordingCommands
+from cutheal.harness.machine.disks.recording.recorder import Occasion
 from cutheal.harness.machine.disks.simulated_disk import IoFault, SimulatedDisk
 from cutheal.harness.machine.disks.sync_interception import supervise
 from cutheal.harness.machine.event_loop import EventLoop
@@ -68,9 +70,11 @@ class DiskServer:
         trash.mkdir(0o700)
         clock = time.monotonic if speed == 1 else lambda: time.monotonic() * speed
         self._disk = SimulatedDisk(backing, trash, clock)
+        self._backing = backing
         self._corrupter = FileCorrupter(backing)
         self._open_files = open_files
         self._sessions: list[FuseSession] = []
+        self._recordings = RecordingCommands(self._disk, backing, speed)
         self._faults: dict[int, IoFault] = {}
         """Every fault so far, by its ID."""
 
@@ -80,6 +84,7 @@ class DiskServer:
             message, (fd,), _, _ = socket.recv_fds(connection, _MESSAGE_BYTES_MAX, 1)
             if message.startswith(FUSE_FD):
                 _, uid, gid = message.split()
+                self._add_checkpoint(Occasion.DOWN)
                 session = FuseSession(fd, self._disk, (int(uid), int(gid)))
                 self._sessions.append(session)
                 Thread(target=self._serve_mount, args=(session,), name="disk", daemon=True).start()
@@ -104,6 +109,8 @@ class DiskServer:
                 self._disk.inodes.owners.clear()
             case "rot":
                 response = self._change_files(command)
+            case "recording":
+                response = self._use_recording(command)
             case "inject":
                 response = {"number": self._inject(command["kind"], command["slow_ms"])}
             case "met":
@@ -128,12 +135,13 @@ class DiskServer:
         self._disk.wait_if_slow()
         self._flush_mapped_pages()
         with self._disk.lock:
-            self._disk.sync_all()
+            (self._disk.recorder or self._disk).sync_all()
 
     def _lose_power(self, seed: int | None) -> dict[str, object]:
         self._flush_mapped_pages()  # otherwise the kernel would write them after the rollback
         with self._disk.lock:
             rollback = self._disk.lose_power(seed)
+        self._add_checkpoint(Occasion.REPLACED)
         self._invalidate(rollback.stale_inodes, rollback.stale_entries)
         return {"files": msgspec.to_builtins(rollback.files), "names": rollback.names}
 
@@ -147,8 +155,25 @@ class DiskServer:
                 damages = self._corrupter.restore_bits()
             case unknown:
                 raise ValueError(f"the disk has no file operation {unknown!r}")
+        self._add_checkpoint(Occasion.REPLACED)
         self._invalidate([damage.inode_number for damage in damages])
         return {"damages": [(damage.path, damage.offset) for damage in damages]}
+
+    def _add_checkpoint(self, occasion: Occasion) -> None:
+        with self._disk.lock:
+            if self._disk.recorder is not None:
+                self._disk.recorder.add_checkpoint(occasion)
+
+    def _use_recording(self, command: Mapping[str, Any]) -> Mapping[str, object]:
+        self._flush_mapped_pages()  # otherwise a copy would lack them, or they would land in restored files
+        names = set(os.listdir(self._backing))  # noqa: PTH208 - only the names are needed
+        response = self._recordings.execute(command)
+        if (
+            command["how"] in REPLACING_COMMANDS
+        ):  # A container's mount, with its caches, may outlive its node.
+            names.update(os.listdir(self._backing))  # noqa: PTH208
+            self._invalidate([ROOT], [DirectoryEntry(ROOT, name) for name in names])
+        return response
 
     def _inject(self, kind: str, delay_ms: float) -> int:
         """Activate a fault, and return its ID."""

@@ -46,6 +46,14 @@ class DurableState(Struct):
     blocks: OldBlocks
 
 
+class Allocation(Struct, frozen=True):
+    """What the model knows about a file that neither its content nor a sync reveals. See `Ext4File`."""
+
+    preallocated: tuple[range, ...]
+    initialized: frozenset[int]
+    flush_on_close: bool
+
+
 class BlockReader(Protocol):
     """Gives the model access to the current content of a file."""
 
@@ -85,6 +93,11 @@ class Ext4Journal:
         self._files_in_transaction: set[Ext4File] = set()
         self._write_back_at: dict[Ext4File, float] = {}
         """When each dirty file is written back, earliest first."""
+
+    @property
+    def now(self) -> float:
+        """The time of the last `catch_up`."""
+        return self._now
 
     def catch_up(self) -> None:
         """Perform the commits and writebacks that have become due, in order."""
@@ -229,6 +242,16 @@ class Ext4File:
     def is_data_durable(self) -> bool:
         """Whether the file's data is on the disk, although its timestamps may not be."""
         return not (self.dirty or self._is_data_in_transaction or self.stale)
+
+    def allocation(self) -> Allocation:
+        """Return what the model of a copy of this file needs, in order to behave like this one."""
+        return Allocation(tuple(self._preallocated), frozenset(self._initialized), self._flush_on_close)
+
+    def adopt_allocation(self, allocation: Allocation) -> None:
+        """Take over the `allocation` of the file that this one is a copy of."""
+        self._preallocated = list(allocation.preallocated)
+        self._initialized = set(allocation.initialized)
+        self._flush_on_close = allocation.flush_on_close
 
     def is_allocated(self, block: int) -> bool:
         """Whether a block can be written without allocating space."""

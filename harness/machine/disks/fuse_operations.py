@@ -42,6 +42,7 @@ class FuseOperations:
     def __init__(self, disk: SimulatedDisk, mount_owner: tuple[int, int]) -> None:
         self._disk = disk
         self._inodes = disk.inodes
+        self._mount_owner = mount_owner
         self._owners = FileOwners(disk.inodes, mount_owner)
         self._listings = DirectoryListings(disk.inodes)
         self._lookup_counts = Counter[int]()
@@ -59,6 +60,8 @@ class FuseOperations:
             raise _os_error(errno.ENOSYS)
         with self._disk.lock:
             self._disk.catch_up()
+            if self._disk.recorder is not None:
+                return self._disk.recorder.execute(handler, request, self._mount_owner)
             return handler(request) or b""
 
     def forget(self, node_id: int, count: int) -> None:
@@ -69,6 +72,8 @@ class FuseOperations:
                 del self._lookup_counts[node_id]
                 self._listings.forget(node_id)
             self._inodes.release(node_id, count)
+            if self._disk.recorder is not None:
+                self._disk.recorder.note_forgotten(node_id, count)
 
     def forget_all(self) -> None:
         """Drop all references of a mount that has ended."""

@@ -61,6 +61,9 @@ class Opcode(IntEnum):
 NO_REPLY_OPCODES = frozenset({Opcode.FORGET.value, Opcode.BATCH_FORGET.value, Opcode.INTERRUPT.value})
 NOTIFY_INVAL_INODE, NOTIFY_INVAL_ENTRY = 2, 3
 
+WRITE_CACHE = 1
+"""The bit of `write_flags` with which the kernel writes back the pages of a shared mapping."""
+
 
 class Fattr(IntEnum):
     """The bits that say which fields of a SETATTR request are valid."""
@@ -90,6 +93,7 @@ IN_HEADER = struct.Struct("<4xI2Q2I8x")  # opcode, unique, nodeid, uid, gid
 OUT_HEADER = struct.Struct("<IiQ")  # len, error, unique
 READ_IN = struct.Struct("<8xQI20x")  # offset, size
 WRITE_IN = struct.Struct("<8xQI12xI4x")  # offset, size, flags
+WRITE_FLAGS_IN = struct.Struct("<20xI")  # write_flags
 WRITE_OUT = struct.Struct("<I4x")  # size
 FSYNC_IN = struct.Struct("<8xI4x")  # fsync_flags
 FALLOCATE_IN = struct.Struct("<8x2QI")  # offset, length, mode
@@ -110,6 +114,7 @@ FORGET_ONE = struct.Struct("<2Q")  # nodeid, nlookup
 STATFS_OUT = struct.Struct("<5Q3I28x")  # blocks, bfree, bavail, files, ffree, bsize, namelen, frsize
 INVAL_INODE_OUT = struct.Struct("<Q16x")  # ino
 INVAL_ENTRY_OUT = struct.Struct("<QI4x")  # parent, namelen
+ENTRY_ID = struct.Struct("<Q")  # nodeid, with which a `fuse_entry_out` begins
 _INIT_IN = struct.Struct("<8x2I")  # max_readahead, flags
 _INIT_OUT = struct.Struct("<4I2H2IH34x")
 _ENTRY_OUT = struct.Struct("<Q8x2Q8x")  # nodeid, entry_valid, attr_valid

@@ -88,6 +88,11 @@ class InodeTable:
     def __iter__(self) -> Iterator[tuple[int, Inode]]:
         return iter(list(self._inodes.items()))
 
+    @property
+    def spare_count(self) -> int:
+        """How many more inodes may be opened before the oldest ones are closed."""
+        return self.open_max - len(self._open_inodes)
+
     def lookup(self, parent: int, name: str) -> int:
         """Return the node ID of a directory entry. Raises OSError."""
         return self._add(self._open_entry(parent, name))
@@ -125,9 +130,9 @@ class InodeTable:
         if model := self.model(node_id):
             model.join_transaction()
 
-    def acquire(self, node_id: int) -> None:
-        """Add a reference to an inode."""
-        self._inodes[node_id].references += 1
+    def acquire(self, node_id: int, count: int = 1) -> None:
+        """Add references to an inode."""
+        self._inodes[node_id].references += count
 
     def release(self, node_id: int, count: int = 1) -> None:
         """Drop references. An inode without any is forgotten, as soon as it is durable."""
@@ -162,6 +167,11 @@ class InodeTable:
         if len(self._open_inodes) > self.open_max:
             for node_id in list(self._open_inodes)[: self.open_max // 2]:
                 self._close_if_reopenable(node_id)
+
+    def close(self) -> None:
+        """Close all descriptors. The table cannot be used afterward."""
+        for node_id in list(self._open_inodes):
+            self._close(node_id)
 
     def _open_entry(self, parent: int, name: str) -> int:
         return os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=self[parent].fd)  # type: ignore[attr-defined, unused-ignore]

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from random import Random
 from threading import Event, Lock
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from msgspec import Struct, field
 
@@ -14,6 +14,9 @@ from cutheal.harness.machine.disks.ext4 import Ext4File, Ext4Journal, Uncommitte
 from cutheal.harness.machine.disks.file_content import FileContent, FileLoss
 from cutheal.harness.machine.disks.inodes import DirectoryEntry, InodeTable
 from cutheal.harness.machine.disks.name_changes import NameChange, NameChanges
+
+if TYPE_CHECKING:
+    from cutheal.harness.machine.disks.recording.recorder import Recorder
 
 
 class IoFault(Struct, eq=False):
@@ -55,6 +58,8 @@ class SimulatedDisk:
         self.journal = Ext4Journal(clock, self._on_commit)
         self.inodes = InodeTable(backing, trash, self.journal)
         self.names = NameChanges(self.inodes, self.journal)
+        self.recorder: Recorder | None = None
+        """While a recording is in progress, every request is executed through this."""
         self.writes = 0
         self.syncs = 0
         self.full_faults: list[IoFault] = []

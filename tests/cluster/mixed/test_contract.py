@@ -163,6 +163,19 @@ def test_a_power_loss_of_all_nodes_keeps_only_what_was_synced(mixed: Cluster) ->
     assert (ask(store, "/read/kept"), ask(store, "/read/lost")) == (b"data".hex(), "")
 
 
+@covers("Cluster.crash_points")
+@pytest.mark.usefixtures("disks")
+def test_a_crash_point_takes_the_files_back_until_the_loop_ends(mixed: Cluster) -> None:
+    store = mixed["store3"]
+    with mixed.crash_points(budget_real_s=0) as points:
+        ask(store, "/write/recorded")
+    ask(store, "/write/later")
+    for _ in points:
+        mixed.wait_ready(within_s=WITHIN_S)
+        assert ask(store, "/read/later") == ""
+    assert ask(store, "/read/later") == b"data".hex()
+
+
 @covers("rot", "DiskControl.flip_bits", "DiskControl.try_flip_bit", "DiskControl.restore_bits")
 @covers("DiskControl.truncate")
 @pytest.mark.usefixtures("disks")

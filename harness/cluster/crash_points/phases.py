@@ -1,0 +1,112 @@
+"""Divides a recording into phases, each of which lasts from one start or end of a fault to the next."""
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from cutheal.harness.cluster.leaders.leader_finder import Sighting
+from cutheal.harness.cluster.nodes.state import NodeState
+from cutheal.harness.faults.active import ActiveFault
+from cutheal.harness.machine.processes.process import ProcessState
+
+SUBJECT = "{node}"
+
+
+class Phase(NamedTuple):
+    """A period of a recording.
+
+    Args:
+        since: The CLOCK_MONOTONIC time at which it begins.
+        clause: What was going on, such as "while {node} was catching up", or None if nothing special was.
+        nodes: The nodes that it singles out. `SUBJECT` in the clause stands for the first.
+    """
+
+    since: float
+    clause: str | None = None
+    nodes: tuple[str, ...] = ()
+
+    def clause_for(self, node: str) -> str | None:
+        """Return the clause for a sentence that is about a node."""
+        if self.clause is None or not self.nodes:
+            return self.clause
+        return self.clause.replace(SUBJECT, "it" if self.nodes[0] == node else self.nodes[0])
+
+
+class Role(NamedTuple):
+    """What distinguishes a node from the others in a phase. Nodes with one program have the same `group`."""
+
+    group: str
+    is_singled_out: bool
+    is_leader: bool
+
+
+class Phases:
+    """The phases of a recording that began at the time `since`.
+
+    Args:
+        since: The CLOCK_MONOTONIC time at which the recording began.
+        labels: The phases that the recording's user has named. They take precedence while they have a clause.
+        faults: The cluster's faults.
+        nodes: Its nodes.
+        sightings: The leaders that have been seen, oldest first.
+    """
+
+    def __init__(
+        self,
+        since: float,
+        labels: Sequence[Phase],
+        faults: Iterable[ActiveFault],
+        nodes: Sequence[NodeState],
+        sightings: Sequence[Sighting],
+    ) -> None:
+        self._groups = {node.name: node.group for node in nodes}
+        self._sightings = list(sightings)
+        events = [Phase(since)]
+        events += [phase for fault in faults for phase in _phases_of_fault(fault, since)]
+        events += [phase for node in nodes for phase in _phases_of_node(node, since)]
+        events.sort(key=lambda phase: phase.since)
+        self._phases: list[Phase] = []
+        for time in sorted({phase.since for phase in (*events, *labels)}):
+            label = _latest(labels, time)
+            phase = label if label and label.clause else _latest(events, time) or Phase(time)
+            self._phases.append(phase._replace(since=time))
+
+    def at(self, time: float) -> Phase:
+        """Return the phase of an instant of the recording."""
+        return _latest(self._phases, time) or self._phases[0]
+
+    def role(self, node: str, time: float) -> Role:
+        """Return the role that a node has at an instant, as far as that is known."""
+        leaders = {(seen.group, seen.key): seen.leader for seen in self._sightings if seen.at <= time}
+        return Role(self._groups[node], node in self.at(time).nodes, node in leaders.values())
+
+
+def _latest(phases: Sequence[Phase], time: float) -> Phase | None:
+    index = bisect_right(phases, time, key=lambda phase: phase.since)
+    return phases[index - 1] if index else None
+
+
+def _phases_of_fault(fault: ActiveFault, since: float) -> Iterator[Phase]:
+    nodes = fault.facts.nodes or min(reversed(fault.facts.sides), key=len, default=())
+    if fault.ended is not None and fault.ended <= since:
+        return
+    if fault.ended == fault.active_since:
+        yield Phase(fault.ended, f"after {fault.description}", nodes)
+        return
+    yield Phase(max(since, fault.requested_at), f"while {fault.description} was active", nodes)
+    if fault.ended is not None:
+        yield Phase(fault.ended, f"after {fault.description} was healed", nodes)
+
+
+def _phases_of_node(node: NodeState, since: float) -> Iterator[Phase]:
+    previous = ProcessState.RUNNING
+    for time, condition in node.conditions:
+        if time > since:
+            if condition.is_fault:
+                clause = f"while {SUBJECT} was {'paused' if condition is ProcessState.PAUSED else 'down'}"
+            else:
+                clause = (
+                    f"after {SUBJECT} was {'resumed' if previous is ProcessState.PAUSED else 'restarted'}"
+                )
+            yield Phase(time, clause, (node.name,))
+        previous = condition

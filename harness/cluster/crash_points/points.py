@@ -1,0 +1,47 @@
+"""`CrashPoints`, the object that `cluster.crash_points()` returns."""
+
+from typing import NoReturn, Self
+
+from cutheal.harness.cluster.crash_points.point import CrashPoint
+from cutheal.harness.cluster.crash_points.run import CrashPointRun
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+class CrashPoints:
+    """Records the nodes' disks during its `with` block. A `for` loop then restarts them at each point.
+
+    Example:
+        with cluster.crash_points() as points:
+            s1.api.post("/orders", "book")
+        for point in points:
+            cluster.wait_ready(within_s=30)
+    """
+
+    def __init__(self, run: CrashPointRun) -> None:
+        self.run = run
+        """This is for cutheal itself."""
+
+    def __enter__(self) -> Self:
+        self.run.start_recording()
+        return self
+
+    def __exit__(self, _kind: object, raised: BaseException | None, *_: object) -> None:
+        if raised is None:
+            self.run.finish_recording()
+        else:
+            self.run.discard()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> CrashPoint:
+        if point := self.run.next_point():
+            return point
+        self.run.end_loop()
+        self.run.wait_until_back()
+        raise StopIteration
+
+    def __length_hint__(self) -> NoReturn:
+        # `list` and `sorted` call this. They would pass all points before the test has looked at any.
+        raise RuntimeError("the nodes are at a crash point only during its turn; use `for point in points:`")

@@ -1,0 +1,158 @@
+"""The steps that the nodes made during a recording, and the instants between them that are worth trying."""
+
+import re
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+from cutheal.excerpt import printable
+from cutheal.harness.cluster.crash_points.phases import Phases, Role
+from cutheal.harness.machine.disks.recording.steps import Action, Step
+
+Period = tuple[float, float]
+"""Two CLOCK_MONOTONIC times."""
+
+Shape = tuple[Action, tuple[str, ...]] | None
+"""A step without the numbers in its paths. None stands for the beginning or the end of the recording."""
+
+_NUMBER = re.compile(
+    r"""
+      [0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}  # a UUID
+    | (?<=tmp)[._-]?\w{6,}                       # the random part of a temporary name
+    | [0-9a-f]{6,}
+    | \d+
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+_REBUILT_AT_START = re.compile(
+    r"""
+      -shm$                   # SQLite's index of its write-ahead log
+    | (^|/)lock\.mdb$|-lock$  # LMDB's table of readers
+    | (^|/)pg_dynshmem/       # PostgreSQL's shared memory
+    """,
+    re.VERBOSE,
+)
+
+
+class Instant(NamedTuple):
+    """The last moment before a step of a node, or the end of the recording."""
+
+    time: float
+    node: str
+
+
+class _Kind(NamedTuple):
+    """What the instants that look alike have in common. `phase` is the time at which theirs begins."""
+
+    before: Shape
+    after: Shape
+    phase: float
+    role: Role
+
+
+class RecordedSteps:
+    """The steps of all nodes.
+
+    Args:
+        steps: The steps of each node, oldest first.
+        period: The time during which all disks were being recorded.
+        gaps: The periods in which the files of some node are not known.
+        phases: What was going on.
+        power_loss: Whether syncs matter. A kill just before a sync leaves the same files as one just after.
+    """
+
+    def __init__(
+        self,
+        steps: Mapping[str, Sequence[Step]],
+        period: Period,
+        gaps: Sequence[Period],
+        phases: Phases,
+        *,
+        power_loss: bool,
+    ) -> None:
+        self._began, self._ended = period
+        self._gaps = gaps
+        self._phases = phases
+        self._power_loss = power_loss
+        self._steps = {node: list(filter(self._matters, listed)) for node, listed in steps.items()}
+        self.count = sum(self._began < step.time < self._ended for node in steps for step in steps[node])
+        """The number of steps, including those that make no difference."""
+
+    def one_of_each_kind(self) -> list[Instant]:
+        """Return an instant of each kind, rare kinds first.
+
+        A pair of steps comes up in another phase or role only after every other pair has had its turn.
+        """
+        kinds: dict[_Kind, list[Instant]] = defaultdict(list)
+        for node in self._steps:
+            for instant, before, after in self._instants(node):
+                phase, role = self._phases.at(instant.time), self._phases.role(node, instant.time)
+                kinds[_Kind(_shape(before), _shape(after), phase.since, role)].append(instant)
+        turns: dict[tuple[Shape, Shape], int] = defaultdict(int)
+        ranked = []
+        for kind, instants in sorted(kinds.items(), key=lambda item: (len(item[1]), min(item[1]))):
+            ranked.append((turns[kind.before, kind.after], sorted(instants)[len(instants) // 2]))
+            turns[kind.before, kind.after] += 1
+        by_time: dict[float, Instant] = {}  # The end of the recording is one instant for all nodes.
+        for _, instant in sorted(ranked, key=lambda pair: pair[0]):
+            by_time.setdefault(instant.time, instant)
+        return list(by_time.values())
+
+    def position(self, node: str, time: float) -> str:
+        """Say where a node is at an instant, such as "between writing `a` and syncing `a`, while ..."."""
+        steps = self._steps[node]
+        index = self._index(node, time)
+        before = steps[index - 1] if index else None
+        after = steps[index] if index < len(steps) and steps[index].time < self._ended else None
+        if before and after:
+            text = f"between {before} and {after}"
+        elif after:
+            text = f"before {after}"
+        else:
+            text = f"after {before}" if before else "with its files unchanged"
+        clause = self._phases.at(time).clause_for(node)
+        return f"{text}, {clause}" if clause else text
+
+    def mapped_file(self, time: float) -> str | None:
+        """Name a file that may have had changes at an instant which the disk has seen only later.
+
+        A kill keeps what was written to a shared mapping, but a power loss would have lost it anyway.
+        """
+        for node, steps in () if self._power_loss else self._steps.items():
+            created: set[str] = set()
+            for step in steps[self._index(node, time) :]:
+                if step.action is Action.CREATE:
+                    created.add(step.paths[0])
+                elif step.action is Action.WRITE_MAPPED and step.paths[0] not in created:
+                    return f"`{printable(step.paths[0])}` of {node}"
+        return None
+
+    def _matters(self, step: Step) -> bool:
+        if step.action is Action.WRITE_MAPPED:
+            return not _REBUILT_AT_START.search(step.paths[0])
+        return self._power_loss or not step.is_sync
+
+    def _index(self, node: str, time: float) -> int:
+        """Return how many steps a node has done before an instant."""
+        return bisect_left(self._steps[node], time, key=lambda step: step.time)
+
+    def _instants(self, node: str) -> Iterator[tuple[Instant, Step | None, Step | None]]:
+        """Yield each instant of a node at which all files are known, with the steps before and after it."""
+        steps = self._steps[node]
+        first, stop = self._index(node, self._began), self._index(node, self._ended)
+        for index in range(first, stop + 1) if first < stop else ():
+            after = steps[index] if index < stop else None
+            time = after.time if after else self._ended
+            if not any(since < time <= until for since, until in self._gaps):
+                yield Instant(time, node), steps[index - 1] if index else None, after
+
+
+def _shape(step: Step | None) -> Shape:
+    return None if step is None else (step.action, tuple(map(_without_numbers, step.paths)))
+
+
+@lru_cache(maxsize=1024)
+def _without_numbers(path: str) -> str:
+    return _NUMBER.sub("N", path)

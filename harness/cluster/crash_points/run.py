@@ -1,0 +1,315 @@
+"""One use of `cluster.crash_points()`: its recording, and then its loop."""
+
+import math
+import shutil
+from bisect import bisect_left
+from collections import Counter, deque
+from contextlib import suppress
+from enum import Enum, auto
+from numbers import Real
+from pathlib import Path
+
+from cutheal.clock import monotonic
+from cutheal.excerpt import pluralize
+from cutheal.harness.cluster.crash_points.node_restarts import (
+    in_parallel,
+    kill_all,
+    require_own_disks,
+    start_all,
+)
+from cutheal.harness.cluster.crash_points.phases import Phase, Phases
+from cutheal.harness.cluster.crash_points.point import CrashPoint
+from cutheal.harness.cluster.crash_points.recorded_steps import Instant, Period, RecordedSteps
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.state import UP
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.systems.failover import step_timeout_s
+from cutheal.harness.faults.active import record_instant_fault
+from cutheal.harness.machine.disks.recording.control import RecordingControl, RecordingLimits
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
+from cutheal.harness.programs.protocol import Program, Unsupported
+from cutheal.remarks import RemarkKind
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+CALL = "cluster.crash_points()"
+LIMITS = RecordingLimits()
+
+
+class Stage(Enum):
+    """How far a run has come. It passes through the stages in this order, and may skip to the last."""
+
+    NEW = auto()
+    RECORDING = auto()
+    RECORDED = auto()
+    LOOPING = auto()
+    """The files that the nodes had before the loop are kept, and have yet to be put back."""
+    OVER = auto()
+
+
+class CrashPointRun:
+    """Records all disks of a cluster, and restarts the nodes from one instant after another.
+
+    Raises:
+        Unsupported: The nodes' files cannot be restored.
+    """
+
+    def __init__(self, cluster: ClusterParts, *, power_loss: bool, budget_real_s: float) -> None:
+        _check_arguments(power_loss, budget_real_s)
+        require_own_disks(cluster, CALL)
+        self._cluster = cluster
+        self._power_loss = power_loss
+        self.budget_real_s = budget_real_s
+        """The loop begins no further point after this time. It may be changed until then."""
+        self.stage = Stage.NEW
+        self.current: CrashPoint | None = None
+        """The point from which the nodes were last started, until the loop has ended."""
+        self.restored_at = -math.inf
+        """The CLOCK_MONOTONIC time at which the turn of `current` began."""
+        self.kinds = 0
+        self.tried = 0
+        """How many kinds have had their turn, without those that were skipped."""
+        self.skipped = Counter[str]()
+        """How many points were skipped for each reason."""
+        self._nodes: list[Node] = []
+        self._disks: dict[Node, RecordingControl] = {}
+        self._labels: list[Phase] = []
+        self._began = self._loop_began = math.inf
+        self._steps: RecordedSteps | None = None
+        self._pending: deque[Instant] = deque()
+        self._programs_before_loop: dict[str, Program] = {}
+        self._mapped_file: str | None = None
+        self._is_current_skipped = False
+        self._reported_summary: str | None = None
+        cluster.crash_point_runs.append(self)
+        cluster.faults.untested[self] = f"{CALL} has tried no point; it needs `with` and then a `for` loop"
+
+    # ---- the recording ----
+
+    def start_recording(self) -> None:
+        """Begin to record all disks. Raises Unsupported if their files are too large."""
+        runs = self._cluster.crash_point_runs
+        if self.stage is not Stage.NEW:
+            raise RuntimeError(f"this recording has been made; call {CALL} again for another one")
+        if any(run.stage is Stage.RECORDING for run in runs):
+            raise RuntimeError(f"{CALL} is already recording; end that block first")
+        self._cluster.deployment.mark_unreusable("the test has used crash points")
+        self._nodes = self._cluster.nodes
+        for node in self._nodes:
+            directory = node.data_dir.with_name(f"{node.name}.recording-{runs.index(self)}")
+            self._disks[node] = RecordingControl(node.injector.disk().control_address, directory)
+        self.stage = Stage.RECORDING
+        try:
+            self._cluster.leaders.look_again()
+            in_parallel(self._start_disk, self._nodes)
+        except BaseException:
+            self.discard()
+            raise
+        self._began = monotonic()
+
+    def label(self, clause: str | None, node: Node | str | None = None) -> None:
+        """Begin a phase of the recording, and say what is going on until the next call.
+
+        Args:
+            clause: Such as "while {node} was catching up". With None, the faults describe the phases again.
+            node: The node that the phase singles out. Its name, or "it", replaces "{node}".
+        """
+        nodes = () if node is None else (self._cluster.deployment.node(node).name,)
+        self._labels.append(Phase(monotonic(), clause, nodes))
+
+    def finish_recording(self) -> None:
+        """End the recording, verify it, and choose the points. Raises Unsupported and FaultNotApplied."""
+        period = self._began, monotonic()
+        try:
+            self._choose_points(period)
+        except BaseException:
+            self.discard()
+            raise
+        self.stage = Stage.RECORDED
+
+    def _choose_points(self, period: Period) -> None:
+        self._require_same_nodes()
+        gaps = [gap for gaps in in_parallel(self._finish_disk, self._nodes) for gap in gaps]
+        self._steps = self._read_steps(period, gaps)
+        self._pending = deque(self._steps.one_of_each_kind())
+        self.kinds = len(self._pending)
+        if not self.kinds:
+            raise FaultNotApplied.because(
+                f"{CALL} has recorded no point, because no node has changed a file in its data_dir "
+                "during the block; keep the data there, and wait inside the block until it is written"
+            )
+
+    def _require_same_nodes(self) -> None:
+        if self._cluster.nodes != self._nodes:
+            raise Unsupported("nodes were added or removed; do that before the recording begins", call=CALL)
+
+    def _start_disk(self, node: Node) -> None:
+        try:
+            self._disks[node].start(LIMITS)
+        except ValueError as reason:
+            raise Unsupported(f"cannot record {node.name}: {reason}", call=CALL) from None
+
+    def _finish_disk(self, node: Node) -> list[Period]:
+        node.lifecycle.check_disk()
+        try:
+            return self._disks[node].finish(is_down=node.condition not in UP)
+        except ValueError as reason:
+            raise Unsupported(f"cannot record {node.name}: {reason}", call=CALL) from None
+
+    def _read_steps(self, period: Period, gaps: list[Period]) -> RecordedSteps:
+        cluster = self._cluster
+        states = [node.state for node in self._nodes]
+        phases = Phases(self._began, self._labels, cluster.faults.injected, states, cluster.leaders.sightings)
+        steps = {node.name: disk.steps() for node, disk in self._disks.items()}
+        return RecordedSteps(steps, period, gaps, phases, power_loss=self._power_loss)
+
+    # ---- the loop ----
+
+    def next_point(self) -> CrashPoint | None:
+        """Restart all nodes from the next point and return it, or return None if no point or time is left.
+
+        Raises:
+            NodeDied: A node has exited during the last turn, whose point is then still `current`.
+            ConditionNotMet: A node that others wait for has not become ready at the new point.
+        """
+        if self.stage not in (Stage.RECORDED, Stage.LOOPING):
+            problem = "have been tried" if self.stage is Stage.OVER else "exist only after the `with` block"
+            raise RuntimeError(f"the crash points of this recording {problem}")
+        self._require_same_nodes()
+        self._cluster.faults.untested.pop(self, None)
+        kill_all(self._cluster, reports_crashes=not self._is_current_skipped)
+        if self.stage is Stage.RECORDED:
+            self._begin_loop()
+        elif not self._pending or monotonic() - self._loop_began > self.budget_real_s:
+            return None
+        return self._restore(self._pending.popleft())
+
+    def skip(self, reason: str) -> None:
+        """Count the current point as skipped instead of tried, and excuse the exits of nodes in its turn.
+
+        Args:
+            reason: A clause such as "Galera needs an operator". Equal ones are counted together.
+        """
+        if self.current and not self._is_current_skipped:
+            self._is_current_skipped = True
+            self.tried -= 1
+            self.skipped[reason] += 1
+
+    def end_loop(self) -> None:
+        """Start all nodes on the files that they had before the loop, and delete the recording.
+
+        Exits of nodes during the last turn are excused. This does not wait until the nodes are ready.
+        """
+        if self.stage is Stage.LOOPING:
+            kill_all(self._cluster, reports_crashes=False)
+            self.current = None
+            in_parallel(lambda node: self._disks[node].put_back(), self._nodes)
+            self.discard()
+            start_all(self._cluster, self._programs_before_loop)
+        else:
+            self.discard()
+
+    def wait_until_back(self) -> None:
+        """Wait until the nodes are ready after `end_loop`."""
+        try:
+            self._cluster.waits.wait_ready(within_s=step_timeout_s(self._cluster), converged=False)
+        except Exception as error:
+            error.add_note(
+                "raised after the last crash point, on the files from when the loop killed the nodes"
+            )
+            raise
+
+    def _begin_loop(self) -> None:
+        self._loop_began = monotonic()
+        self._programs_before_loop = {node.name: node.program for node in self._nodes}
+        in_parallel(lambda node: self._disks[node].keep_files(), self._nodes)
+        self.stage = Stage.LOOPING
+
+    def _restore(self, instant: Instant) -> CrashPoint:
+        assert self._steps is not None, "the recording is finished"
+        time = instant.time
+        positions = {node.name: self._steps.position(node.name, time) for node in self._nodes}
+        point = CrashPoint(time, instant.node, self._power_loss, positions, self._steps.mapped_file(time))
+        self.current, self.restored_at, self._is_current_skipped = None, monotonic(), False
+        in_parallel(lambda node: self._disks[node].restore(time, power_loss=self._power_loss), self._nodes)
+        self.current = point
+        self.tried += 1
+        self._mapped_file = self._mapped_file or point.mapped_file
+        record_instant_fault(f"restart from {point}", self._cluster.faults.record)
+        start_all(self._cluster, {node.name: _program_at(node, time) for node in self._nodes})
+        return point
+
+    # ---- reports and cleanup ----
+
+    def summary(self) -> str:
+        """Say how many kinds of points there were, and how many were tried."""
+        assert self._steps is not None, "the recording is finished"
+        points = "points with power loss" if self._power_loss else "points"
+        steps = f"{self._steps.count:,} {'step' if self._steps.count == 1 else 'steps'}"
+        clauses = [f"tried {self.tried} of {pluralize(self.kinds, 'kind')} of {points}, from {steps}"]
+        clauses += [f"skipped {count}, because {reason}" for reason, count in self.skipped.items()]
+        if self._pending and self.stage is Stage.OVER:
+            clauses.append("raise budget_real_s= for the others")
+        if self._mapped_file:
+            clauses.append(
+                f"the changes of {self._mapped_file} through a shared mapping were not seen in order"
+            )
+        return "; ".join(clauses)
+
+    def add_summary(self) -> None:
+        """Add a remark with the `summary`, unless no point has had its turn since the last one."""
+        if (self.tried or self.skipped) and (summary := self.summary()) != self._reported_summary:
+            self._reported_summary = summary
+            self._cluster.remarks.add(RemarkKind.CRASH_POINTS, summary)
+
+    def abandon(self) -> None:
+        """End a loop that the test has left early, so that the next test can use the cluster."""
+        if self.stage is Stage.LOOPING:
+            self.end_loop()
+            self._reported_summary = self.summary()
+            self.wait_until_back()
+
+    def has_started(self, name: str) -> bool:
+        """Return whether a node has been ready since the current point was restored."""
+        return self._cluster.deployment.node(name).lifecycle.ready_at > self.restored_at
+
+    def save_current(self, directory: Path) -> None:
+        """Create a directory with the files that each node had at the current point. Raises OSError."""
+        point = self.current
+        assert point is not None, "a loop is in progress"
+
+        def export(node: Node) -> None:
+            self._disks[node].export(point.time, directory / node.name, power_loss=point.power_loss)
+
+        directory.mkdir()
+        try:
+            in_parallel(export, self._nodes)
+        except ValueError as error:
+            raise OSError(str(error)) from None
+
+    def discard(self) -> None:
+        """End the recording if it is in progress, and delete it."""
+        self.stage = Stage.OVER
+        self._cluster.faults.untested.pop(self, None)
+        for disk in self._disks.values():
+            with suppress(OSError, ValueError):  # The disk's process has exited, which is reported elsewhere.
+                disk.discard()
+
+    def remove_files(self) -> None:
+        """Delete what is left of the recording of a cluster that has been closed."""
+        for disk in self._disks.values():
+            shutil.rmtree(disk.directory, ignore_errors=True)
+
+
+def _program_at(node: Node, time: float) -> Program:
+    programs = [*node.lifecycle.replaced_programs, node.program]
+    return programs[bisect_left(node.state.upgrade_times, time)]
+
+
+def _check_arguments(power_loss: object, budget_real_s: object) -> None:
+    if not isinstance(power_loss, bool):
+        raise TypeError(f"power_loss: expected True or False, got {power_loss!r}")
+    if not isinstance(budget_real_s, Real):
+        raise TypeError(f"budget_real_s: expected a number of seconds, got {budget_real_s!r}")
+    if not float(budget_real_s) >= 0:
+        raise ValueError(f"budget_real_s: expected at least 0, got {budget_real_s}")

@@ -1,0 +1,59 @@
+"""The steps of a recording: each change of a file or a name, and each sync, as people would describe it."""
+
+import json
+from collections.abc import Iterator
+from enum import StrEnum
+from pathlib import Path
+from typing import NamedTuple
+
+from cutheal.excerpt import printable
+
+
+class Action(StrEnum):
+    """What a step does. Each value is a phrase with places for the step's paths."""
+
+    WRITE = "writing `{}`"
+    WRITE_MAPPED = "writing `{}` through a mapping"
+    """The kernel writes back pages that a process has changed at some earlier time."""
+    RESIZE = "resizing `{}`"
+    ALLOCATE = "allocating space in `{}`"
+    SET_ATTRIBUTES = "changing the attributes of `{}`"
+    CREATE = "creating `{}`"
+    REMOVE = "removing `{}`"
+    RENAME = "renaming `{}` to `{}`"
+    SYNC = "syncing `{}`"
+    SYNC_ALL = "syncing all files"
+
+
+class Step(NamedTuple):
+    """One step of a node.
+
+    Args:
+        time: The CLOCK_MONOTONIC time after the step was done, and before the node learned of that.
+        action: What the step does.
+        paths: The files that it is about, relative to the data directory.
+    """
+
+    time: float
+    action: Action
+    paths: tuple[str, ...]
+
+    def __str__(self) -> str:
+        return self.action.format(*map(printable, self.paths))
+
+    @property
+    def is_sync(self) -> bool:
+        """Whether the step only makes earlier ones durable."""
+        return self.action in (Action.SYNC, Action.SYNC_ALL)
+
+    def to_line(self) -> str:
+        """Return the step as a line for `read_steps`."""
+        return json.dumps([self.time, self.action.name, *self.paths]) + "\n"
+
+
+def read_steps(path: Path) -> Iterator[Step]:
+    """Yield the steps of a file, oldest first."""
+    with path.open(encoding="ascii") as lines:
+        for line in lines:
+            time, action, *paths = json.loads(line)
+            yield Step(time, Action[action], tuple(paths))
