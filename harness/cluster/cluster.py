@@ -841,7 +841,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         connect: Callable[[NodePlan], Any] | None = None,
         within_s: float = 60,
         no_answer: Sequence[type[Exception]] = (),
-        conflicts: str = "any",
+        conflicts: str | None = None,
         durable: bool | None = None,
         **functions: Callable[..., Any],
     ) -> "lazy_types.CheckedWorkload":
@@ -869,8 +869,9 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
                 scaled seconds. A late write gets a quarter of this time to appear on the first node, and all
                 of it on each further node.
             no_answer: Further exceptions after which the outcome of an operation is unknown.
-            conflicts: For "eventual", as in `check_replication`.
-            durable: For "eventual", as in `check_replication`.
+            conflicts: For "eventual", as in `check_replication`. The default is "any", or a system's own if
+                the call has neither a store nor functions.
+            durable: For "eventual", as in `check_replication`. A system's default applies in the same case.
             functions: Your own operations. Each takes a connection, a key and, if it writes, a value:
                 `add=lambda db, key, value: ...`. `setup` takes a connection and all keys, and is called once
                 before the clients start.
@@ -880,11 +881,10 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             Inconclusive: The checker could not decide, for example because the final read got no response.
             NodeDied: A node exited unexpectedly.
         """
-        from cutheal.harness.cluster.checks.preparation import prepare_check  # noqa: PLC0415 - takes 30 ms
+        from cutheal.harness.cluster.checks import preparation, store_choice  # noqa: PLC0415 - takes 30 ms
 
-        return prepare_check(
-            self.parts, model, store, plan, nodes, connect, within_s, no_answer, functions, conflicts, durable
-        )
+        arguments = store_choice.StoreArguments(model, store, nodes, connect, functions)
+        return preparation.prepare_check(self.parts, arguments, plan, within_s, no_answer, conflicts, durable)
 
     def check_replication(  # noqa: PLR0913 - all but one are optional
         self,

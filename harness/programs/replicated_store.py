@@ -15,6 +15,8 @@ LOSS_EVENTS = ("failover", "restart", "wipe")
 class ReplicatedStore:
     """What `cluster.check_replication` uses on a system, unless the test says otherwise.
 
+    `cluster.check("eventual")` uses it too, if neither the test nor the `Clients` have such a store.
+
     Example:
         replicated = ReplicatedStore(functions=REDIS["eventual"], durable=False)
         Clients(connect=connect, store=REDIS, replicated=replicated)

@@ -7,7 +7,7 @@ import pytest
 
 from cutheal import BadHistory, BadOperation
 from cutheal.harness.checkers.eventual import legal_values
-from cutheal.harness.checkers.eventual.checker import check_eventual
+from cutheal.harness.checkers.eventual.checker import check_eventual, legal_values_by_key
 from cutheal.harness.checkers.eventual.excuses import excuses_for
 from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.history import History
@@ -60,6 +60,20 @@ def test_exactly_the_legal_values_pass(if_any, if_latest, script):
         histories = {value: history_of(f"{script}; end {value}", conflicts=conflicts) for value in "abc-"}
         verdicts = {value: check_eventual(history).verdict for value, history in histories.items()}
         assert verdicts == {value: "yes" if value in legal else "no" for value in "abc-"}, conflicts
+
+
+def test_the_worked_example_of_the_module_has_the_legal_values_that_it_lists():
+    steps = [
+        ("s1 write a; s1 read a; s3 read a", {"a"}),
+        ("begin cut; s1 write b", {"b"}),
+        ("s3 delete", {"b", None}),
+        ("s3 write? c", {"b", "c", None}),
+        ("heal; s3 read b", {"b", "c", None}),
+        ("s3 delete", {"c", None}),
+    ]
+    for count, (_, expected) in enumerate(steps, 1):
+        (legal,) = legal_values_by_key(history_of("; ".join(step for step, _ in steps[:count]))).values()
+        assert set(legal) == expected
 
 
 @pytest.mark.parametrize("script", [pytest.param(script, id=name) for name, *_, script in ROWS])

@@ -258,6 +258,34 @@ def test_a_backlog_must_not_be_lost_while_the_nodes_restart_in_turn(cluster):
         check_replication(cluster.parts, plan)
 
 
+@on_store(quirks.RefillsWithoutBulk, data=None)
+def test_without_contents_a_restarted_node_has_to_show_a_backlog_again(cluster):
+    plan = ReplicationPlan(
+        "backlog", KEYS, {}, durable=False, stories=["bulk-create"], backlog_keys=3, **BRIEFLY
+    )
+    with pytest.raises(AssertionError, match=r"(?s)s3 had restarted.*bulk-create"):
+        check_replication(cluster.parts, plan)
+
+
+def test_a_node_must_not_fall_silent_during_the_last_hold(cluster_factory, monkeypatch):
+    hold, silent = agreement._hold, []
+
+    def data(api):
+        if api.url in silent:
+            raise ConnectionError("no response")
+        return api.get("/keys").json()
+
+    def silence_and_hold(*arguments, is_final):
+        silent.extend([cluster["s3"].api.url] if is_final else [])
+        hold(*arguments, is_final=is_final)
+
+    monkeypatch.setattr(agreement, "_hold", silence_and_hold)
+    cluster = cluster_factory(**on_store(data=data).kwargs)
+    with pytest.raises(AssertionError, match=r"s3: .*no response"):
+        cluster.check_replication("no_fault", KEYS, stories=["update"], **BRIEFLY)
+    silent.clear()
+
+
 @pytest.mark.parametrize("scenario", ["partition", "bridge"])
 def test_a_value_that_crosses_a_partition_means_that_nothing_was_tested(cluster_factory, tmp_path, scenario):
     """Under a bridge, a value may rightly take a detour."""

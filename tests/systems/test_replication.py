@@ -142,6 +142,33 @@ def test_the_promises_are_those_of_the_system_unless_the_test_has_its_own(cluste
         promises(durable=True, within_s=3)
 
 
+@dataclass(frozen=True)
+class RedisWithTwoStores(Redis):
+    def clients(self):
+        return replace(super().clients(), store=REDIS)
+
+
+@pytest.mark.parametrize(
+    ("system", "store", "expected"),
+    [
+        (Etcd(), None, ("latest", True)),
+        (Redis(nodes=3), None, ("latest", False)),
+        (Redis(nodes=3), REDIS, ("any", True)),
+        (RedisWithTwoStores(nodes=3), None, ("any", True)),
+    ],
+    ids=["etcd", "redis", "store_of_the_test", "store_of_the_clients"],
+)
+def test_the_model_eventual_takes_the_declared_store_only_if_it_has_no_other(
+    cluster_factory, system, store, expected
+):
+    cluster = cluster_factory(program=require(system))
+    with cluster.check("eventual", store) as clients:
+        cluster.wait_until(lambda: clients.acknowledged, lambda count: count > 20, within_s=60)
+    promises = clients.history().promises
+    assert (promises.conflicts, promises.durable) == expected
+    assert len(promises.replicas) == 3
+
+
 def test_what_setup_leaves_uncommitted_on_postgres_is_kept(cluster_factory):
     def execute(statement, connection, *values):
         with connection.transaction():

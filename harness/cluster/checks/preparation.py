@@ -7,47 +7,41 @@ from itertools import cycle
 from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks import check_plan
 from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
-from cutheal.harness.cluster.checks.client_choice import Connect, choose_clients
-from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.checks.store_choice import StoreArguments, choose_store
 from cutheal.harness.cluster.parts import ClusterParts
-from cutheal.harness.workload.clients import Functions, Store
 from cutheal.harness.workload.eventual_workload import EventualWorkload
 from cutheal.harness.workload.plan import WorkloadPlan
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
-def prepare_check(  # noqa: PLR0913, PLR0917 - these are the arguments of `Cluster.check`
+def prepare_check(
     parts: ClusterParts,
-    model: str,
-    store: Store | None,
+    arguments: StoreArguments,
     plan: WorkloadPlan | None,
-    nodes: Sequence[Node | str],
-    connect: Connect | None,
     within_s: float,
     no_answer: Sequence[type[Exception]],
-    functions: Functions,
-    conflicts: str,
+    conflicts: str | None,
     durable: bool | None,
 ) -> CheckedWorkload:
     """Return a block that has not been entered yet."""
-    clients = choose_clients(parts.deployment, model, store, nodes, connect, functions)
-    workload = check_plan.plan_for(model, clients.functions, plan, len(clients.nodes), parts.keys.used)
-    if clients.is_log and plan is None:
+    model, choice = arguments.model, choose_store(parts.deployment, arguments)
+    workload = check_plan.plan_for(model, choice.functions, plan, len(choice.nodes), parts.keys.used)
+    if choice.is_log and plan is None:
         workload = check_plan.for_a_log(workload)
     workload = check_plan.scale_plan(workload, parts.mode.speedup)
-    has_fixed_keys = "setup" in functions or check_plan.has_own_keys(plan)
+    has_fixed_keys = "setup" in arguments.functions or check_plan.has_own_keys(plan)
     parts.keys.fixed_by_test |= has_fixed_keys
     if model != EVENTUAL:
-        if conflicts != "any" or durable is not None:
+        if conflicts not in (None, "any") or durable is not None:
             raise ValueError(
                 f'cluster.check: conflicts= and durable= need the model "eventual", got {model!r}'
             )
-        return CheckedWorkload(parts, model, clients, workload, within_s, no_answer)
-    promises = clients.promises(parts.deployment, conflicts, durable)
-    writers = [node.name for node in clients.nodes[: workload.clients]]
-    owners = dict(zip(workload.keys, cycle(writers))) if conflicts == "avoid" else None
+        return CheckedWorkload(parts, model, choice, workload, within_s, no_answer)
+    promises = choice.promises(parts.deployment, conflicts, durable)
+    writers = [node.name for node in choice.nodes[: workload.clients]]
+    owners = dict(zip(workload.keys, cycle(writers))) if promises.conflicts == "avoid" else None
     workload_type = partial(EventualWorkload, renews_keys=not has_fixed_keys, owners=owners)
     return CheckedWorkload(
-        parts, model, clients, workload, within_s, no_answer, promises=promises, workload_type=workload_type
+        parts, model, choice, workload, within_s, no_answer, promises=promises, workload_type=workload_type
     )

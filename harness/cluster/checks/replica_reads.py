@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import closing, suppress
-from functools import partial
 from typing import Any, cast
 
 from cutheal.clock import Pace
@@ -11,7 +10,7 @@ from cutheal.harness.checkers.eventual.checker import check_eventual, legal_valu
 from cutheal.harness.checkers.grouping import successful
 from cutheal.harness.checkers.history import Call, FaultSpan, History, Kind
 from cutheal.harness.cluster.checks.recording import Recording
-from cutheal.harness.cluster.checks.replicas import Replicas, happens, why_not_whole
+from cutheal.harness.cluster.checks.replicas import Replicas, poll_until, why_not_whole
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.workload.workload import Indeterminate, Refused, WorkloadStuck
@@ -36,8 +35,9 @@ def longest_fault_real_s(faults: Iterable[FaultSpan], pace: Pace) -> float:
     return max(spans_ns, default=0) / 1e9
 
 
-def _further_keys(model: Any) -> list[Any]:
-    return [model + number if isinstance(model, int) else f"{model}x{number}" for number in _UNUSED_NUMBERS]
+def _further_keys(like: Any) -> list[Any]:
+    """Return keys that the workload has not used, of the same type and form as one of its keys."""
+    return [like + number if isinstance(like, int) else f"{like}x{number}" for number in _UNUSED_NUMBERS]
 
 
 class ReplicaReads:
@@ -51,8 +51,11 @@ class ReplicaReads:
         self._replicas = replicas
         self._within_real_s = within_real_s
 
-    def check_eventual(self) -> Conclusion:
-        """Read each key until all nodes agree on a legal value, and do that again a little later."""
+    def check_eventual(self, *, routes_by_key: bool) -> Conclusion:
+        """Read each key until all nodes agree on a legal value, and do that again a little later.
+
+        A client that has read from another node than its own gets a note, unless it rightly routes by key.
+        """
         if obstacle := self._obstacle():
             raise Inconclusive(
                 f'check("eventual") cannot expect the nodes to agree, because {obstacle}; end all faults '
@@ -69,28 +72,33 @@ class ReplicaReads:
 
         self._repeat(have_all_agreed)
         if not pending:  # A retry that is still queued can undo the agreement.
-            happens(self._cluster, "the agreement to last", bool, self._hold_real_s(history), POLL_REAL_S)
+            hold_real_s = self._hold_real_s(history)
+            poll_until(self._cluster, "the agreement to last", lambda: False, hold_real_s, POLL_REAL_S)
             pending[:] = legal
             self._repeat(have_all_agreed)
         if self._replicas.errors:
             raise Inconclusive(
                 f"a node did not respond to the final reads: {self._replicas.describe_errors()}"
             )
-        for note in self._replicas.describe_stand_ins():
+        for note in () if routes_by_key else self._replicas.describe_stand_ins():
             self._cluster.remarks.add(RemarkKind.UNCHECKED, f'check("eventual"): {note}')
         return check_eventual(self._recording.history())
 
     def _hold_real_s(self, history: History) -> float:
-        """Return a third of the longest fault, because the pauses between retries grow while one lasts."""
+        """Return how long the nodes have to keep agreeing."""
+        # It grows with the longest fault, because so do a store's pauses between retries.
         third_real_s = min(longest_fault_real_s(history.faults, history.pace) / 3, self._within_real_s)
         return max(HOLD_MIN_NODE_S / self._cluster.deployment.speed, third_real_s)
 
     def check_deletes(self, keys: Sequence[str], *, needs_setup: bool) -> Conclusion:
-        """Read all nodes. Then write and delete a further key through each node that has taken deletes.
+        """Check that deletes reach every node.
 
-        The last change of each of the test's keys may have been a write, which hides a missed delete.
-        If keys have to be set up, those of the test that are absent serve instead, and end up absent again.
-        If the store takes no such key, some of the others are deleted, and get their values back.
+        The final reads alone may not show that, because each key's last change may have been a write, which
+        hides a missed delete. So each node that has taken deletes is sent one more, as far as the keys last:
+
+        - Usually, a further key is written and deleted.
+        - If keys have to be set up, a key of the test that has no value is written and deleted.
+        - If the store accepts neither, a key of the test is deleted, and then gets its value back.
         """
         if obstacle := self._obstacle():
             running = [
@@ -109,6 +117,7 @@ class ReplicaReads:
         return result
 
     def _try_deletes(self, keys: Sequence[str], nodes: Collection[str], *, needs_setup: bool) -> Conclusion:
+        """Send one more delete through each of some nodes, in the first way that works, and check again."""
         obstacle = "no further key could be written, read on every node, and deleted"
         try:
             # These are other clients, because one whose function raises never completes its operation.
@@ -151,12 +160,12 @@ class ReplicaReads:
         return result
 
     def _restore(self, writer: str, key: str, value: str) -> None:
-        """The history does not record this, because it would show a deleted value that comes back."""
+        """Write a deleted value back, outside the history, in which it would count as having reappeared."""
         replicas = self._replicas
 
         def perform(node: str, call: Call) -> object:
             with suppress(Refused, Indeterminate):
-                return replicas.guarded(f"a {call.f} on {node}", partial(replicas.clients[node].do, call))
+                return replicas.perform_unrecorded(node, call)
             return None
 
         perform(writer, Call(f="write", key=key, value=value))
@@ -191,6 +200,7 @@ class ReplicaReads:
         return list(writers), is_written and is_deleted
 
     def _await_deletes(self, keys: Sequence[str]) -> Conclusion:
+        """Read some keys on all nodes until the history has no violation, and return the last result."""
         result = check_deletes(self._recording.history().operations)
 
         def have_all_arrived() -> bool:
@@ -211,7 +221,9 @@ class ReplicaReads:
         return why_not_whole(self._cluster, map(self._cluster.deployment.node, self._replicas.clients))
 
     def _repeat(self, read: Callable[[], bool]) -> bool:
-        """Read once more after the deadline, because a round of many reads may have begun long before it."""
+        """Call a function until it returns True, and return whether it has done so in time."""
+        # It is called once more after the deadline, because a round of many reads may have begun long before.
         return (
-            happens(self._cluster, "the nodes to catch up", read, self._within_real_s, POLL_REAL_S) or read()
+            poll_until(self._cluster, "the nodes to catch up", read, self._within_real_s, POLL_REAL_S)
+            or read()
         )

@@ -1,4 +1,4 @@
-"""Reads keys on every node of a replicated store, each through a client of its own."""
+"""Finds the nodes of a replicated store, and sends operations to each through a client of its own."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -49,6 +49,8 @@ def nodes_of_store(roster: Roster, writers: Collection[Node]) -> list[Node]:
         return peers
 
     def is_replica(node: Node) -> bool:
+        # Without `data=`, a server counts only beside a primary that has a program to itself. Otherwise it is
+        # more likely an application or a router.
         has_data = Capability.CONVERGENCE in node.program.capabilities
         return not node.state.part and (has_data or (len(peers) == 1 and has_port(node.program)))
 
@@ -64,14 +66,14 @@ def why_not_whole(cluster: ClusterParts, nodes: Iterable[Node]) -> str | None:
     return next(iter(obstacles), None)
 
 
-def happens(
+def poll_until(
     cluster: ClusterParts,
     name: str,
     condition: Callable[[], object],
     within_real_s: float,
     poll_real_s: float,
 ) -> bool:
-    """Poll a condition, and return whether it came true in time. Raises NodeDied."""
+    """Call a condition until it is true, at least once. Return False on a timeout. Raises NodeDied."""
     with suppress(WaitTimeout):
         wait_for(
             name,
@@ -84,6 +86,11 @@ def happens(
         )
         return True
     return False
+
+
+def change_of(key: str, value: str | None) -> Call:
+    """Return the write of a value, or the delete for None."""
+    return Call(f="delete" if value is None else "write", key=key, value=value)
 
 
 class Replicas:
@@ -102,7 +109,7 @@ class Replicas:
         self.errors: dict[str, str] = {}
         """The error of each node whose last operation has failed."""
         self.stand_ins: dict[str, str] = {}
-        """For a node whose final reads the client library took elsewhere, the node that served them."""
+        """For a node whose final reads its client has taken elsewhere, the *stand-in* that served them."""
         self.can_call_in_parallel = in_parallel
         """Whether the clients are our own, which share no state and have timeouts."""
         self._nodes = nodes
@@ -138,6 +145,18 @@ class Replicas:
     def perform(self, node: str, call: Call) -> tuple[Kind, Json]:
         """Perform an operation on a node, and return its outcome with the result or the error message."""
         return self._perform(node, call, self._process_of(node))
+
+    def change(self, node: str, key: str, value: str | None) -> tuple[Kind, Json]:
+        """Like `perform`, for the write of a value, or the delete for None."""
+        return self.perform(node, change_of(key, value))
+
+    def read_key(self, node: str, key: str) -> tuple[Kind, Json]:
+        """Like `perform`, for a read."""
+        return self.perform(node, Call(f="read", key=key))
+
+    def perform_unrecorded(self, node: str, call: Call) -> Json:
+        """Perform an operation outside the history. Raises Refused, Indeterminate and WorkloadStuck."""
+        return self.guarded(f"a {call.f} on {node}", partial(self.clients[node].do, call))
 
     def read(
         self, keys: Iterable[str], nodes: Iterable[str] | None = None, *, is_final: bool = False
@@ -184,7 +203,7 @@ class Replicas:
 
     @property
     def do_clients_roam(self) -> bool:
-        """Whether a client has connected to another node than its own, as after a redirect."""
+        """Whether any client has ever connected to another node than its own, as after a redirect."""
         return any(client.nodes_used - {node} for node, client in self.clients.items())
 
     def trace_reads(self, key: str) -> dict[str, set[str]]:
@@ -200,6 +219,7 @@ class Replicas:
         return sources
 
     def _sources_of_reads(self, node: str, key: str) -> set[str]:
+        """Return the nodes that answer one client. Any but its own must do so several times in a row."""
         client, read = self.clients[node], partial(self.read, [key], [node])
         answering = client.nodes_answering(read)
         for _ in range(CONFIRMING_READS):

@@ -40,6 +40,7 @@ def _changes(cluster: ClusterParts, history: History, since: float) -> Iterator[
     """Yield the changes since a time. An election is dated by the last fault of the old leader."""
     seen = [(failover.ended, failover.old, failover.new) for failover in cluster.failovers]
     leaders: dict[object, str] = {}
+    # A sighting says which node was seen to lead a group or a key. The first one of each is no change.
     for at, leader, group, key in cluster.leaders.sightings:
         seen.append((at, leaders.get((group, key), leader), leader))
         leaders[group, key] = leader

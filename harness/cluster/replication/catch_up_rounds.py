@@ -2,19 +2,22 @@
 
 The dangerous moments are short, and a real server takes seconds to restart. So the kills are few, and most
 are aimed: at a write to the node's files, or at a change that it has just begun to show.
+
+Each round begins in the same way: it cuts `c` off, changes some keys through the other nodes, and slows the
+links of `c` down. It then heals the cut, once before each kill.
 """
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from itertools import dropwhile
 
-from cutheal.harness.checkers.history import Call, Kind
+from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.replication.agreement import has_data_files
-from cutheal.harness.cluster.replication.data_files import Files, describe_files
+from cutheal.harness.cluster.replication.data_files import Files, describe_files, has_data_files
+from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.stage import QUICK_POLL_REAL_S, Round, Stage
 from cutheal.harness.cluster.replication.stories import DELETE
-from cutheal.harness.programs.protocol import Capability, View
+from cutheal.harness.programs.protocol import Capability
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -23,13 +26,26 @@ MANY_KEYS = 120
 """A store may send the few as entries of its log, and the many in pages or as a snapshot."""
 
 LATENCY_MS = 100
+
 WATCHED_KEYS = 4
-POLL_REAL_S = 0.002
+"""About so many keys, spread over the batch, are read to see how far the node has come."""
+
+READ_POLL_REAL_S = 0.002
 FILE_POLL_REAL_S = 0.0005
+"""A kill has to follow its signal within milliseconds, or the node will have finished that step."""
+
+FAILED_REPLICATION_WAIT = 1 / 6
+"""After the changes, the cut goes on for this long, so that attempts to send them to the node fail."""
+
+FILE_WRITE_WAIT = 1 / 2
+"""A node that has been reconnected gets this long to write to its files."""
 
 
 def few_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """The node is killed as soon as it shows anything new, which it may not have stored yet."""
+    """Kill the node as soon as it shows a change that it had missed, and once more if it is still behind.
+
+    This finds a node that confirms a change to its peers before it has stored that.
+    """
     with _catching_up(stage, a, b, c, FEW_KEYS) as victim:
         if not victim.kill_at_progress():
             stage.store.verdict.note(
@@ -40,14 +56,24 @@ def few_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def few_changes_half_stored(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """The node is killed between two writes to its files, such as those of a position and of its data."""
+    """Kill the node at its first write to its files, and then at its second.
+
+    This finds a node that stores its position in a peer's log before the data up to that position.
+    """
     if _stores_in_files(stage, c):
         with _catching_up(stage, a, b, c, FEW_KEYS) as victim:
             victim.kill_at_writes()
 
 
 def many_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """The node is killed before a reply can have come, while it stores one, and at a sign of progress."""
+    """Kill the node at three stages of a catch-up that needs pages or a snapshot.
+
+    1. Kill it after it has sent its first request, and before a reply can have come.
+    2. Kill it at its writes to its files or, if it has none, when the first reply has just come.
+    3. If it is still behind, kill it as soon as it shows a further change.
+
+    This finds a node that discards its data before the snapshot has arrived, or takes a part for the whole.
+    """
     with _catching_up(stage, a, b, c, MANY_KEYS) as victim:
         victim.kill_after(latencies=1.5)
         if _stores_in_files(stage, c):
@@ -61,8 +87,9 @@ def many_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
 class _Victim:
     """Cuts a node off, so that it misses a batch, and then kills it as it catches up.
 
-    Each kill is followed by a start. If an aimed kill is to come next, the node starts cut off, because it
-    could otherwise catch up before it is even ready.
+    Each kill is followed by a start. After `kill_after`, and between the two kills of `kill_at_writes`, the
+    node starts cut off, because it could otherwise catch up before the next kill is aimed. After the other
+    kills it starts connected, and a round kills it again only if `is_behind`.
     """
 
     def __init__(self, stage: Stage, node: Node, batch: Sequence[str], cuts: ExitStack) -> None:
@@ -72,7 +99,12 @@ class _Victim:
         self._cuts = cuts
         self._cut = cuts.enter_context(stage.separate(node))
         self._latency_real_s = LATENCY_MS / 1000 / stage.speed
-        self._outdated = [*batch[: -1 : max(1, len(batch) // (WATCHED_KEYS - 1))], *batch[-1:]]
+        step = max(1, len(batch) // (WATCHED_KEYS - 1))
+        self._outdated = [*batch[:-1:step], *batch[-1:]]
+        """The watched keys in the order of their changes, without the leading ones that have arrived.
+
+        Most stores send changes in that order. If this one does not, a kill may merely come early.
+        """
 
     def is_behind(self) -> bool:
         """Return whether the node may still lack a change, so that a further kill can meet its catch-up."""
@@ -88,11 +120,11 @@ class _Victim:
     def kill_at_progress(self) -> bool:
         """Kill the node as soon as it shows a further change. Return whether it has shown one in time."""
         self._reconnect()
-        has_progressed = self._store.happens(
+        has_progressed = self._store.poll(
             f"{self._node.name} to catch up",
             lambda: any(map(self._has_caught_up_on, self._outdated)),
             self._store.for_real_s,
-            poll_real_s=POLL_REAL_S,
+            every_real_s=READ_POLL_REAL_S,
         )
         if has_progressed:
             self._stage.restart(self._node)
@@ -112,38 +144,36 @@ class _Victim:
             self._stage.restart(self._node)
 
     def _reconnect(self) -> None:
-        """End the cut. A heal is verified over the slow links, and the node must not catch up meanwhile."""
+        """Heal the cut, if it is still active."""
         if self._cut.ended is None:
+            # A heal is verified over the slow links, which takes so long that the node could catch up.
             can_pause = Capability.PAUSE in self._node.program.capabilities
             with self._stage.paused(self._node) if can_pause else nullcontext():
                 self._cut.heal()
 
     def _restart_cut_off(self) -> None:
-        node, store = self._node, self._store
-        with self._stage.down(node):
-            self._cut = self._cuts.enter_context(self._stage.separate(node))
-
-        def is_ready() -> bool:
-            view = store.replicas.guarded("ready=", node.lifecycle.outline_or_reason)
-            return isinstance(view, View) and view.ready
-
-        store.happens(f"{node.name} to start", is_ready, store.for_real_s, poll_real_s=QUICK_POLL_REAL_S)
+        """Kill the node, and start it behind a new cut."""
+        with self._stage.down(self._node):
+            self._cut = self._cuts.enter_context(self._stage.separate(self._node))
+        self._stage.await_ready(self._node, every_real_s=QUICK_POLL_REAL_S)
 
     def _reconnect_until_write(self) -> bool:
+        """Heal the cut, and return True as soon as the node writes to its files, or False if it does not."""
         before = describe_files(self._node.data_dir)
         self._reconnect()
-        return self._await_write(before, self._stage.fraction(1 / 2))
+        return self._await_write(before, self._stage.real_s(FILE_WRITE_WAIT))
 
     def _await_write(self, before: Files, within_real_s: float) -> bool:
-        return self._store.happens(
+        return self._store.poll(
             f"{self._node.name} to write to its files",
             lambda: describe_files(self._node.data_dir) != before,
             within_real_s,
-            poll_real_s=FILE_POLL_REAL_S,
+            every_real_s=FILE_POLL_REAL_S,
         )
 
     def _has_caught_up_on(self, key: str) -> bool:
-        kind, shown = self._store.replicas.perform(self._node.name, Call(f="read", key=key))
+        """Return whether the node shows another value for a key than before its cut."""
+        kind, shown = self._store.replicas.read_key(self._node.name, key)
         keys = self._store.keys
         if kind is not Kind.OK or shown == keys.agreed_values.get(key):
             return False
@@ -154,13 +184,12 @@ class _Victim:
 def _catching_up(stage: Stage, a: Node, b: Node, c: Node, key_count: int) -> Iterator[_Victim]:
     """Let `c` miss changes, which it has to fetch over slow links during the block."""
     batch = stage.prepare_bulk(key_count)
-    situation = f"{c.name} had been killed while it was catching up on {key_count} keys"
-    with stage.briefly(situation), ExitStack() as cuts:
+    with stage.short_round(Event.KILLED_IN_CATCH_UP.of(c, key_count)), ExitStack() as cuts:
         victim = _Victim(stage, c, batch, cuts)
         stage.play(batch, a, b)
         if not stage.is_durable:  # Otherwise a kill would excuse the loss of these changes.
             stage.read(batch, a)
-        stage.run_for(1 / 6)
+        stage.wait(FAILED_REPLICATION_WAIT)
         with stage.separate(c, cut=f"slow({LATENCY_MS})"):
             yield victim
 

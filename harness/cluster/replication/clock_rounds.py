@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 from cutheal.harness.cluster.nodes.clock import MISTIMED_WAITS
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.replication.stage import Round, Stage
+from cutheal.harness.cluster.replication.moments import Event
+from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Round, Stage
 from cutheal.harness.cluster.replication.store import CALL
 from cutheal.harness.cluster.replication.stories import SKEW_DELETE, SKEW_REWRITES, SKEW_UPDATE, Story
 from cutheal.harness.cluster.waiting.waits import NodeDied
@@ -16,33 +17,51 @@ SKEW = "+1m"
 
 
 def overwrite(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Two other nodes change the keys. One key is changed so often that a small logical counter overflows."""
+    """Overwrite keys that carry a time from the future.
+
+    1. Set the clock of `a` ahead, write some keys there, wait until the nodes agree, and reset the clock.
+    2. Update and delete those keys through `b` and `c`. Update one of them 300 times.
+
+    This finds a store that orders changes by the wall clock alone, and a hybrid clock whose small logical
+    counter overflows.
+    """
     keys = _written_ahead(stage, a, [SKEW_UPDATE, SKEW_DELETE, SKEW_UPDATE, SKEW_DELETE, SKEW_REWRITES])
-    with stage.briefly(f"keys had been overwritten that {a.name} had written with its clock a minute ahead"):
+    with stage.short_round(Event.SKEW_OVERWRITTEN.of(a)):
         stage.play(keys[:2], b, c)
         stage.play(keys[2:], c, b)
 
 
 def overwrite_after_restart(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """A node that restarts alone has to have stored the latest time that it has seen."""
+    """Overwrite such keys on a node that has restarted, and that cannot ask its peers for the time.
+
+    1. Write keys with the clock of `a` ahead, as in `overwrite`.
+    2. Cut `b` off, restart it, and update and delete those keys there.
+
+    This finds a node that does not store the latest time that it has seen. It needs a durable store.
+    """
     if not stage.is_durable:
         return
     keys = _written_ahead(stage, a, [SKEW_UPDATE, SKEW_DELETE])
-    situation = f"{b.name} had restarted in a partition, and changed keys from the fast clock of {a.name}"
-    with stage.briefly(situation), stage.separate(b):
+    with stage.short_round(Event.SKEW_RESTARTED.of(b, a)), stage.separate(b):
         stage.restart(b)
         stage.play(keys, b, c)
-        stage.run_for(1 / 3)
+        stage.wait(REPLICATION_ATTEMPT)
 
 
 def _written_ahead(stage: Stage, node: Node, stories: Sequence[Story]) -> list[str]:
-    """Return keys on whose first values the nodes have agreed, after a node with a fast clock wrote them."""
+    """Return keys on whose first values the nodes have agreed, after a node with a fast clock wrote them.
+
+    Raises:
+        Unsupported: The node has waited for a time of day, so that the skew has stalled it. Proxy mode cannot
+            prevent that, and the store is not to blame.
+    """
     stage.creator = node.name
-    stage.store.moment = f"while the clock of {node.name} was a minute ahead"
+    stage.store.moment = Event.CLOCK_AHEAD.of(node)
     skew = node.clock(SKEW)
     keys: list[str] = []
     try:
         with skew:
+            # The start of a skew sets `impact` if the node is in such a wait already.
             if skew.impact != MISTIMED_WAITS:
                 keys = stage.prepare_keys(stories)
     except Exception as error:

@@ -4,6 +4,8 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from cutheal.harness.cluster.nodes.node import Node
+
 Files = dict[str, tuple[int, int]]
 """For the path of each file, its size and the time of its last change in nanoseconds."""
 
@@ -17,3 +19,8 @@ def describe_files(directory: Path) -> Files:
                 status = path.stat()
                 files[str(path)] = status.st_size, status.st_mtime_ns
     return files
+
+
+def has_data_files(node: Node) -> bool:
+    """Return whether anything is stored in a node's own directory."""
+    return any(names for _, _, names in os.walk(node.data_dir))

@@ -33,13 +33,14 @@ def look_across_partition(
     if len(set(sides.values())) == 1 or store.replicas.do_clients_roam:
         return
     writes = successful(store.history.operations_since(earlier_count), "write")
-    first_writes = {(write.key, write.value): write for write in writes if _is_new_value(store, write)}
-    lasting = [write for write in first_writes.values() if _changes_of(store, write)[-1] == write]
+    new_writes = {(write.key, write.value): write for write in writes if _is_new_value(store, write)}
+    lasting = [write for write in new_writes.values() if _changes_of(store, write)[-1] == write]
+    # One read on each node is enough, because shared storage shows every value. The stories' reads count too.
     for reader in (node.name for node in readers if node.is_running):
         far_keys = [str(write.key) for write in lasting if sides[write.node] != sides[reader]]
         store.replicas.read(far_keys[:1], [reader])
     for read in successful(store.history.operations_since(earlier_count), "read"):
-        write = first_writes.get((read.key, read.result))
+        write = new_writes.get((read.key, read.result))
         if write and sides[write.node] != sides[read.node] and not store.replicas.do_clients_roam:
             store.verdict.note_not_tested(
                 "a new value crossed a partition, so the nodes share their storage or bypass their links, or "
@@ -65,6 +66,7 @@ def _changes_of(store: CheckedStore, operation: Operation) -> list[Operation]:
 
 
 def _is_new_value(store: CheckedStore, write: Operation) -> bool:
+    """Return whether no other change of the key has had this value, so that a read proves its arrival."""
     return sum(change.value == write.value for change in _changes_of(store, write)) == 1
 
 
@@ -94,17 +96,19 @@ def account_for_comparisons(store: CheckedStore) -> None:
     verdict, contents = store.verdict, store.contents
     if not contents.show_changes:
         _account_for_reads(store)
-    has_shards = store.system is not None and store.system.has_leader_per_key
-    if not (has_shards and store.has_stated_functions):  # Those read the keys of other shards elsewhere.
+    if not store.choice.routes_by_key:
         _account_for_stand_ins(store)
     if contents.have_stood_still:
         verdict.note("data= or digest= never changed with the writes, so only the reads were compared")
-    if contents.ignored:
+    if contents.filter.ignored:
         verdict.note(
-            "not compared, because the nodes' contents differed without any fault", _some(contents.ignored)
+            "not compared, because the nodes' contents differed without any fault",
+            _some(contents.filter.ignored),
         )
-    if contents.restless:
-        verdict.note("not compared, because the nodes' contents kept changing", _some(contents.restless))
+    if contents.filter.restless:
+        verdict.note(
+            "not compared, because the nodes' contents kept changing", _some(contents.filter.restless)
+        )
     if vanished := contents.vanished_entries():
         verdict.note(
             "data that the nodes had before the check is gone from all of them; unless it has expired, the "
@@ -118,7 +122,11 @@ def account_for_comparisons(store: CheckedStore) -> None:
             "tombstones, leave them out of data=",
             excerpt(listed[0].removesuffix("; "), LINE_CHARS_MAX),
         )
-    known = store.system.programs if store.system and store.stated else [node.name for node in store.nodes]
+    known = (
+        store.system.programs
+        if store.system and store.choice.declared
+        else [node.name for node in store.nodes]
+    )
     if others := [node.name for node in store.parts.nodes if node.name not in known]:
         verdict.note_limit(
             f"not compared, because they do not seem to belong to the store: {join_words(others)}"
@@ -126,7 +134,7 @@ def account_for_comparisons(store: CheckedStore) -> None:
 
 
 def _account_for_reads(store: CheckedStore) -> None:
-    """Without `data=`, a node is compared only if reads reach it. Where the writes go does not prove that."""
+    """Report the nodes whose reads may reach another node. Without `data=`, those were not compared."""
     replicas = store.replicas
     sources = replicas.trace_reads(next(iter(store.keys.agreed_values)))
     reached_by_client = [sources[node] | client.nodes_used for node, client in replicas.clients.items()]
@@ -137,6 +145,7 @@ def _account_for_reads(store: CheckedStore) -> None:
             "each function receives, pass a connect= that stays with its node, or give the program data="
         )
         return
+    # A node is confirmed if it was seen to answer its own client. One with a stand-in is known not to.
     unconfirmed = [node for node, answering in sources.items() if node not in answering]
     if unseen := [node for node in unconfirmed if node not in replicas.stand_ins]:  # Those get another note.
         store.verdict.note_limit(
@@ -146,7 +155,8 @@ def _account_for_reads(store: CheckedStore) -> None:
 
 
 def _account_for_stand_ins(store: CheckedStore) -> None:
-    """A system's clients may get the addresses of helpers, such as sentinels, which hold no data."""
+    """Report the nodes whose reads another node has served."""
+    # A system's clients may get the addresses of helpers, such as sentinels, which the faults have then hit.
     serving = set(store.replicas.stand_ins.values()) - store.replicas.clients.keys()
     if store.system and (unhurt := sorted(serving & store.system.programs.keys())):
         store.verdict.note_not_tested(
@@ -158,5 +168,6 @@ def _account_for_stand_ins(store: CheckedStore) -> None:
 
 
 def _some(entries: Iterable[str]) -> str:
+    """Name the first few of some entries."""
     listed = sorted(entries)
     return join_words(listed[:_NAMED_MAX]) + (", among others" if listed[_NAMED_MAX:] else "")

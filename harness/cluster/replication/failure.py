@@ -43,7 +43,11 @@ def failure_with_lines(
 def failure_with_stories(
     store: CheckedStore, history: History, findings: Sequence[Finding], *, do_contents_differ: bool
 ) -> AssertionError:
-    """Return a failure with one paragraph for each kind of finding. They are sorted by kind."""
+    """Return a failure with one paragraph for each kind of finding. The findings must be sorted by kind.
+
+    If the system's design explains the loss, that explanation is the only advice. Otherwise each paragraph
+    names the arguments that would excuse its findings, and advice on `nodes=` follows.
+    """
     subhistories = group_map_operations(history.operations)
     suspects = find_stuck(store, history)
     problems = describe_problems(findings, history)
@@ -72,9 +76,9 @@ def failure_with_stories(
 
 
 def _known_losses(store: CheckedStore, history: History, findings: Sequence[Finding]) -> list[str]:
-    """Return what the system says about the events of this check, if all nodes lack the same changes."""
+    """Return the system's own explanations for lost changes, for the events that this check has had."""
     are_losses = all(finding.kind in (Anomaly.LOST, Anomaly.RESURRECTED) for finding in findings)
-    if not (store.stated and are_losses):
+    if not (store.choice.declared and are_losses):
         return []
     wipe_times_ns = {wipe.time_ns for wipe in history.wipes}
     has_happened = {
@@ -82,11 +86,12 @@ def _known_losses(store: CheckedStore, history: History, findings: Sequence[Find
         "restart": any(time_ns not in wipe_times_ns for time_ns, _ in exits_of(history)),
         "wipe": bool(wipe_times_ns),
     }
-    texts = (text for event, text in store.stated.known_losses.items() if has_happened[event])
+    texts = (text for event, text in store.choice.declared.known_losses.items() if has_happened[event])
     return list(dict.fromkeys(texts))
 
 
 def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence[str]) -> AssertionError:
+    """Record a failure in the verdict, and return its error, which ends with a call that repeats it."""
     scenario = store.verdict.result.scenario
     store.verdict.fail(problem)
     if store.verdict.has_scenario_passed:
@@ -117,8 +122,9 @@ def _tell_stories(store: CheckedStore, history: History, keys: Sequence[str]) ->
 
 
 def _explain_divergence(store: CheckedStore, *, do_contents_differ: bool) -> str:
+    """Return the advice for nodes whose reads differ."""
     contents = store.contents
-    if do_contents_differ or contents.ignored or contents.restless or not contents.show_changes:
+    if do_contents_differ or contents.filter.ignored or contents.filter.restless or not contents.show_changes:
         return f"The nodes had {store.format_duration(store.within_real_s)} to agree; within_s= changes that."
     return (
         "data= is equal on all nodes, and only the reads differ. Either a read uses a cache or an index that "
@@ -180,6 +186,7 @@ def _tell(history: History, subhistory: Sequence[Operation]) -> Iterator[str]:
 def _fails_only_with_deletes(
     findings: Sequence[Finding], subhistories: Mapping[Value, Sequence[Operation]]
 ) -> bool:
+    """Return whether some keys were never deleted, and none of those has a finding."""
     only_written = {
         key
         for key, subhistory in subhistories.items()

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from itertools import count, islice
+from typing import NamedTuple
 
 from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
@@ -17,34 +18,47 @@ from cutheal.harness.cluster.replication.stories import (
 )
 
 _CANDIDATES_MAX = 50
+"""So many keys are offered to a predicate before one is taken regardless."""
 
 _VALUE = re.compile(r"\bv\d+\b")
 
 
+class Change(NamedTuple):
+    """A write or a delete, and the node that is to be sent it. The value None stands for a delete."""
+
+    node: str
+    key: str
+    value: str | None
+
+
 class Keys:
-    """The keys of a check, whose number among the checks of its cluster is `series`.
+    """The keys of one check. A key such as `delete-1-7` has a story's name, the series, and a unique number.
+
+    Several threads may create keys and values at once, because each takes its own number from a counter.
 
     Args:
-        series: It keeps the keys of two checks apart.
+        series: The number of the check among those of its cluster, which keeps their keys apart.
         selected: The names of the stories that the test wants to be played.
     """
 
     def __init__(self, series: int, selected: Collection[str]) -> None:
         self.selected = selected
         self.stories: dict[str, Story] = {}
+        """The story of each key that is checked."""
         self.first_values: dict[str, str] = {}
+        """The value of each such key before its story. A story that begins without one may restore it too."""
         self.skipped: dict[str, str] = {}
         """For a key whose story was not played to its end, a sentence that says so."""
         self.agreed_values: dict[str, Hashable] = {}
         """The value of each key when the nodes last agreed on it."""
         self.agreed_changes: dict[str, int] = {}
-        """How many changes each key had had by then."""
+        """How many changes each of those keys had had by then."""
         self._series = series
         self._key_numbers, self._value_numbers = count(1), count(1)
         self._names: dict[str, str] = {}
-        """For the number of each key, the key without its unusual suffix."""
+        """The name of each key by its number. That of "delete-1-7:a:b" is "delete-1-7"."""
         self._checked: dict[str, str] = {}
-        """For each of those names, the whole key, unless its value does not matter."""
+        """The whole key of each name. The keys of `new_unchecked` are missing here."""
         self._number_pattern = re.compile(rf"-{series}-(\d+)")
 
     def new(
@@ -98,6 +112,11 @@ class Keys:
         """Return the key that a text contains, as in `/items/delete-1-7`, unless it has several or none."""
         names = set(self._names_in(text))
         return self._checked.get(names.pop()) if len(names) == 1 else None
+
+    def are_only_trials_in(self, text: str) -> bool:
+        """Return whether a text contains a key of `new_unchecked`, and no other."""
+        names = set(self._names_in(text))
+        return bool(names) and names.isdisjoint(self._checked)
 
     def are_named_in(self, text: str) -> bool:
         """Return whether a text contains any of the keys."""

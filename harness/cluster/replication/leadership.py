@@ -1,4 +1,4 @@
-"""Who leads a store, who replicates that leader, and how it gets a successor."""
+"""Finds the leader of a store and its replicas, and replaces the leader of a whole system."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -26,9 +26,15 @@ class Leadership:
         self.has_operator = bool(self._system and self._system.needs_operator)
         """Whether the nodes hold no election, so that cutheal promotes a replica."""
         self.has_shards = bool(self._system and self._system.has_leader_per_key)
+        """Whether the store is a whole system in which each key has a leader of its own."""
+        self.irreplaceable: set[str] = set()
+        """The nodes without which no other has accepted a write in a round of `failover`."""
+        self.has_seen_election = False
+        """Whether the other nodes have ever needed some time to accept a write without one of them."""
 
     @cached_property
     def _key(self) -> str | None:
+        """A key of the shard that the check follows, or None if there are no shards."""
         names = [node.name for node in self._store.nodes]
         return self._parts.leaders.key_or_default(names, None) if self.has_shards else None
 
@@ -70,7 +76,7 @@ class Leadership:
         except Exception:  # noqa: BLE001 - a system may query the killed node, and then has no explanation
             return None
 
-    def await_successor(self, old: Node) -> Node | None:
+    def fail_over(self, old: Node) -> Node | None:
         """Replace a whole system's leader, which is cut off or down. Return the successor, if one comes."""
         try:
             successor = self._failover(self._store.election_real_s).await_successor(old)

@@ -1,85 +1,112 @@
-"""Sends the requests of stories to those nodes that take writes at present.
+"""Sends the requests of stories to those nodes that accept writes at present.
 
-A node may well refuse writes during a fault, and each refusal may cost a timeout. So a node that fails is
-given up, and another stands in for it. But a sharded store refuses only some keys, and is given more chances.
+A story has a first part for the node `here`, and may have a second part for the node `there`. The first part
+ends in one of four ways:
+
+- It succeeds, and the second part follows at once.
+- It succeeds, and the key is *waiting*. The second part follows when `there` shows the first.
+- It is sent and fails, so the key has *failed*. It is replayed if its node accepts writes again.
+- No node accepts writes, so the key is *unplayed*. It is played if any node accepts writes again.
+
+Until a story has ended, `Keys.skipped` has a sentence for the failure that says how far it got.
+
+During a fault, nodes may be unable to take writes, which the player handles in three ways:
+
+- If a node is unavailable (see `writer_health.py`), another node plays its part.
+- If all nodes are, they may be electing a leader. The player probes them for as long as a fault lasts.
+- If a node fails one key twice and accepts another in between, the store is *sharded*, and the fault has made
+  only some keys unavailable. Errors then count less, and a refused change is offered to the other nodes.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from functools import partial
+from typing import NamedTuple
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
 from cutheal.harness.checkers.history import Call, Kind
-from cutheal.harness.cluster.checks.replicas import Replicas
-from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
+from cutheal.harness.cluster.checks.replicas import Replicas, change_of
+from cutheal.harness.cluster.replication.client_threads import ClientThreads
 from cutheal.harness.cluster.replication.store import CheckedStore
-from cutheal.harness.cluster.replication.stories import PROBE, Story
+from cutheal.harness.cluster.replication.stories import Story
+from cutheal.harness.cluster.replication.write_probe import WriteProbe
+from cutheal.harness.cluster.replication.writer_health import TIMEOUT_AFTER, WriterHealth, WriterState
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-ERRORS_IN_A_ROW = 3
-"""A node that has failed so many requests is given up until the end of the fault."""
-
-TIMEOUT_PER_FAULT = 1 / 3
-"""So is a node that has taken this fraction of a fault's duration to fail one request."""
-
-ERRORS_IN_A_ROW_IF_SHARDED = 10
-"""A node that takes a third of the keys has so many bad ones in a row less than once in fifty times."""
 
 THREADS_IF_SHARDED = 4
 
 PROBE_KEYS = 4
-"""A node that was given up is tried with so many keys in turn, because it may refuse only some."""
+"""An unavailable node is probed with so many keys in turn, because it may refuse only some."""
 
 
-def change_of(key: str, value: str | None) -> Call:
-    """Return the write of a value, or the delete for None."""
-    return Call(f="delete" if value is None else "write", key=key, value=value)
+class _Waiting(NamedTuple):
+    """A story whose second part is sent once the node `there` shows the value of its first part."""
+
+    there: str
+    awaited: str | None
+
+
+@dataclass(slots=True)
+class _Phase:
+    """What a player knows about the time since a fault last began or ended.
+
+    Args:
+        probe: It tries the nodes that are unavailable.
+        began: The CLOCK_MONOTONIC time of the start.
+        first_acknowledged_at: The time at which a change of a story first succeeded.
+        has_probe_failed: Whether the last wait for a writer has found none.
+        health: The state of each node.
+        partners: For each node that was named in `play`, the other node of that call.
+        waiting: The waiting keys, in the order in which they are tried.
+        failed_keys: The failed keys, by the node that was sent them.
+        unplayed_keys: The unplayed keys, by the node that they were meant for.
+    """
+
+    probe: WriteProbe
+    began: float = field(default_factory=monotonic)
+    first_acknowledged_at: float | None = None
+    has_probe_failed: bool = False
+    health: defaultdict[str, WriterHealth] = field(default_factory=lambda: defaultdict(WriterHealth))
+    partners: dict[str, str] = field(default_factory=dict)
+    waiting: dict[str, _Waiting] = field(default_factory=dict)
+    failed_keys: defaultdict[str, list[str]] = field(default_factory=lambda: defaultdict(list))
+    unplayed_keys: defaultdict[str, list[str]] = field(default_factory=lambda: defaultdict(list))
 
 
 class Player:
     """Plays stories from one thread, through that thread's clients."""
 
-    def __init__(self, store: CheckedStore, replicas: Replicas) -> None:
+    def __init__(self, store: CheckedStore, replicas: Replicas, *, is_sharded: bool = False) -> None:
         self._store = store
         self._keys = store.keys
-        self.replicas = replicas
-        self.is_sharded = False
-        """Whether a node has failed one key before and after it took a write of another."""
+        self._replicas = replicas
+        self._is_sharded = is_sharded
+        """Once this is True, it stays so, even in later phases."""
         self.begin_phase()
 
     def begin_phase(self) -> None:
-        """Give every node a new chance, because a fault has begun or ended."""
-        self._began = monotonic()
-        self._error_counts: Counter[str] = Counter()
-        self._partners: dict[str, str] = {}
-        self._failed_keys: defaultdict[str, list[str]] = defaultdict(list)
-        """For each node, the keys whose stories it has failed to begin."""
-        self._unplayed_keys: defaultdict[str, list[str]] = defaultdict(list)
-        """For each node, the keys whose stories were meant for it while no node took writes."""
-        self._waiting: dict[str, tuple[str, str | None]] = {}
-        """For each key whose story waits, its second node and the value that this has to show."""
-        self._probe_keys: defaultdict[str, list[str]] = defaultdict(list)
-        self._has_probed_all = False
-        self.first_acknowledged_at: float | None = None
-        """The CLOCK_MONOTONIC time of the first success in this phase."""
+        """Give all nodes a new chance, and drop the unfinished stories, as a fault has begun or ended."""
+        self.phase = _Phase(WriteProbe(self._store, self._replicas, keys_per_node=PROBE_KEYS))
 
-    def is_given_up(self, node: str) -> bool:
-        """Return whether a node has failed too often in this phase."""
-        return self._error_counts[node] >= self._error_limit
+    def is_unavailable(self, node: str) -> bool:
+        """Return whether a node has failed so often or so slowly that it is sent no stories."""
+        return self.phase.health[node].state is WriterState.UNAVAILABLE
 
     # ---- stories ----
 
     def play(self, keys: Sequence[str], here: str, there: str) -> None:
-        """Play the stories of some keys, with their first parts on `here`, and their second on `there`."""
+        """Play the stories of some keys, with their first parts on `here`, and their second on `there`.
+
+        The stories that do not fit into `within_s` are skipped, with a note.
+        """
         store = self._store
-        self._partners |= {here: there, there: here}
+        self.phase.partners |= {here: there, there: here}
         deadline = monotonic() + store.within_real_s
         for played, key in enumerate(keys):
-            if self.is_sharded and self.replicas.can_call_in_parallel:
+            if self._is_sharded and self._replicas.can_call_in_parallel:
                 self._play_in_parallel(keys[played:], here, there)
                 return
             if monotonic() > deadline:
@@ -88,56 +115,61 @@ class Player:
                 store.verdict.note(f"writes were too slow to play the stories of {left}; raise within_s=")
                 return
             store.progress.report_step()
-            if self._taker(here) or self._await_taker(here):
-                self._look_for_shards(there)
+            if self._await_writer(here):
+                self._replay_failed_story(there)  # This may find that the store is sharded.
             self._play_story(key, here, there)
 
     def play_waiting_stories(self) -> bool:
-        """Finish each story whose second node shows its first part. Return whether none is left.
-
-        A node that lacks one change is not asked for further ones. That story is tried last the next time.
-        """
-        lagging = set()
-        for key, (there, awaited) in list(self._waiting.items()):
-            node = self._taker(there)
+        """Finish each waiting story whose second node shows its first part. Return whether none is left."""
+        lagging = set()  # A node that lacks one change probably lacks the later ones too.
+        for key, story in list(self.phase.waiting.items()):
+            node = self._available_writer(story.there)
             if node is None or node in lagging:
                 continue
-            del self._waiting[key]
+            del self.phase.waiting[key]
             kind, shown = self._perform(node, Call(f="read", key=key))
-            if (kind, shown) == (Kind.OK, awaited):
+            if (kind, shown) == (Kind.OK, story.awaited):
                 self._play_second_part(key, node)
-            elif kind is Kind.OK or not self.is_sharded:
-                self._waiting[key] = there, awaited
+            elif kind is Kind.OK or not self._is_sharded:  # Otherwise the key's shard is out of reach.
+                self.phase.waiting[key] = story  # It is now last, so that it does not hold up the others.
                 lagging.add(node)
-        return not self._waiting
+        return not self.phase.waiting
 
-    def retry_failed_nodes(self, stories: Sequence[Story]) -> bool:
-        """Try each node again that was given up, and return whether any takes writes by now.
+    def retry_unavailable_nodes(self, stories: Sequence[Story]) -> bool:
+        """Probe each unavailable node, and return whether any accepts writes by now.
 
         Such a node repeats the stories that it has failed, and plays `stories` on new keys. The stories that
-        no node could take are then played too.
+        no node could be sent are then played too.
         """
-        takers = [node for node in self._partners if self.is_given_up(node) and self._probe(node)]
-        for node in takers:
-            self._look_for_shards(self._partners[node])
-            failed = [] if self.is_sharded else self._failed_keys.pop(node, [])
-            self.play([*failed, *map(self._keys.new, stories)], node, self._partners[node])
-        for node in list(self._unplayed_keys) if takers else ():
-            self.play(self._unplayed_keys.pop(node), node, self._partners[node])
-        return bool(takers)
+        recovered = [
+            node
+            for node in self.phase.partners
+            if self.is_unavailable(node) and self.phase.probe.attempt(node)
+        ]
+        for node in recovered:
+            self.phase.health[node].on_acknowledged()
+        for node in recovered:
+            self._replay_failed_story(self.phase.partners[node])
+            # In a sharded store, the failed keys are those whose shard is out of reach, and would fail again.
+            failed = [] if self._is_sharded else self.phase.failed_keys.pop(node, [])
+            self.play([*failed, *map(self._keys.new, stories)], node, self.phase.partners[node])
+        for node in list(self.phase.unplayed_keys) if recovered else ():
+            self.play(self.phase.unplayed_keys.pop(node), node, self.phase.partners[node])
+        return bool(recovered)
 
     def _play_story(self, key: str, here: str, there: str) -> None:
+        """Send the first part of a key's story, and the second unless that has to wait."""
         story = self._keys.stories[key]
         values = self._keys.new_values(key, story.here)
         node, has_succeeded = self.send(here, key, values, reads_back=story.is_conflict or story.reads_back)
         if node is None:
-            self._unplayed_keys[here].append(key)
+            self.phase.unplayed_keys[here].append(key)
             self._keys.skipped[key] = "The story was skipped, because no node took writes."
         elif not has_succeeded:
-            self._failed_keys[node].append(key)
+            self.phase.failed_keys[node].append(key)
             self._keys.skipped[key] = "The story ended with its failed request."
         elif story.waits:
-            self._waiting[key] = there, values[-1]
+            self.phase.waiting[key] = _Waiting(there, values[-1])
             self._keys.skipped[key] = (
                 f"The story's second part was skipped, because {there} did not show its first."
             )
@@ -148,48 +180,58 @@ class Player:
         story = self._keys.stories[key]
         self._keys.skipped.pop(key, None)
         if story.there:
-            node, _ = self.send(
-                there, key, self._keys.new_values(key, story.there), reads_back=story.is_conflict
-            )
+            values = self._keys.new_values(key, story.there)
+            node, _ = self.send(there, key, values, reads_back=story.is_conflict)
             if node is None:
                 self._keys.skipped[key] = "The story's second part was skipped, because no node took writes."
 
-    def _look_for_shards(self, there: str) -> None:
-        """Repeat a failed story on each node that has taken a write since. A second failure is the key's."""
-        for node, keys in list(self._failed_keys.items()):
-            if keys and not self.is_sharded and self._is_in_good_standing(node):
-                self._play_story(keys.pop(0), node, self._partners.get(node, there))
-                if self._error_counts[node]:
-                    self.is_sharded = True
-                    self._error_counts.clear()
+    def _replay_failed_story(self, there: str) -> None:
+        """Replay the oldest failed story of each node that has accepted another change since.
+
+        If it fails again, its key must be the reason, and the store counts as sharded from then on.
+        """
+        for node, keys in list(self.phase.failed_keys.items()):
+            is_accepting = self.phase.health[node].state is WriterState.ACCEPTING and self._is_running(node)
+            if keys and is_accepting and not self._is_sharded:
+                self._play_story(keys.pop(0), node, self.phase.partners.get(node, there))
+                if self.phase.health[node].state is not WriterState.ACCEPTING:
+                    self._is_sharded = True
+                    self.phase.health.clear()  # The errors so far say nothing about the nodes.
 
     def _play_in_parallel(self, keys: Sequence[str], here: str, there: str) -> None:
-        """Let the timeouts of the keys that cannot be written overlap."""
+        """Divide some keys among threads, so that the timeouts of those in an unreachable shard overlap."""
+        phases: list[_Phase] = []
 
-        def play_share(share: Sequence[str], player: Player) -> None:
-            player.is_sharded = True
+        def play_share(share: Sequence[str], replicas: Replicas) -> None:
+            player = Player(self._store, replicas, is_sharded=True)
             player.play(share, here, there)
-            self._waiting |= player._waiting
-            self.first_acknowledged_at = self.first_acknowledged_at or player.first_acknowledged_at
+            phases.append(player.phase)
 
-        shares = (keys[start::THREADS_IF_SHARDED] for start in range(THREADS_IF_SHARDED))
-        in_parallel(self._store, [partial(play_share, share) for share in shares])
+        with ClientThreads(self._store) as threads:
+            for start in range(THREADS_IF_SHARDED):
+                threads.start(partial(play_share, keys[start::THREADS_IF_SHARDED]))
+        # Their errors are not taken over, because those are due to the keys.
+        for phase in phases:
+            self.phase.waiting |= phase.waiting
+        times = (phase.first_acknowledged_at for phase in (self.phase, *phases))
+        self.phase.first_acknowledged_at = min(filter(None, times), default=None)
 
     # ---- requests ----
 
     def send(
         self, preferred: str, key: str, values: Sequence[str | None], *, reads_back: bool = False
     ) -> tuple[str | None, bool]:
-        """Change a key through one node. Return that node, if any takes writes, and whether all went well.
+        """Give a key some values through one node, up to the first error. None stands for a delete.
 
-        Reading the key back proves that the node has had its value, even if that value loses a conflict.
+        Return the node, or None if no node accepts writes, and whether all changes were acknowledged. Reading
+        the key back proves that the node has had its value, even if that value later loses a conflict.
         """
-        node = self._taker(preferred) or self._await_taker(preferred)
+        node = self._await_writer(preferred)
         if node is None:
             return None, False
         for position, value in enumerate(values):
             kind = self._change(node, key, value)
-            if kind is Kind.FAIL and self.is_sharded and position == 0:
+            if kind is Kind.FAIL and self._is_sharded and position == 0:
                 node, kind = self._find_owner(node, key, value)
             if kind is not Kind.OK:
                 return node, False
@@ -197,87 +239,58 @@ class Player:
             self._perform(node, Call(f="read", key=key))
         return node, True
 
-    def takes(self, node: str, key: str, value: str | None) -> bool:
-        """Send one change to exactly this node, and return whether it was acknowledged."""
-        return self._change(node, key, value) is Kind.OK
-
     def _find_owner(self, refuser: str, key: str, value: str | None) -> tuple[str, Kind]:
-        """Offer a refused change to the other nodes, until one may have taken it."""
+        """Offer a refused change to the other nodes. Return the first that may have taken it."""
         for node in self._running_writers(refuser)[1:]:
-            if not self.is_given_up(node) and (kind := self._change(node, key, value)) is not Kind.FAIL:
+            if not self.is_unavailable(node) and (kind := self._change(node, key, value)) is not Kind.FAIL:
                 return node, kind
         return refuser, Kind.FAIL
 
     def _change(self, node: str, key: str, value: str | None) -> Kind:
         kind, _ = self._perform(node, change_of(key, value))
         if kind is Kind.OK:
-            self._error_counts[node] = 0
-            self.first_acknowledged_at = self.first_acknowledged_at or monotonic()
+            self.phase.health[node].on_acknowledged()
+            self.phase.first_acknowledged_at = self.phase.first_acknowledged_at or monotonic()
         return kind
 
     def _perform(self, node: str, call: Call) -> tuple[Kind, object]:
+        """Perform an operation, and count an error against its node."""
         began = monotonic()
-        kind, result = self.replicas.perform(node, call)
+        kind, result = self._replicas.perform(node, call)
         if kind is Kind.OK:
             return kind, result
-        if not self.is_sharded and monotonic() - began > TIMEOUT_PER_FAULT * self._store.for_real_s:
-            self._error_counts[node] = self._error_limit
+        if not self._is_sharded and monotonic() - began > TIMEOUT_AFTER * self._store.for_real_s:
+            self.phase.health[node].on_timeout()
         elif (call.f, kind) != ("delete", Kind.FAIL):  # A store may refuse to delete an absent key.
-            self._error_counts[node] += 1
+            self.phase.health[node].on_error(is_sharded=self._is_sharded)
         return kind, result
-
-    def _probe(self, node: str) -> bool:
-        """Return whether a node acknowledges a write. It is sent stories only if it does."""
-        keys = self._probe_keys[node]
-        keys.append(self._keys.new(PROBE) if len(keys) < PROBE_KEYS else keys.pop(0))
-        kind, _ = self.replicas.perform(node, change_of(keys[-1], self._keys.first_values[keys[-1]]))
-        self._error_counts[node] = 0 if kind is Kind.OK else self._error_limit
-        return kind is Kind.OK
 
     # ---- nodes ----
 
-    @property
-    def _error_limit(self) -> int:
-        return ERRORS_IN_A_ROW_IF_SHARDED if self.is_sharded else ERRORS_IN_A_ROW
-
-    def _is_in_good_standing(self, node: str) -> bool:
-        return node in self._error_counts and not self._error_counts[node] and self._taker(node) == node
+    def _is_running(self, node: str) -> bool:
+        return self._store.parts.deployment.node(node).is_running
 
     def _running_writers(self, preferred: str) -> list[str]:
-        writers = sorted(self._store.writers, key=lambda name: name != preferred)
-        return [name for name in writers if self._store.parts.deployment.node(name).is_running]
+        return list(filter(self._is_running, sorted(self._store.writers, key=lambda name: name != preferred)))
 
-    def _taker(self, preferred: str) -> str | None:
-        return next((name for name in self._running_writers(preferred) if not self.is_given_up(name)), None)
-
-    def _await_taker(self, preferred: str) -> str | None:
-        """Wait for as long as a fault lasts, because the nodes may be electing a leader.
-
-        If some writes have succeeded, the failures may be those of single keys. Each node then gets another
-        try, however late it is.
-        """
-        left_real_s = self._began + self._store.for_real_s - monotonic()
-        if left_real_s <= 0 and (self._has_probed_all or self.first_acknowledged_at is None):
-            return None
-
-        def takes_any() -> bool:
-            return any(map(self._probe, self._running_writers(preferred)))
-
-        self._has_probed_all = not self._store.happens(
-            "a node to take writes", takes_any, max(0.0, left_real_s)
+    def _available_writer(self, preferred: str) -> str | None:
+        """Return the preferred node if it is worth sending a story to, or else any that is."""
+        return next(
+            (name for name in self._running_writers(preferred) if not self.is_unavailable(name)), None
         )
-        return self._taker(preferred)
 
-
-def in_parallel(store: CheckedStore, tasks: Sequence[Callable[[Player], None]]) -> None:
-    """Run each task in a thread, with a player and clients of its own, and wait for all of them."""
-    with ThreadPoolExecutor(len(tasks), thread_name_prefix="cutheal-player") as pool:
-        futures = [pool.submit(with_own_player, store, number, task) for number, task in enumerate(tasks, 1)]
-    for future in futures:
-        future.result()
-
-
-def with_own_player(store: CheckedStore, number: int, task: Callable[[Player], None]) -> None:
-    """Run a task in this thread. `number` tells its operations from those of other threads."""
-    with outside_hosts(), closing(store.replicas.for_thread(number)) as replicas:
-        task(Player(store, replicas))
+    def _await_writer(self, preferred: str) -> str | None:
+        """Return an available writer. If there is none, probe the nodes until the phase is `for_s` old."""
+        if node := self._available_writer(preferred):
+            return node
+        left_real_s = max(0.0, self.phase.began + self._store.for_real_s - monotonic())
+        # If some changes have succeeded, a few bad keys may have caused the errors. One probe is then worth
+        # its time even after the deadline, unless such a probe has just failed.
+        deserves_late_probe = self.phase.first_acknowledged_at is not None and not self.phase.has_probe_failed
+        if not (left_real_s or deserves_late_probe):
+            return None
+        node = self.phase.probe.await_any(self._running_writers(preferred), left_real_s)
+        self.phase.has_probe_failed = node is None
+        if node:
+            self.phase.health[node].on_acknowledged()
+        return node

@@ -9,12 +9,13 @@ from cutheal.excerpt import excerpt, join_words
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call, Kind
 from cutheal.harness.checkers.operation import frozen
-from cutheal.harness.cluster.checks.client_choice import Connect
+from cutheal.harness.cluster.checks.replicas import change_of
+from cutheal.harness.cluster.checks.store_choice import Connect
 from cutheal.harness.cluster.replication.agreement import await_changes
 from cutheal.harness.cluster.replication.leadership import Leadership
-from cutheal.harness.cluster.replication.player import change_of
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
-from cutheal.harness.cluster.replication.stories import PROBE, Story
+from cutheal.harness.cluster.replication.stories import Story
+from cutheal.harness.cluster.replication.write_probe import WriteProbe
 from cutheal.harness.workload.workload import Indeterminate, Refused
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -44,7 +45,7 @@ def set_up(store: CheckedStore, setup: Callable[..., object], connect: Connect |
             return False
         return True
 
-    if not store.happens("setup=", lambda: any(map(is_done_on, store.writers)), store.within_real_s):
+    if not store.poll("setup=", lambda: any(map(is_done_on, store.writers)), store.within_real_s):
         raise _mistake("setup= has failed on every node", errors[-1])
 
 
@@ -55,69 +56,57 @@ def _commit(connection: Any) -> None:
 
 
 def try_functions(store: CheckedStore, leadership: Leadership) -> None:
-    """Write, read and delete without a fault, and learn which nodes take writes."""
-    store.contents.ignore_present_differences()
-    store.contents.note_earlier_entries()
+    """Write, read and delete without a fault, and learn which nodes accept writes. Raises ValueError."""
+    store.contents.begin_check()
     written = _write_through_each_node(store)
-    if not (store.do_all_take_writes or store.do_followers_refuse):
+    if not (store.do_all_accept_writes or store.do_followers_refuse):
         _note_refusals(store, list(written), leadership)
     node, key = next(iter(written.items()))
     _read_back(store, node, key)
 
-    doomed = store.keys.new(Story("first-delete", is_new=True))
-    if (found := _insist(store, node, Call(f="read", key=doomed))) is not None:
-        raise _mistake(f"the unused key {doomed!r} reads as {found!r}; return None for a missing key")
-    _insist(store, node, change_of(doomed, store.keys.first_values[doomed]))
+    unused = store.keys.new(Story("first-delete", is_new=True))
+    if (found := _perform_with_retries(store, node, Call(f="read", key=unused))) is not None:
+        raise _mistake(f"the unused key {unused!r} reads as {found!r}; return None for a missing key")
+    _perform_with_retries(store, node, change_of(unused, store.keys.first_values[unused]))
     await_changes(store)
-    _insist(store, node, change_of(doomed, None))
+    _perform_with_retries(store, node, change_of(unused, None))
     await_changes(store)
 
 
 def _write_through_each_node(store: CheckedStore) -> dict[str, str]:
-    """Return the key that each node has taken."""
-    refusing = {name: store.keys.new(PROBE) for name in store.writers}
-    written: dict[str, str] = {}
-    outcomes: set[Kind] = set()
-
-    def have_all_written() -> bool:
-        outcomes.clear()
-        for name, key in list(refusing.items()):
-            kind, _ = store.replicas.perform(name, change_of(key, store.keys.first_values[key]))
-            outcomes.add(kind)
-            if kind is Kind.OK:
-                written[name] = refusing.pop(name)
-        return not refusing
-
-    def have_enough_written() -> bool:
-        return have_all_written() or (store.do_followers_refuse and bool(written))
-
-    store.happens("the nodes to take writes", have_enough_written, store.for_real_s)
-    if not written and Kind.INFO in outcomes:  # The nodes may still be looking for each other.
-        store.happens("a node to take writes", lambda: have_all_written() or written, store.within_real_s)
-        have_all_written()
-    if not written:
+    """Find out which nodes accept writes, and return the key that each of those has accepted."""
+    probe = WriteProbe(store)
+    probe.await_all(store.for_real_s, is_one_enough=store.do_followers_refuse)
+    # Nodes that are still looking for each other give no definite refusal, unlike a wrong route.
+    if not probe.accepted and Kind.INFO in probe.last_outcomes.values():
+        probe.await_all(store.within_real_s, is_one_enough=True)
+        probe.await_all(0, is_one_enough=False)  # Those that were tried first may have been just too early.
+    if not probe.accepted:
         error = store.replicas.errors[store.writers[0]]
         raise _mistake(f"no node takes a write without any fault; {_REMEDIES['write']}", error)
-    store.do_all_take_writes = not refusing
-    return written
+    store.do_all_accept_writes = not probe.refusing
+    return probe.accepted
 
 
-def _note_refusals(store: CheckedStore, takers: list[str], leadership: Leadership) -> None:
-    """The followers of a named leader may refuse, and `nodes=` would keep its failover from being tested."""
+def _note_refusals(store: CheckedStore, accepting: list[str], leadership: Leadership) -> None:
+    """Add a note about the writers that refuse without a fault, unless they follow a known leader."""
+    # For followers, the advice to pass `nodes=` would keep a failover from being tested.
     leader = leadership.leader(store.nodes)
-    if leader is None or takers != [leader.name]:
-        refusing = [name for name in store.writers if name not in takers]
+    if leader is None or accepting != [leader.name]:
+        refusing = [name for name in store.writers if name not in accepting]
         store.verdict.note(
             f"{join_words(refusing)} took no write even without a fault; if that never changes, pass "
-            f"nodes={takers!r}, and if the nodes elect a leader, give their program leader="
+            f"nodes={accepting!r}, and if the nodes elect a leader, give their program leader="
         )
 
 
 def _read_back(store: CheckedStore, node: str, key: str) -> None:
-    """A node that forwards writes may show them late, but it never shows another value."""
+    """Raise ValueError unless a node returns the value that it has accepted, if only after a while."""
     read = Call(f="read", key=key)
-    store.happens("a write to show", lambda: _insist(store, node, read) is not None, store.within_real_s)
-    if (found := _insist(store, node, read)) != store.keys.first_values[key]:
+    store.poll(
+        "a write to show", lambda: _perform_with_retries(store, node, read) is not None, store.within_real_s
+    )
+    if (found := _perform_with_retries(store, node, read)) != store.keys.first_values[key]:
         written, read_back = describe_value(store.keys.first_values[key]), describe_value(frozen(found))
         raise _mistake(
             f"{node} took the write of {written} to {key!r} without any fault, but a read returns "
@@ -125,8 +114,8 @@ def _read_back(store: CheckedStore, node: str, key: str) -> None:
         )
 
 
-def _insist(store: CheckedStore, node: str, call: Call) -> object:
-    """Return the result of an operation on a node that has just taken a write."""
+def _perform_with_retries(store: CheckedStore, node: str, call: Call) -> object:
+    """Return the result of an operation. Raises ValueError if it keeps failing for `for_s`."""
     results = []
 
     def succeeds() -> bool:
@@ -134,7 +123,7 @@ def _insist(store: CheckedStore, node: str, call: Call) -> object:
         results.append(result)
         return kind is Kind.OK
 
-    if not store.happens(f"a {call.f} on {node}", succeeds, store.for_real_s) and not succeeds():
+    if not store.poll(f"a {call.f} on {node}", succeeds, store.for_real_s) and not succeeds():
         raise _mistake(f"a {call.f} fails without any fault; {_REMEDIES[call.f]}", results[-1])
     return results[-1]
 

@@ -1,15 +1,16 @@
 """Validates the arguments of `cluster.check_replication`, and runs the check with its clients and history."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from typing import cast
 
+from cutheal.excerpt import join_words
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
-from cutheal.harness.cluster.checks.client_choice import ClientChoice, Connect
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.checks.replicas import Replicas, why_not_whole
+from cutheal.harness.cluster.checks.store_choice import Connect, StoreArguments, StoreChoice, choose_store
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
@@ -23,11 +24,11 @@ from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
-from cutheal.harness.cluster.replication.store_choice import StoreChoice, choose_store
 from cutheal.harness.cluster.replication.stories import LAST_DELETE
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
+from cutheal.harness.programs.replicated_store import FUNCTIONS
 from cutheal.harness.workload.clients import Functions, Store
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -63,13 +64,13 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
     if plan.scenario not in tuple(BY_NAME):
         raise ValueError(f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(BY_NAME)}")
     scenario, verdict = BY_NAME[plan.scenario], ResultBuilder(plan.scenario)
-    choice = choose_store(parts.deployment, plan.store, plan.nodes, plan.connect, plan.functions)
+    choice = _choose_store(parts, plan)
     with outside_hosts(), _open(parts, plan, choice, verdict) as store:
         stage = Stage(store, plan.backlog_keys)
         if reason := _why_not_applicable(stage, plan.scenario):
             verdict.rule_out(reason)
             return verdict.result
-        if setup := choice.clients.functions.get("setup"):
+        if setup := choice.functions.get("setup"):
             set_up(store, setup, choice.setup_connect)
         run_check(stage, scenario)
         verdict.conclude()
@@ -80,10 +81,30 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
     return verdict.result
 
 
+def _choose_store(parts: ClusterParts, plan: ReplicationPlan) -> StoreChoice:
+    """Return the store of a check. Raises ValueError unless it can be written, deleted from and read."""
+    example = 'a store such as http_route("/keys/{key}")'
+    store: object = plan.store  # An untyped test may pass anything.
+    if store is not None and not (isinstance(store, Mapping) and EVENTUAL in store):
+        raise ValueError(f"{CALL}: expected {example}, got {store!r:.80}")
+    for name, function in plan.functions.items():
+        if name not in (*FUNCTIONS, "setup") or not callable(function):
+            expected = "the functions write=, delete= and read="
+            raise ValueError(f"{CALL}: expected {expected}, got {name}={function!r}")
+    arguments = StoreArguments(
+        EVENTUAL, plan.store, plan.nodes, plan.connect, plan.functions, is_replication=True
+    )
+    choice = choose_store(parts.deployment, arguments)
+    if missing := [f"{name}=" for name in FUNCTIONS if name not in choice.functions]:
+        raise ValueError(f"{CALL}: pass {join_words(missing)}, or {example}")
+    return choice
+
+
 def _why_not_applicable(stage: Stage, name: str) -> str | None:
-    store, scenario = stage.store, BY_NAME[name]
-    if store.stated and name in store.stated.ruled_out:
-        return store.stated.ruled_out[name]
+    """Return why the store's design or the test's arguments rule a scenario out, if they do."""
+    store, scenario, declared = stage.store, BY_NAME[name], stage.store.choice.declared
+    if declared and name in declared.ruled_out:
+        return declared.ruled_out[name]
     if scenario.deposes and len(store.writers) == 1:
         return f"{store.writers[0]} can have no successor, because no other node takes writes"
     if not store.keys.select((*scenario.stories, LAST_DELETE)):
@@ -96,10 +117,10 @@ def _open(
     parts: ClusterParts, plan: ReplicationPlan, choice: StoreChoice, verdict: ResultBuilder
 ) -> Iterator[CheckedStore]:
     """Create the history and the clients for a block, and pass the verdict to the summary however it ends."""
-    clients, nodes = choice.clients, choice.nodes
-    promises = choice.promises(plan.conflicts, plan.durable)
+    nodes = choice.replicas(parts.deployment)
+    promises = choice.promises(parts.deployment, plan.conflicts, plan.durable)
     if BY_NAME[plan.scenario].skews and promises.conflicts == "latest":
-        promises = replace(promises, conflicts="any")
+        promises = replace(promises, conflicts="any")  # With a wrong clock, no store knows which is later.
     selected = selected_names(plan.stories, promises.conflicts)
     for_real_s = _real_s(parts, "for_s", plan.for_s, FOR_NODE_S)
     within_real_s = _real_s(parts, "within_s", plan.within_s, WITHIN_NODE_S)
@@ -109,17 +130,16 @@ def _open(
     parts.keys.replication_checks += 1
     keys = Keys(parts.keys.replication_checks, selected)
     recording = Recording(parts, EVENTUAL, promises, writer_type=LiveHistory)
-    client_for = clients.factory(parts, plan.no_answer)
-    replicas = Replicas(nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, clients, nodes))
+    client_for = choice.factory(parts, plan.no_answer)
+    replicas = Replicas(nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, choice, nodes))
     try:
         with recording, closing(replicas):
             yield CheckedStore(
                 parts=parts,
+                choice=choice,
                 nodes=nodes,
-                writers=list(dict.fromkeys(node.name for node in clients.nodes)),
+                writers=list(dict.fromkeys(node.name for node in choice.nodes)),
                 promises=promises,
-                stated=choice.stated,
-                has_stated_functions=choice.has_stated_functions,
                 replicas=replicas,
                 contents=Contents(nodes, replicas, keys, restless_after_real_s=for_real_s),
                 history=cast("LiveHistory", recording.writer),
@@ -159,14 +179,14 @@ def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> N
         raise Unsupported(f"{obstacle}; call cluster.restore() first", call=CALL)
 
 
-def _are_our_own(plan: ReplicationPlan, clients: ClientChoice, nodes: Sequence[Node]) -> bool:
+def _are_our_own(plan: ReplicationPlan, choice: StoreChoice, nodes: Sequence[Node]) -> bool:
     """Return whether no code of the test takes part in a call, so that calls cannot share any state."""
 
     def is_ours(value: object) -> bool:
         return str(getattr(getattr(value, "func", value), "__module__", "")).startswith("cutheal.harness.")
 
     connects = [getattr(node.program.connect, "function", node.program.connect) for node in nodes]
-    return plan.connect is None and all(map(is_ours, [*clients.functions.values(), *connects]))
+    return plan.connect is None and all(map(is_ours, [*choice.functions.values(), *connects]))
 
 
 def _describe_arguments(plan: ReplicationPlan) -> list[str]:
@@ -183,6 +203,7 @@ def _describe_arguments(plan: ReplicationPlan) -> list[str]:
 
 
 def _real_s(parts: ClusterParts, name: str, scaled_s: float | None, default_node_s: float) -> float:
+    """Convert the argument of a name to wall-clock seconds, or else its default on the nodes' clocks."""
     if scaled_s is None:
         return default_node_s / parts.deployment.speed
     parts.deployment.timeouts.real_s(scaled_s, name)  # This rejects anything but a duration.

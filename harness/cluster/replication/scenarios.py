@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication import catch_up_rounds, clock_rounds, failover_rounds, race_rounds
-from cutheal.harness.cluster.replication.stage import Round, Stage
+from cutheal.harness.cluster.replication.concurrent_writes import streaming
+from cutheal.harness.cluster.replication.moments import Event, Moment
+from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Round, Stage
 from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
     FAILOVER_STORIES,
@@ -29,59 +31,75 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 REFILL_KEYS = 120
 """An empty node has so many further keys to fetch, which may take it several requests."""
 
+MERGE_WAIT = 1 / 4
+"""Two sides that have met get this long to merge, before the next side joins them."""
+
+FLAP_GAP = 0.1
+FLAP_DURATION = 0.15
+"""The time before each of the short cuts of `flapping`, and the time that each lasts."""
+
+STALE_CONTACT = 1 / 2
+"""An empty node spends this long with only a stale peer."""
+
 
 def _play_both_ways(
-    stage: Stage, inject: Callable[[], AbstractContextManager[object]], situation: str, x: Node, y: Node
+    stage: Stage, inject: Callable[[], AbstractContextManager[object]], moment: Moment, x: Node, y: Node
 ) -> None:
+    """Inject one fault, and play every story twice inside it: from `x` to `y`, and from `y` to `x`."""
     first, second = stage.prepare()
-    with stage.during(inject(), situation):
+    with stage.during(inject(), moment):
         stage.play(first, x, y)
         stage.play(second, y, x)
 
 
 def _no_fault(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    _play_both_ways(stage, nullcontext, "the nodes had run without any fault", a, b)
+    """Only play the stories. This finds two nodes that resolve a conflict differently."""
+    _play_both_ways(stage, nullcontext, Event.RAN.of(), a, b)
 
 
 def _node_down(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    _play_both_ways(stage, lambda: stage.down(a), f"{a.name} had been down", b, c)
+    """Kill `a`, and start it later. This finds a tombstone that expires before `a` has seen it."""
+    _play_both_ways(stage, lambda: stage.down(a), Event.DOWN.of(a), b, c)
 
 
 def _node_paused(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    _play_both_ways(stage, lambda: stage.paused(a), f"{a.name} had been paused", b, c)
+    """Pause `a`, whose connections stay open. This finds retries that give up."""
+    _play_both_ways(stage, lambda: stage.paused(a), Event.PAUSED.of(a), b, c)
 
 
 def _partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """The largest minority is cut off. With shards, only `a` is, since a whole shard cannot fail over."""
+    """Cut off the largest minority, with `a` in it. This finds a repair that only adds keys."""
     nodes = stage.nodes
+    # With shards, a larger minority could contain a whole shard, which cannot fail over.
     size = 1 if stage.leadership.has_shards else (len(nodes) - 1) // 2
     minority = [a, *(node for node in nodes if node not in (a, b, c))][:size]
     names = " and ".join(node.name for node in minority)
-    _play_both_ways(stage, lambda: stage.separate(*minority), f"{names} had been cut off", a, b)
+    _play_both_ways(stage, lambda: stage.separate(*minority), Event.CUT_OFF.of(names), a, b)
 
 
 def _bridge(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """Two nodes hear of each other's changes only through a third."""
-    situation = f"the link between {a.name} and {b.name} had been cut"
-    _play_both_ways(stage, lambda: stage.partition([a], [b]), situation, a, b)
+    """Cut only the link between `a` and `b`. This finds a third node that does not pass changes on."""
+    _play_both_ways(stage, lambda: stage.partition([a], [b]), Event.LINK_CUT.of(a, b), a, b)
 
 
 def _one_way(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    situation = f"the requests of {a.name} had been lost"
-    _play_both_ways(stage, lambda: stage.cut_from(a, "lose_requests"), situation, a, b)
+    """Drop the requests of `a`. This finds a node that counts as up to date because it responds."""
+    others = stage.others(a)
+    _play_both_ways(stage, lambda: stage.cut(a, others, "lose_requests"), Event.REQUESTS_LOST.of(a), a, b)
 
 
 def _lost_replies(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """A sender cannot tell what has arrived, and may repeat it after a newer change."""
-    situation = f"the replies from and to {a.name} had been lost"
-    _play_both_ways(stage, lambda: stage.separate(a, cut="lose_replies"), situation, a, b)
+    """Drop the replies from and to `a`. This finds a repeated write that undoes a newer change."""
+    _play_both_ways(stage, lambda: stage.separate(a, cut="lose_replies"), Event.REPLIES_LOST.of(a), a, b)
 
 
 def _late_messages(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """The changes of `b` reach `a` only after those with which `c` has replaced them."""
-    situation = f"the messages from {b.name} to {a.name} had been held back"
+    """Hold back the messages from `b` to `a`, until `c` has replaced their changes with newer ones.
+
+    This finds a node that drops a delete which has overtaken its write.
+    """
     first, second = stage.prepare()
-    with stage.during(stage.cut(b, a, "hold"), situation):
+    with stage.during(stage.cut(b, [a], "hold"), Event.MESSAGES_HELD.of(b, a)):
         stage.play(first, b, c)
         stage.play(second, c, b)
         if not stage.finish_stories():
@@ -92,125 +110,155 @@ def _late_messages(stage: Stage, a: Node, b: Node, c: Node) -> None:
 
 
 def _moving_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """A node returns while the source of what it has missed is away, and clients read its old values."""
+    """Let `a` return while the source of what it has missed is away.
+
+    1. Cut `a` off, and change keys through `b`.
+    2. Cut `b` off too, and only then let `a` return.
+    3. Read those keys on `a` and `c`, and play further stories.
+
+    This finds a read repair that revives an old value of `a`.
+    """
     first, second = stage.prepare()
     with ExitStack() as next_cut:
         with stage.separate(a):
-            with stage.during(nullcontext(), f"{a.name} had been cut off"):
+            with stage.during(nullcontext(), Event.CUT_OFF.of(a)):
                 stage.play(first, b, a)
             next_cut.enter_context(stage.separate(b))
-        with stage.during(next_cut, f"first {a.name} and then {b.name} had been cut off"):
+        with stage.during(next_cut, Event.CUT_OFF_IN_TURN.of(a, b)):
             stage.read(first, a, c)
             stage.play(second, a, b)
 
 
 def _three_way_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Three sides take writes, and then meet one pair at a time."""
+    """Separate `a`, `b` and the rest, and join them again one link at a time.
+
+    This finds a result that depends on the order in which the sides merge.
+    """
     first, second = stage.prepare()
-    partition = stage.partition
     rest = stage.others(a, b)
-    with partition([a], rest):
-        with partition([b], rest):
-            with stage.during(partition([a], [b]), f"{a.name}, {b.name} and {c.name} had been separated"):
+    with stage.partition([a], rest):
+        with stage.partition([b], rest):
+            with stage.during(stage.partition([a], [b]), Event.SEPARATED.of(a, b, c)):
                 stage.play(first, a, c)
                 stage.play(second, c, b)
-            stage.run_for(1 / 4)
-        stage.run_for(1 / 4)
+            stage.wait(MERGE_WAIT)
+        stage.wait(MERGE_WAIT)
 
 
 def _flapping(stage: Stage, a: Node, _b: Node, _c: Node) -> None:
-    """Faults begin and end while writes are under way."""
+    """Hit `a` with three short cuts and a restart, while clients keep writing to every node.
+
+    This finds a write that is lost between a snapshot and the stream of changes that follows it.
+    """
     batch = stage.prepare_stream()
-    with stage.during(stage.streaming(batch), f"{a.name} had come and gone"):
+    with stage.during(streaming(stage.store, batch), Event.FLAPPED.of(a)):
         for cut in ("reset", "blackhole", "hold"):
-            stage.run_for(0.1)
+            stage.wait(FLAP_GAP)
             with stage.separate(a, cut=cut):
-                stage.run_for(0.15)
+                stage.wait(FLAP_DURATION)
         if stage.is_durable:  # Otherwise the kill would excuse every lost write so far.
             stage.restart(a)
-        stage.run_for(0.1)
+        stage.wait(FLAP_GAP)
 
 
 def _crash_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """Nodes restart while they still owe changes to the other side."""
+    """Cut `a` off, play the stories, and restart all nodes before the heal. In memory, restart only `a`.
+
+    This finds tombstones, or queues of changes for the other side, that are not stored.
+    """
     first, second = stage.prepare()
-    is_durable = stage.is_durable
-    who = "all nodes" if is_durable else a.name
-    with stage.during(stage.separate(a), f"{who} had restarted while {a.name} was cut off"):
+    moment = Event.RESTARTED_IN_PARTITION.of("all nodes" if stage.is_durable else a, a)
+    with stage.during(stage.separate(a), moment):
         stage.play(first, a, b)
-        stage.play(second, b, a if is_durable else c)
-        if is_durable:
+        stage.play(second, b, a if stage.is_durable else c)
+        if stage.is_durable:
             stage.restart(*stage.nodes)
         else:
-            stage.read(first + second, b, c)
+            stage.read(first + second, b, c)  # The loss of `a` excuses only what no other node has shown.
             stage.restart(a)
-        stage.run_for(1 / 3)
+        stage.wait(REPLICATION_ATTEMPT)
 
 
 def _empty_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """A node returns empty, refills itself, and then changes what it has fetched."""
+    """Let `a` return without its data.
+
+    1. Kill `a`, play stories on the other nodes, and start it with an empty directory.
+    2. Wait until it has refilled itself, and change through it what it has fetched.
+
+    This finds replicas that copy an empty primary, and a refill that misses keys or their versions.
+    """
     first, second = stage.prepare()
     stage.play(stage.prepare_bulk(REFILL_KEYS), a, b)
     stage.settle()
-    with stage.during(stage.down(a, wipe=True), f"{a.name} had been down"):
+    with stage.during(stage.down(a, wipe=True), Event.DOWN.of(a)):
         stage.play(first, b, c)
-    stage.note_emptied(a)
+    stage.store.moment = Event.EMPTIED.of(a)
     stage.settle()
     stage.await_writers()
     stage.play_without_fault(second, a, b)
 
 
 def _empty_node_in_partition(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """An empty node takes writes before it has refilled itself."""
+    """Cut `a` off, restart it without its data, and send it changes before it has met any peer.
+
+    This finds a node that uses its sequence numbers a second time.
+    """
     first, second = stage.prepare()
-    if stage.store.promises.conflicts == "avoid":
-        first = stage.only_new(first)
-    with stage.during(stage.separate(a), f"{a.name} had been cut off"):
+    if stage.store.promises.conflicts == "avoid":  # To change a key that the node has lost is a conflict.
+        first = [key for key in first if stage.store.keys.stories[key].is_new]
+    with stage.during(stage.separate(a), Event.CUT_OFF.of(a)):
         stage.restart(a, wipe=True)
         stage.wipe_audit.after_isolated_start(a, second)
         stage.play(first, a, b)
         stage.play(second, b, c)
-    stage.note_emptied(a, " inside a partition")
+    stage.store.moment = Event.EMPTIED_IN_PARTITION.of(a)
 
 
 def _empty_node_meets_stale_node(stage: Stage, a: Node, b: Node, c: Node) -> None:
-    """An empty node meets a node that has missed deletes, before it meets one that knows of them."""
+    """Let `a` return without its data, and meet only a node that has missed changes.
+
+    1. Cut `c` off, and play the stories on `a` and `b`.
+    2. Kill `a`, move it to the side of `c`, and start it with an empty directory.
+    3. Heal the cut a little later.
+
+    This finds a node that trusts the first copy that it gets.
+    """
     first, second = stage.prepare()
     with ExitStack() as next_cut:
         with ExitStack() as downtime, stage.separate(c):
-            with stage.during(nullcontext(), f"{c.name} had been cut off"):
+            with stage.during(nullcontext(), Event.CUT_OFF.of(c)):
                 stage.play(first, b, a)
                 stage.play(second, a, b)
-            stage.read(first + second, b)
+            stage.read(first + second, b)  # The loss of `a` excuses only what no other node has shown.
             downtime.enter_context(stage.down(a, wipe=True))
             next_cut.enter_context(stage.separate(a, c))
-        stage.run_for(1 / 2)
-    stage.note_emptied(a, f" and met the outdated {c.name}")
+        stage.wait(STALE_CONTACT)
+    stage.store.moment = Event.EMPTIED_NEAR_STALE_NODE.of(a, c)
 
 
 def _backlog(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """A node misses more changes than fit into one message, or into a bounded queue."""
+    """Cut `a` off while hundreds of keys change. This finds a full queue, or a gap between two pages."""
     first, second = stage.prepare()
     bulk = stage.prepare_bulk(stage.backlog_keys)
-    with stage.during(stage.separate(a), f"{a.name} had been cut off with a backlog"):
+    with stage.during(stage.separate(a), Event.CUT_OFF_WITH_BACKLOG.of(a)):
         stage.play(first, b, a)
         stage.play(bulk, b, a)
         stage.play(second, a, b)
 
 
 def _everything_deleted(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """A store in which everything was deleted must not be taken for a new one."""
+    """Cut `a` off, and delete all keys. This finds a node that takes an empty peer for a new one."""
     first, _ = stage.prepare()
     stage.play_without_fault(first, a, b)
     stage.settle()
-    with stage.during(stage.separate(a), f"{a.name} had been cut off from the deletion of all keys"):
+    with stage.during(stage.separate(a), Event.CUT_OFF_FROM_DELETES.of(a)):
         stage.delete_all(b)
 
 
 def _unusual_data(stage: Stage, a: Node, b: Node, _c: Node) -> None:
-    """A partition with unusual keys and values in place of the stories."""
+    """Cut `a` off, and change unusual keys and values. This finds a repair that uses another encoding."""
     first, second = stage.prepare_unusual()
-    with stage.during(stage.separate(a), f"{a.name} had been cut off"):
+    with stage.during(stage.separate(a), Event.CUT_OFF.of(a)):
         stage.play(first, a, b)
         stage.play(second, b, a)
 

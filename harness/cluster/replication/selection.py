@@ -30,7 +30,7 @@ def selected_names(selection: Selection | None, conflicts: str) -> frozenset[str
 
 
 def _expand(listed: object) -> list[str]:
-    """A plain story in a list also stands for its variants with unusual data."""
+    """Return the listed names of stories, each with its variants for unusual data. Raises ValueError."""
     if not isinstance(listed, Iterable):
         raise ValueError(f"stories: expected a list of names, or a function of a name, got {listed!r}")  # noqa: TRY004 - as for the other arguments
     names = []

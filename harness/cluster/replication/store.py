@@ -1,27 +1,29 @@
 """The store that one replication check examines, and what all steps of the check know about it."""
 
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 
 from cutheal.clock import monotonic
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.promises import Promises
-from cutheal.harness.cluster.checks.replicas import Replicas, happens
+from cutheal.harness.cluster.checks.replicas import Replicas, poll_until
+from cutheal.harness.cluster.checks.store_choice import REPLICATION_CALL, StoreChoice
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.keys import Keys
+from cutheal.harness.cluster.replication.moments import Moment
 from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ResultBuilder
 from cutheal.harness.programs.part import Part
-from cutheal.harness.programs.replicated_store import ReplicatedStore
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
-CALL = "check_replication"
+CALL = REPLICATION_CALL
 
 POLL_REAL_S = 0.1
-"""A poll reads all data of every node, or adds reads to the history."""
+"""The usual time between two polls. It is long, because a poll reads all data or adds to the history."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -30,11 +32,10 @@ class CheckedStore:
 
     Args:
         parts: The cluster.
-        nodes: The nodes of the store.
-        writers: The names of those that are sent writes.
+        choice: How the store is reached, and what its system declares about it.
+        nodes: The nodes that hold its data.
+        writers: The names of those that are sent writes. There is at least one.
         promises: What the store promises.
-        stated: What its system says about it, if anything.
-        has_stated_functions: Whether it is written and read as its system says, and not as the test does.
         replicas: The clients of the test's own thread.
         contents: What the nodes hold by their own account.
         history: All operations and faults so far.
@@ -48,11 +49,10 @@ class CheckedStore:
     """
 
     parts: ClusterParts
+    choice: StoreChoice
     nodes: Sequence[Node]
     writers: Sequence[str]
     promises: Promises
-    stated: ReplicatedStore | None
-    has_stated_functions: bool
     replicas: Replicas
     contents: Contents
     history: LiveHistory
@@ -66,13 +66,15 @@ class CheckedStore:
 
     began: float = field(default_factory=monotonic)
     agreed_at: float = 0.0
-    """The CLOCK_MONOTONIC time at which the nodes last agreed on all keys."""
-    moment: str = "without any fault"
-    """What has happened last. It completes the first line of a failure."""
-    do_all_take_writes: bool = True
-    """False if some nodes refuse writes without a fault, as the followers of a leader may."""
+    """The CLOCK_MONOTONIC time at which the nodes last agreed on all keys, or 0 if they never have."""
+    moment: Moment = field(default_factory=Moment)
+    """What has happened last."""
+    do_all_accept_writes: bool = True
+    """False if some writers have refused in the preflight, as the followers of a leader may."""
     restarted: list[Node] = field(default_factory=list)
     """The nodes that have been started since the last agreement."""
+    latest_tasks: dict[int, Future[None]] = field(default_factory=dict)
+    """For each number that marks a thread's operations in the history, the task that has had it last."""
 
     @property
     def system(self) -> Part | None:
@@ -82,37 +84,38 @@ class CheckedStore:
 
     @property
     def do_followers_refuse(self) -> bool:
-        """Whether its system says that clients have to find the leader."""
-        return bool(self.stated and self.system and not self.system.any_node_takes_writes)
+        """Whether its system declares that only the leader accepts writes."""
+        return bool(self.choice.declared and self.system and not self.system.any_node_takes_writes)
 
-    def happens(
+    def poll(
         self,
         name: str,
         condition: Callable[[], object],
         within_real_s: float,
         last_seen: Sequence[str] = (),
         *,
-        poll_real_s: float = POLL_REAL_S,
+        every_real_s: float = POLL_REAL_S,
     ) -> bool:
-        """Poll a condition, and return whether it came true in time. Raises NodeDied.
+        """Call a condition until it is true, at least once. Return False on a timeout. Raises NodeDied.
 
-        The condition may keep a description of what it has found in `last_seen`, for the lines of progress.
+        `name` completes "waiting for ...". The condition may keep what it has found in `last_seen`, whose
+        first line a long wait shows to the user.
         """
         began = monotonic()
 
-        def poll() -> object:
+        def check_and_report() -> object:
             result = condition()
             if not result:
                 self.progress.report_wait(": ".join([name, *last_seen[:1]]), began)
             return result
 
-        return happens(self.parts, name, poll, within_real_s, poll_real_s)
+        return poll_until(self.parts, name, check_and_report, within_real_s, every_real_s)
 
     def run_for(self, real_s: float) -> None:
-        """Let the nodes run, unless the duration is negative."""
+        """Let the nodes run for some time, unless that is negative. Raises NodeDied."""
         if real_s > 0:
             name = f"{self.format_duration(real_s)} to pass"
-            happens(self.parts, name, self.progress.report_step, real_s, POLL_REAL_S)
+            poll_until(self.parts, name, self.progress.report_step, real_s, POLL_REAL_S)  # It is never true.
 
     def format_duration(self, real_s: float) -> str:
         """Format a duration in the unit of `for_s` and `within_s`."""

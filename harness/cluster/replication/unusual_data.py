@@ -1,18 +1,20 @@
 """Keys and values that the repair of a replica may encode differently from an ordinary write."""
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.history import Call
 from cutheal.harness.checkers.operation import frozen
-from cutheal.harness.cluster.replication.player import change_of
+from cutheal.harness.cluster.checks.replicas import change_of
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import DELETE, RESTORE, WRITE, Story
 from cutheal.harness.workload.workload import WorkloadStuck
 
 _REASON_CHARS_MAX = 120
+
+STRAGGLER_WAIT = 1 / 3
+"""Once a node shows an ordinary change, it gets this long to show the unusual ones that came before."""
 
 KEY_SUFFIXES = {
     "key-with-colon": ":a:b",
@@ -48,7 +50,8 @@ UNUSUAL_STORIES = tuple(story for stories in _STORIES_BY_KIND.values() for story
 def unusual_batches(store: CheckedStore, writers: Sequence[str]) -> tuple[list[str], list[str]]:
     """Return two batches with the kinds of data that some node stores unchanged, and deletes again.
 
-    What the other nodes then show is a matter of replication, and so excuses nothing.
+    Each other kind is left out with a note. Only the node that is sent the data counts here. If its peers
+    alter it, that is a bug of the replication, which the scenario then finds.
     """
     kinds = [kind for kind, stories in _STORIES_BY_KIND.items() if store.keys.select(stories)]
     failures = _try_kinds(store, writers[0], kinds)
@@ -79,7 +82,8 @@ def _try_kinds(store: CheckedStore, node: str, kinds: Sequence[str]) -> dict[str
         return {}
     keys = {kind: store.keys.new_unchecked(KEY_SUFFIXES.get(kind, "")) for kind in (*kinds, "ordinary")}
     of_writes = _try_changes(store, node, {key: VALUES.get(kind, "v0") for kind, key in keys.items()})
-    failures = _try_changes(store, node, dict.fromkeys(keys.values())) | of_writes
+    of_deletes = _try_changes(store, node, dict.fromkeys(keys.values()))
+    failures = of_deletes | of_writes  # If a write has failed, that explains the failure of its delete.
     return {kind: failures[keys[kind]] for kind in kinds if keys[kind] in failures}
 
 
@@ -91,9 +95,8 @@ def _try_changes(store: CheckedStore, node: str, changes: Mapping[str, str | Non
     failures: dict[str, str] = {}
 
     def succeeds(call: Call, expected: str | None = None) -> bool:
-        replicas = store.replicas
         try:
-            result = replicas.guarded(f"a {call.f} on {node}", partial(replicas.clients[node].do, call))
+            result = store.replicas.perform_unrecorded(node, call)
         except WorkloadStuck:
             raise
         except Exception as error:  # noqa: BLE001 - the test's functions may reject such data in any way
@@ -106,7 +109,8 @@ def _try_changes(store: CheckedStore, node: str, changes: Mapping[str, str | Non
 
     pending = {key: value for key, value in changes.items() if succeeds(change_of(key, value))}
 
-    def poll() -> Sequence[str]:
+    def read_pending() -> Sequence[str]:
+        """Read the keys whose change has not shown yet, and return those for which that is still so."""
         for key, value in list(pending.items()):
             if succeeds(Call(f="read", key=key), value):
                 del pending[key]
@@ -114,6 +118,6 @@ def _try_changes(store: CheckedStore, node: str, changes: Mapping[str, str | Non
         return list(pending)
 
     *_, last_key = changes
-    store.happens("an ordinary change to show", lambda: last_key not in poll(), store.within_real_s)
-    store.happens("unusual data to show", lambda: not poll(), store.for_real_s / 3)
+    store.poll("an ordinary change to show", lambda: last_key not in read_pending(), store.within_real_s)
+    store.poll("unusual data to show", lambda: not read_pending(), STRAGGLER_WAIT * store.for_real_s)
     return failures

@@ -28,12 +28,17 @@ _PERHAPS_NOT_EMPTIED = "a wipe may have emptied nothing; keep each node's data i
 
 
 class WipeAudit:
-    """Watches the wipes of one check."""
+    """Collects that evidence during one check, and gives it to the verdict.
+
+    A scenario with wipes calls `begin` first, `before_wipe` for each wipe, and `after_restart_of_all` when
+    its data has survived that restart. Without `begin`, or if `begin` has found that files prove nothing for
+    these nodes, the other two do nothing.
+    """
 
     def __init__(self, store: CheckedStore) -> None:
         self._store = store
         self._first_files: dict[Node, Files] = {}
-        """The files of each node when the audit began. It is empty as long as files are not examined."""
+        """The files of each node at `begin`, or nothing if files are not examined."""
         self._are_directories_unused: bool | None = None
         """Whether the writes before the first wipe have left all directories alone. None until then."""
 

@@ -244,6 +244,20 @@ class DropsBulkAfterTheLastRestart(InMemory):
             self.change(entry["key"], None)
 
 
+class RefillsWithoutBulk(InMemory):
+    """A node that has restarted does not fetch the keys of a backlog."""
+
+    def start(self):
+        marker = Path(f"{self.directory}.started")
+        self.has_restarted = marker.exists()
+        marker.touch()
+        return super().start()
+
+    def merge(self, entry):
+        if not (self.has_restarted and entry["key"].startswith("bulk-")):
+            super().merge(entry)
+
+
 class RetriesAWriteLate(LastWriterWins):
     """Once it is armed, the node changes the first key that is read, half a second later."""
 
@@ -429,10 +443,11 @@ class KeepsDeletesToItselfAfterACut(RemembersACut):
 
 
 class ForgetsAKeyInACut(RemembersACut):
-    """After a cut, s3 lacks the keys that nothing has changed, until it restarts."""
+    """After a cut, s3 hides the first key that nothing has changed, until a write or a restart repairs it."""
 
     def value(self, key):
-        return None if self.was_cut_off and key.startswith("untouched") else super().value(key)
+        first = next((entry for entry in self.feed if entry["key"].startswith("untouched")), None)
+        return None if self.was_cut_off and self.entries.get(key) is first else super().value(key)
 
 
 class FailsReadsAfterACut(RemembersACut):

@@ -1,0 +1,253 @@
+"""Decides which nodes the clients of a check connect to, how they connect, and which functions they call.
+
+`cluster.check` and `cluster.check_replication` both use `choose_store`. The first rule that applies wins:
+
+| Rule | If                                                    | Functions                | Connection    |
+| ---- | ----------------------------------------------------- | ------------------------ | ------------- |
+| 1    | The system declares a `ReplicatedStore`               | Its own, then the test's | That store's  |
+| 2    | "eventual" on nodecore, without functions             | nodecore's               | The program's |
+| 3    | No system with `Clients`, or functions and `connect=` | The test's               | The program's |
+| 4    | A store, or functions for a model that `Clients` lack | The test's               | The system's  |
+| 5    | The system's `Clients` have the model                 | Those, then the test's   | The system's  |
+
+Where there are two sets of functions, the test's replace those of the same name. These calls are examples:
+
+1. `check_replication("partition")` and `check("eventual")` on `Etcd`
+2. `check_replication("partition")` on the default cluster
+3. `check("register", http_route("/keys/{key}"))` on `Wsgi` nodes
+4. `check("set", REDIS)` on `RedisSentinel`
+5. `check("set")` on `RedisSentinel`
+
+`connect=` always replaces the connection. The first rule has two limits, which keep older tests as they were:
+
+- For `check("eventual")`, it applies only if no later rule would find functions. Calls that have some have
+  always assumed a durable store in which any write may win, whatever the system declares.
+- It does not apply to a subclass that has replaced the store or the connection of a ready-made system, and
+  has merely inherited the declaration.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from cutheal._compat.system_clients import has_overridden_store
+from cutheal.coroutines import resolve_awaitable
+from cutheal.excerpt import join_words
+from cutheal.harness.checkers.model_registry import EVENTUAL
+from cutheal.harness.checkers.promises import Promises
+from cutheal.harness.cluster.checks.replicas import nodes_of_store
+from cutheal.harness.cluster.nodes.environment import is_ready_made
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.parts import ClusterParts
+from cutheal.harness.cluster.roster import Roster
+from cutheal.harness.cluster.systems.failover import several_systems
+from cutheal.harness.programs.distributed import Clients
+from cutheal.harness.programs.part import Part
+from cutheal.harness.programs.plan import NodePlan
+from cutheal.harness.programs.protocol import Unsupported
+from cutheal.harness.programs.replicated_store import FUNCTIONS, ReplicatedStore
+from cutheal.harness.programs.variant import variant_of
+from cutheal.harness.workload.clients import FunctionClient, Functions, Store
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+Connect = Callable[[NodePlan], Any]
+
+REPLICATION_CALL = "check_replication"
+
+
+class StoreArguments(NamedTuple):
+    """The arguments with which a test describes its store. `is_replication` tells the two calls apart."""
+
+    model: str
+    store: Store | None
+    nodes: Sequence[Node | str]
+    connect: Connect | None
+    functions: Functions
+    is_replication: bool = False
+
+    @property
+    def all_functions(self) -> Functions:
+        """The functions of the test's store for the model, and its single functions on top."""
+        return {**((self.store or {}).get(self.model) or {}), **self.functions}
+
+
+@dataclass(frozen=True, slots=True)
+class StoreChoice:
+    """The store of one check, and the way to reach it.
+
+    Args:
+        nodes: The nodes that the clients send their operations to. Further nodes may replicate those.
+        connect: Opens a connection to a node.
+        functions: The function for each operation.
+        is_log: Whether each read replays all data, as the system's `Clients` say.
+        is_durable: Whether the data survives a kill, unless the test says otherwise.
+        declared: What the system declares about its store. It is None unless rule 1 has applied.
+        uses_declared_client: Whether the test has replaced neither the connection nor an operation of that.
+        setup_connect: Opens the connection for `setup`, if that differs from the others.
+    """
+
+    nodes: list[Node]
+    connect: Connect
+    functions: Functions
+    is_log: bool = False
+    is_durable: bool = True
+    declared: ReplicatedStore | None = None
+    uses_declared_client: bool = False
+    setup_connect: Connect | None = None
+
+    @property
+    def routes_by_key(self) -> bool:
+        """Whether the client of a sharded system rightly reads the keys of other shards on other nodes."""
+        part = self.nodes[0].state.part
+        return self.uses_declared_client and part is not None and part.has_leader_per_key
+
+    def replicas(self, roster: Roster) -> list[Node]:
+        """Return all nodes that hold the store's data at present."""
+        if self.declared and (part := self.nodes[0].state.part):
+            return _data_nodes(roster, part, self.declared)
+        return nodes_of_store(roster, self.nodes)
+
+    def promises(self, roster: Roster, conflicts: str | None, durable: bool | None) -> Promises:
+        """Return the promises of the store, with defaults for those that the test has left out."""
+        # A system cannot vouch for the order in which another client's writes take effect.
+        usual_conflicts = self.declared.conflicts if self.declared and self.uses_declared_client else "any"
+        return Promises(
+            conflicts=usual_conflicts if conflicts is None else conflicts,
+            durable=self.is_durable if durable is None else durable,
+            replicas=tuple(node.name for node in self.replicas(roster)),
+        )
+
+    def factory(
+        self, cluster: ClusterParts, no_answer: Sequence[type[Exception]]
+    ) -> Callable[[Node], FunctionClient]:
+        """Return a function that creates a client for a node."""
+        errors = (*cluster.deployment.spec.program.no_answer, *no_answer)
+        names_by_address = {
+            address: node.name
+            for node in cluster.nodes
+            for address in (node.address, node.plan.address, *node.plan.ports.values())
+        }
+        return lambda node: FunctionClient(
+            self.functions,
+            node.plan,
+            self.connect,
+            errors,
+            short_timeouts=cluster.mode.takes_shortcuts,
+            names_by_address=names_by_address,
+        )
+
+
+def choose_store(roster: Roster, arguments: StoreArguments) -> StoreChoice:
+    """Combine the test's arguments with what its nodes offer, by the table at the top of this module."""
+    model, connect, given = arguments.model, arguments.connect, arguments.all_functions
+    named = _named_nodes(roster, arguments)
+    targets = roster.nodes_for_clients(named or list(roster.systems)) or list(roster.nodes)
+    part = _system_of(roster, targets, has_functions=bool(given))
+    clients = _clients_of(part, arguments) if part else None
+    program_connect = connect or roster.spec.program.connect
+
+    if part and clients and _uses_declared_store(part, clients, arguments):  # Rule 1
+        return _declared_choice(roster, part, clients, named, arguments)
+
+    own_store = roster.spec.variant.store or variant_of(targets[0].program).store
+    if model == EVENTUAL and own_store and not given:  # Rule 2
+        return StoreChoice(targets, program_connect, own_store.functions, is_durable=own_store.durable)
+
+    if clients is None or (connect and given):  # Rule 3
+        return StoreChoice(targets, program_connect, given)
+
+    if arguments.store or (given and model not in clients.store):  # Rule 4
+        return StoreChoice(targets, clients.connect, given)
+
+    if model in clients.store:  # Rule 5
+        functions = {**clients.store[model], **given}
+        return StoreChoice(targets, connect or clients.connect, functions, is_log=clients.is_log)
+
+    if arguments.is_replication:
+        other_check = 'use cluster.check("set"), or ' if "set" in clients.store else ""
+        reason = f"{part} has no ready-made store of keys; {other_check}pass write=, delete= and read="
+        raise Unsupported(reason, call=REPLICATION_CALL)
+    reason = f"{part} has ready-made clients for {', '.join(clients.store)}; for others, pass functions"
+    raise Unsupported(reason, call=f"cluster.check({model!r})")
+
+
+def _named_nodes(roster: Roster, arguments: StoreArguments) -> list[Node | str]:
+    """Return `nodes=` as a list. Raises Unsupported if it is needed to choose one of several systems."""
+    nodes, keys = arguments.nodes, list(roster.systems)
+    named: list[Node | str] = list(filter(None, [nodes] if isinstance(nodes, str | Node) else nodes or ()))
+    if named or len(keys) < 2:
+        return named
+    if arguments.is_replication:
+        reason = f"the cluster has the systems {', '.join(keys)}; choose one, as in nodes=[{keys[0]!r}]"
+        raise Unsupported(reason, call=REPLICATION_CALL)
+    raise several_systems(keys, "check(...)")
+
+
+def _system_of(roster: Roster, nodes: Sequence[Node], *, has_functions: bool) -> Part | None:
+    """Return the one system to which some nodes belong, if there is one."""
+    first, *others = {node.state.part for node in nodes}
+    if first is None and not has_functions and roster.spec.variant.election:
+        return roster.systems_of_one_program().get("")  # nodecore with Raft has the clients of a system.
+    return None if others else first
+
+
+def _clients_of(part: Part, arguments: StoreArguments) -> Clients | None:
+    """Return a system's clients. A test with a client of its own need not have the system's library."""
+    has_own_client = arguments.connect and arguments.all_functions
+    if has_own_client and not arguments.is_replication:
+        return None
+    try:
+        return resolve_awaitable(part.system.clients())
+    except Exception:
+        if has_own_client:
+            return None
+        raise
+
+
+def _uses_declared_store(part: Part, clients: Clients, arguments: StoreArguments) -> bool:
+    """Return whether rule 1 applies."""
+    given = arguments.all_functions
+    if not isinstance(clients.replicated, ReplicatedStore):  # An older subclass may have such a field.
+        return False
+    if not arguments.is_replication:
+        has_functions = arguments.store or EVENTUAL in clients.store or given.keys() - {"setup"}
+        return arguments.model == EVENTUAL and not has_functions
+    has_own_functions = bool(given) and not arguments.connect
+    return not (
+        is_ready_made(part.system) and has_overridden_store(clients, has_own_functions=has_own_functions)
+    )
+
+
+def _declared_choice(
+    roster: Roster, part: Part, clients: Clients, named: Sequence[Node | str], arguments: StoreArguments
+) -> StoreChoice:
+    """Return the store that a system declares, with the test's own arguments on top."""
+    declared, connect, given = clients.replicated, arguments.connect, arguments.all_functions
+    assert declared is not None, "rule 1 applies only to a system that declares a store"
+    data_nodes = _data_nodes(roster, part, declared)
+    writers = data_nodes if not named or part.key in named else list(map(roster.node, named))
+    if helpers := [node.name for node in writers if node not in data_nodes]:
+        expected = join_words([node.name for node in data_nodes], "or")
+        raise ValueError(f"nodes: expected nodes that hold data, such as {expected}, got {helpers[0]!r}")
+
+    # The test's own functions do not know which shard has a key, so they need the client that does.
+    needs_routing = given and part.has_leader_per_key
+    usual_connect = clients.connect if needs_routing else declared.connect or clients.connect
+    # The test's setup may be a migration, for which the store's connection has too short a timeout.
+    needs_patience = "setup" in given and all(part.serves_clients(node.name) for node in writers)
+    return StoreChoice(
+        writers,
+        connect or usual_connect,
+        given if given.keys() >= set(FUNCTIONS) else {**declared.functions, **given},
+        is_durable=declared.durable,
+        declared=declared,
+        uses_declared_client=not connect and given.keys().isdisjoint(FUNCTIONS),
+        setup_connect=clients.connect if needs_patience and not connect else None,
+    )
+
+
+def _data_nodes(roster: Roster, part: Part, declared: ReplicatedStore) -> list[Node]:
+    """Return the nodes of a system without its helpers, such as sentinels and routers."""
+    holds_data = declared.holds_data or part.serves_clients
+    return [node for node in roster.nodes_of(part) if holds_data(node.name)]

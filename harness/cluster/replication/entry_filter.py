@@ -1,0 +1,126 @@
+"""Decides which differences between the nodes' own contents count against the store.
+
+An *entry* is one item of what `data=` returns. Besides the check's keys, a store may list entries of its own,
+such as leases. Those keep changing, and so are seldom equal on all nodes at the same moment. An entry that
+differs counts, unless it is one of these:
+
+| Kind      | The entry                                                  | It counts again           |
+| --------- | ---------------------------------------------------------- | ------------------------- |
+| ignored   | differed at a time when the check chose to ignore that     | once it has been equal    |
+| trial     | is named after a key that only tried out unusual data      | never                     |
+| restless  | keeps changing on every node during the current wait       | in the next wait          |
+| unrelated | has none of the check's data, and was equal in this wait   | in the next wait          |
+| excused   | has once been restless while it had none of that data      | never                     |
+
+An entry that is named after a story's key is never restless or unrelated.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Hashable, Mapping
+from dataclasses import dataclass, field
+
+from cutheal.clock import monotonic
+from cutheal.harness.cluster.replication.keys import Keys
+from cutheal.harness.programs.protocol import View
+
+RESTLESS_VALUES = 3
+"""An entry is restless if every node shows so many values for it during one wait."""
+
+
+@dataclass(slots=True)
+class _Wait:
+    """What has been observed during one wait, in which the check itself changes nothing.
+
+    Args:
+        began: The CLOCK_MONOTONIC time of its start.
+        look_count: How often all nodes have been observed.
+        difference_counts: At how many of those looks each entry differed. It is at most `look_count`.
+        unrelated: The entries that differed at the last look, and that had none of the check's data.
+        values_seen: For each foreign entry that has differed, the values that each node has shown since.
+    """
+
+    began: float = field(default_factory=monotonic)
+    look_count: int = 0
+    difference_counts: Counter[str] = field(default_factory=Counter)
+    unrelated: set[str] = field(default_factory=set)
+    values_seen: dict[str, defaultdict[str, set[Hashable]]] = field(default_factory=dict)
+
+
+class EntryFilter:
+    """Classifies the entries that differ, by the table at the top of this module.
+
+    Args:
+        keys: The check's own keys.
+        restless_after_real_s: No entry is restless until a wait is this old, because nodes that are catching
+            up also show one new value after another.
+    """
+
+    def __init__(self, keys: Keys, restless_after_real_s: float) -> None:
+        self.ignored: set[str] = set()
+        """The entries of the last `ignore` that have not been equal since. A note names them."""
+        self.restless: set[str] = set()
+        """The entries that have ever been restless, and may have the check's data. A note names them."""
+        self._excused: set[str] = set()
+        self._keys = keys
+        self._restless_after_real_s = restless_after_real_s
+        self._has_seen_own_data = False
+        """Until the check's data shows somewhere, it could be in any entry, for example as a hash."""
+        self._wait = _Wait()
+
+    def ignore(self, entries: set[str]) -> None:
+        """Leave out exactly these entries, each until it has been equal on all nodes."""
+        self.ignored = entries
+
+    def begin_wait(self) -> None:
+        """Start a new wait, because the check has changed keys or injected a fault."""
+        self._wait = _Wait()
+
+    def counts(self, entry: str) -> bool:
+        """Return whether an entry that differs means that the nodes disagree."""
+        if entry in self.ignored or entry in self._excused or self._keys.are_only_trials_in(entry):
+            return False
+        was_equal = self._wait.difference_counts[entry] < self._wait.look_count
+        return not (self._is_restless(entry) or (entry in self._wait.unrelated and was_equal))
+
+    def observe(
+        self, views: Mapping[str, View], differing: set[str], foreign: Collection[str], *, is_in_sync: bool
+    ) -> None:
+        """Take in one look at all nodes.
+
+        Args:
+            views: The contents of each node.
+            differing: The entries that are not equal on all nodes.
+            foreign: Those of them that are not named after a story's key.
+            is_in_sync: Whether all nodes are ready, and have nothing left to send.
+        """
+        wait = self._wait
+        wait.look_count += 1
+        wait.difference_counts.update(differing)
+        wait.unrelated = self._without_own_data(views, foreign)
+        if is_in_sync:  # Otherwise an entry may be equal only because all nodes have yet to load it.
+            self.ignored &= differing
+
+        for entry in foreign:
+            wait.values_seen.setdefault(entry, defaultdict(set))
+        for entry, values_by_node in wait.values_seen.items():
+            for name, view in views.items():
+                values_by_node[name].add(tuple(view.data.get(entry, ())) if view.data else view.digest)
+        for entry in filter(self._is_restless, foreign):
+            (self._excused if entry in wait.unrelated else self.restless).add(entry)
+
+    def _without_own_data(self, views: Mapping[str, View], entries: Collection[str]) -> set[str]:
+        """Return those entries that certainly have none of the check's keys and values, on any node."""
+
+        def has_own_data(entry: str) -> bool:
+            items = (item for view in views.values() for item in view.data.get(entry, ()))
+            return self._keys.are_named_in(entry) or any(map(self._keys.are_mentioned_in, items))
+
+        if not self._has_seen_own_data:
+            self._has_seen_own_data = any(map(has_own_data, next(iter(views.values())).data))
+        return {entry for entry in entries if self._has_seen_own_data and not has_own_data(entry)}
+
+    def _is_restless(self, entry: str) -> bool:
+        wait = self._wait
+        if entry not in wait.values_seen or monotonic() < wait.began + self._restless_after_real_s:
+            return False
+        return all(len(values) >= RESTLESS_VALUES for values in wait.values_seen[entry].values())
