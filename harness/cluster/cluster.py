@@ -395,20 +395,14 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
         plan = DrillPlan(event, operation, done, allow, node, for_s, within_real_s, callers, key)
         return Drill(self.parts, plan).start()
 
-    def restore(self, *, files: str | Path | None = None) -> None:
+    def restore(self) -> None:
         """Heal all faults, start or resume every node that is not running, and wait until all are ready.
 
         Example:
             cluster.fail_over()
             cluster.restore()  # The next test can use the same cluster.
-
-        Args:
-            files: The directory of a crash point in a bundle. All nodes are then restarted from those files.
         """
-        if files is None:
-            self.parts.restore()
-        else:
-            self.parts.restore_files(Path(files))
+        self.parts.restore()
 
     def on_log(
         self, pattern: str | re.Pattern[str], *, node: Node | str | None = None, after: int = 0
@@ -1033,5 +1027,3 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             self.parts.settle_failovers()
         finally:
             self._release()
-            for run in self.parts.crash_point_runs:
-                run.remove_files()

@@ -16,6 +16,7 @@ from cutheal.harness.cluster.nodes.environment import is_same_environment
 from cutheal.harness.cluster.nodes.host import Host
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP, NodeState
+from cutheal.harness.cluster.placement import Placement
 from cutheal.harness.cluster.roster import CheckedServer, ClientProcess, Roster
 from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.cluster.spec import ClusterSpec, check_fits
@@ -74,6 +75,8 @@ class Deployment(Roster):
         super().__init__(spec, timeouts, links)
         self.seed = seed
         """The seed for clients and random partitions. It changes when another test reuses the deployment."""
+        self.placement = Placement(seed)
+        """What has decided its addresses. The session completes this when the nodes have been created."""
         self.directory = directory
         self.on_fault: FaultCallback = lambda _: None
         """Records a clock or disk fault. The current `Cluster` sets it."""

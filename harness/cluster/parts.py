@@ -122,12 +122,6 @@ class ClusterParts:
         runs = (run for run in reversed(self.crash_point_runs) if run.current and run.restored_at >= since)
         return next(runs, None)
 
-    def restore_files(self, directory: "Path") -> None:
-        """Implement `Cluster.restore` with `files=`."""
-        from cutheal.harness.cluster.crash_points.saved_point import start_from_saved_point
-
-        start_from_saved_point(self, directory)
-
     def only_system(self, member: str) -> "Part":
         """Return the one whole system, or raise Unsupported for the member of `Cluster` that needs it."""
         from cutheal.harness.cluster.systems.failover import only_system

@@ -32,6 +32,7 @@ from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.failed_services import raise_if_services_failed
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
+from cutheal.harness.cluster.placement import Placement
 from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
 from cutheal.harness.cluster.reuse.reset import self_verified_links
 from cutheal.harness.cluster.reuse.search_speed import AcceleratedStarts, SpeedChoice
@@ -165,6 +166,7 @@ class Session:
         on_created: Callable[[Cluster], None] | None = None,
         on_phase_timed: Callable[[str, float], None] = lambda _phase, _real_s: None,
         on_progress: Callable[[str], None] = print,
+        placement: Placement | None = None,
     ) -> Cluster:
         """Start a cluster, or reuse an idle one. Return it when it is ready and its links are verified.
 
@@ -176,6 +178,7 @@ class Session:
                 inspect a cluster that fails to start. Without it, such a cluster is closed here.
             on_phase_timed: Receives the wall-clock duration of each phase: `slots` and `boot`, or `reuse`.
             on_progress: Receives messages about downloads, such as of an image, and about a slow start.
+            placement: That of an earlier cluster, whose addresses this one gets if they are free.
 
         Raises:
             BadSpec: This machine cannot run that many nodes at this time scale.
@@ -187,7 +190,7 @@ class Session:
         start = monotonic()
         choice = self._speed(spec)
         speed = choice.speed or 1.0
-        if pooled := self.reuse.take(spec, speed, self.options.environment()):
+        if placement is None and (pooled := self.reuse.take(spec, speed, self.options.environment())):
             pooled.deployment.seed = self._next_seed(owner)
             mode = replace(pooled.mode, speed_reason=choice.reason)
             cluster = Cluster(pooled.deployment, pooled.release.close, mode, pooled.keys)
@@ -208,7 +211,7 @@ class Session:
             undo.enter_context(self._slots.take(slots, owner=owner, on_wait=on_wait))
             on_phase_timed("slots", monotonic() - start)
             start = monotonic()
-            deployment = self._deploy(spec, owner, on_progress, undo, speed, time_scale)
+            deployment = self._deploy(spec, owner, on_progress, undo, speed, time_scale, placement)
             release = undo.pop_all()
             mode, keys = self._run_mode(deployment, choice.reason), CheckedKeys()
             cluster = Cluster(deployment, release.close, mode, keys)
@@ -372,6 +375,7 @@ class Session:
         undo: ExitStack,
         speed: float,
         time_scale: float,
+        placement: Placement | None,
     ) -> Deployment:
         """Create a cluster's network and start its nodes. Add the steps that close it to `undo`."""
         __tracebackhide__ = True
@@ -379,7 +383,7 @@ class Session:
         directory = self.options.directory / name
         slots = ExtraSlots(self._slots, nodes=spec.nodes_max, per_node=SLOTS_PER_NODE, owner=owner)
         undo.callback(slots.close)
-        seed = self._next_seed(owner)
+        seed = placement.seed if placement else self._next_seed(owner)
         deployment = Deployment(
             spec,
             timeouts=TimeoutPolicy(time_scale, self._canary),
@@ -399,9 +403,12 @@ class Session:
             undo.callback(shutil.rmtree, directory, ignore_errors=True)
         undo.callback(self._close_deployment, name)
         try:
-            deployment.start_nodes()
+            with self._ports.repeating(placement.reserved if placement else ()) as reserved:
+                deployment.start_nodes()
         except (ProgramError, LaunchRefused) as error:  # These are the user's mistakes. Our frames are noise.
             raise error.with_traceback(None) from None
+        if not deployment.links.uses_namespaces:
+            deployment.placement = Placement(seed, tuple(reserved))
         return deployment
 
     def _create_network(self, spec: ClusterSpec, directory: Path, seed: int, speed: float) -> Network:

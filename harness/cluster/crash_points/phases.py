@@ -1,7 +1,9 @@
 """Divides a recording into phases, each of which lasts from one start or end of a fault to the next."""
 
+import math
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from cutheal.harness.cluster.leaders.leader_finder import Sighting
@@ -60,7 +62,6 @@ class Phases:
         sightings: Sequence[Sighting],
     ) -> None:
         self._groups = {node.name: node.group for node in nodes}
-        self._sightings = list(sightings)
         events = [Phase(since)]
         events += [phase for fault in faults for phase in _phases_of_fault(fault, since)]
         events += [phase for node in nodes for phase in _phases_of_node(node, since)]
@@ -70,15 +71,21 @@ class Phases:
             label = _latest(labels, time)
             phase = label if label and label.clause else _latest(events, time) or Phase(time)
             self._phases.append(phase._replace(since=time))
+        times = [phase.since for phase in self._phases]
+        self._leaders = {
+            time: {(seen.group, seen.key): seen.leader for seen in sightings if seen.at < until}.values()
+            for time, until in pairwise([*times, math.inf])
+        }
+        """The nodes that were last seen to lead by the end of each phase, by the time of its beginning."""
 
     def at(self, time: float) -> Phase:
         """Return the phase of an instant of the recording."""
         return _latest(self._phases, time) or self._phases[0]
 
     def role(self, node: str, time: float) -> Role:
-        """Return the role that a node has at an instant, as far as that is known."""
-        leaders = {(seen.group, seen.key): seen.leader for seen in self._sightings if seen.at <= time}
-        return Role(self._groups[node], node in self.at(time).nodes, node in leaders.values())
+        """Return the role that a node has in the phase of an instant."""
+        phase = self.at(time)
+        return Role(self._groups[node], node in phase.nodes, node in self._leaders[phase.since])
 
 
 def _latest(phases: Sequence[Phase], time: float) -> Phase | None:

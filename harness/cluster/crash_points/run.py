@@ -1,7 +1,6 @@
 """One use of `cluster.crash_points()`: its recording, and then its loop."""
 
 import math
-import shutil
 from bisect import bisect_left
 from collections import Counter, deque
 from contextlib import suppress
@@ -20,6 +19,8 @@ from cutheal.harness.cluster.crash_points.node_restarts import (
 from cutheal.harness.cluster.crash_points.phases import Phase, Phases
 from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.recorded_steps import Instant, Period, RecordedSteps
+from cutheal.harness.cluster.crash_points.saved_point import SavedPoint
+from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.parts import ClusterParts
@@ -28,6 +29,7 @@ from cutheal.harness.faults.active import record_instant_fault
 from cutheal.harness.machine.disks.recording.control import RecordingControl, RecordingLimits
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Program, Unsupported
+from cutheal.masking import masked
 from cutheal.remarks import RemarkKind
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
@@ -66,7 +68,8 @@ class CrashPointRun:
         """The point from which the nodes were last started, until the loop has ended."""
         self.restored_at = -math.inf
         """The CLOCK_MONOTONIC time at which the turn of `current` began."""
-        self.kinds = 0
+        self.steps = self.kinds = 0
+        """How many steps the recording has, and how many kinds of points."""
         self.tried = 0
         """How many kinds have had their turn, without those that were skipped."""
         self.skipped = Counter[str]()
@@ -74,8 +77,9 @@ class CrashPointRun:
         self._nodes: list[Node] = []
         self._disks: dict[Node, RecordingControl] = {}
         self._labels: list[Phase] = []
+        self._sightings: list[Sighting] = []
         self._began = self._loop_began = math.inf
-        self._steps: RecordedSteps | None = None
+        self._recorded: RecordedSteps | None = None
         self._pending: deque[Instant] = deque()
         self._programs_before_loop: dict[str, Program] = {}
         self._mapped_file: str | None = None
@@ -100,7 +104,7 @@ class CrashPointRun:
             self._disks[node] = RecordingControl(node.injector.disk().control_address, directory)
         self.stage = Stage.RECORDING
         try:
-            self._cluster.leaders.look_again()
+            self._note_leaders()
             in_parallel(self._start_disk, self._nodes)
         except BaseException:
             self.discard()
@@ -130,9 +134,10 @@ class CrashPointRun:
     def _choose_points(self, period: Period) -> None:
         self._require_same_nodes()
         gaps = [gap for gaps in in_parallel(self._finish_disk, self._nodes) for gap in gaps]
-        self._steps = self._read_steps(period, gaps)
-        self._pending = deque(self._steps.one_of_each_kind())
-        self.kinds = len(self._pending)
+        self._note_leaders()
+        self._recorded = self._read_steps(period, gaps)
+        self._pending = deque(self._recorded.one_of_each_kind())
+        self.steps, self.kinds = self._recorded.count, len(self._pending)
         if not self.kinds:
             raise FaultNotApplied.because(
                 f"{CALL} has recorded no point, because no node has changed a file in its data_dir "
@@ -142,6 +147,14 @@ class CrashPointRun:
     def _require_same_nodes(self) -> None:
         if self._cluster.nodes != self._nodes:
             raise Unsupported("nodes were added or removed; do that before the recording begins", call=CALL)
+
+    def _note_leaders(self) -> None:
+        """Ask who leads. That only refines the kinds, so a cluster that cannot say is no error."""
+        leaders = self._cluster.leaders
+        for group in leaders.groups() if leaders.is_supported and leaders.is_reported else ():
+            with suppress(Exception):  # It may come from the user's `leader=`.
+                if leader := leaders.survey(group, from_test_thread=False).leader:
+                    self._sightings.append(Sighting(monotonic(), leader, group))
 
     def _start_disk(self, node: Node) -> None:
         try:
@@ -159,7 +172,8 @@ class CrashPointRun:
     def _read_steps(self, period: Period, gaps: list[Period]) -> RecordedSteps:
         cluster = self._cluster
         states = [node.state for node in self._nodes]
-        phases = Phases(self._began, self._labels, cluster.faults.injected, states, cluster.leaders.sightings)
+        sightings = sorted([*self._sightings, *cluster.leaders.sightings], key=lambda seen: seen.at)
+        phases = Phases(self._began, self._labels, cluster.faults.injected, states, sightings)
         steps = {node.name: disk.steps() for node, disk in self._disks.items()}
         return RecordedSteps(steps, period, gaps, phases, power_loss=self._power_loss)
 
@@ -226,10 +240,10 @@ class CrashPointRun:
         self.stage = Stage.LOOPING
 
     def _restore(self, instant: Instant) -> CrashPoint:
-        assert self._steps is not None, "the recording is finished"
+        assert self._recorded is not None, "the recording is finished"
         time = instant.time
-        positions = {node.name: self._steps.position(node.name, time) for node in self._nodes}
-        point = CrashPoint(time, instant.node, self._power_loss, positions, self._steps.mapped_file(time))
+        positions = {node.name: self._recorded.position(node.name, time) for node in self._nodes}
+        point = CrashPoint(time, instant.node, self._power_loss, positions, self._recorded.mapped_file(time))
         self.current, self.restored_at, self._is_current_skipped = None, monotonic(), False
         in_parallel(lambda node: self._disks[node].restore(time, power_loss=self._power_loss), self._nodes)
         self.current = point
@@ -243,9 +257,8 @@ class CrashPointRun:
 
     def summary(self) -> str:
         """Say how many kinds of points there were, and how many were tried."""
-        assert self._steps is not None, "the recording is finished"
         points = "points with power loss" if self._power_loss else "points"
-        steps = f"{self._steps.count:,} {'step' if self._steps.count == 1 else 'steps'}"
+        steps = f"{self.steps:,} {'step' if self.steps == 1 else 'steps'}"
         clauses = [f"tried {self.tried} of {pluralize(self.kinds, 'kind')} of {points}, from {steps}"]
         clauses += [f"skipped {count}, because {reason}" for reason, count in self.skipped.items()]
         if self._pending and self.stage is Stage.OVER:
@@ -264,7 +277,7 @@ class CrashPointRun:
 
     def abandon(self) -> None:
         """End a loop that the test has left early, so that the next test can use the cluster."""
-        if self.stage is Stage.LOOPING:
+        if self.stage is Stage.LOOPING and not self._cluster.deployment.is_closed:
             self.end_loop()
             self._reported_summary = self.summary()
             self.wait_until_back()
@@ -286,6 +299,8 @@ class CrashPointRun:
             in_parallel(export, self._nodes)
         except ValueError as error:
             raise OSError(str(error)) from None
+        addresses = {node.name: str(node.address) for node in self._nodes}
+        SavedPoint(masked(str(point)), addresses, self._cluster.deployment.placement).write(directory)
 
     def discard(self) -> None:
         """End the recording if it is in progress, and delete it."""
@@ -294,11 +309,6 @@ class CrashPointRun:
         for disk in self._disks.values():
             with suppress(OSError, ValueError):  # The disk's process has exited, which is reported elsewhere.
                 disk.discard()
-
-    def remove_files(self) -> None:
-        """Delete what is left of the recording of a cluster that has been closed."""
-        for disk in self._disks.values():
-            shutil.rmtree(disk.directory, ignore_errors=True)
 
 
 def _program_at(node: Node, time: float) -> Program:

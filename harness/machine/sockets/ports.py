@@ -3,8 +3,9 @@
 import errno
 import os
 import socket
-from collections.abc import Iterable
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from ipaddress import IPv4Address
 
 from cutheal.errors import CuthealError
 from cutheal.harness.machine.kernel import linux
@@ -37,6 +38,10 @@ class Reservations(AbstractContextManager["Reservations"]):
     def __init__(self) -> None:
         self._sockets: dict[str, socket.socket] = {}
         self._released: set[str] = set()
+        self._wanted: list[tuple[int, str]] = []
+        """What is left of the reservations that `repeating` was given."""
+        self._made: list[tuple[int, str]] | None = None
+        """The reservations of the current `repeating` block, if there is one."""
 
     def __exit__(self, *_: object) -> None:
         self.close()
@@ -59,7 +64,7 @@ class Reservations(AbstractContextManager["Reservations"]):
         reserved: dict[str, socket.socket] = {}
         try:
             for _ in range(count):
-                address, holder = _bind_fixed_port(port) if port else _bind_ephemeral_port()
+                address, holder = self._bind(port)
                 reserved[address] = holder
         except OSError as error:
             for holder in reserved.values():
@@ -72,6 +77,28 @@ class Reservations(AbstractContextManager["Reservations"]):
         self._sockets.update(reserved)
         self._released.difference_update(reserved)
         return sorted(reserved)
+
+    @contextmanager
+    def repeating(self, earlier: Iterable[tuple[int, str]]) -> Iterator[list[tuple[int, str]]]:
+        """List the reservations of a block, each with the `port` that was asked for.
+
+        Given such a list, the block gets the same addresses in the same order, as far as they are free.
+        """
+        self._wanted, self._made = list(earlier), []
+        try:
+            yield self._made
+        finally:
+            self._wanted, self._made = [], None
+
+    def _bind(self, port: int) -> tuple[str, socket.socket]:
+        bound = None
+        if wanted := next((entry for entry in self._wanted if entry[0] == port), None):
+            self._wanted.remove(wanted)
+            bound = None if wanted[1] in self._sockets else _bind_again(wanted[1])
+        address, holder = bound or (_bind_fixed_port(port) if port else _bind_ephemeral_port())
+        if self._made is not None:
+            self._made.append((port, address))
+        return address, holder
 
     def release(self, addresses: Iterable[str]) -> None:
         """Release these addresses. Raises ValueError if one of them is not reserved here."""
@@ -114,6 +141,15 @@ def accepts(host: str, port: int, within_real_s: float = CONNECT_REAL_S) -> bool
     except OSError:
         return False
     return True
+
+
+def _bind_again(address: str) -> tuple[str, socket.socket] | None:
+    """Hold a loopback address that an earlier run had. Return None if it is taken, or is no such address."""
+    host, _, port = address.rpartition(":")
+    with suppress(OSError, ValueError, OverflowError):
+        if IPv4Address(host).is_loopback and int(port):
+            return address, hold_port(host, int(port))[1]
+    return None
 
 
 def _bind_fixed_port(port: int) -> tuple[str, socket.socket]:
