@@ -1,0 +1,90 @@
+"""Which instants of a recording are tried, in which order, and how they are described."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from cutheal.harness.cluster.crash_points.phases import Phase, Phases
+from cutheal.harness.cluster.crash_points.recorded_steps import Instant, RecordedSteps
+from cutheal.harness.cluster.leaders.leader_finder import Sighting
+from cutheal.harness.faults.active import ActiveFault
+from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.harness.machine.disks.recording.steps import Action, Step
+
+END = 1000.0
+
+
+def writes(*paths, since=1):
+    return [Step(float(time), Action.WRITE, (path,)) for time, path in enumerate(paths, since)]
+
+
+def recorded(steps, *, power_loss=False, gaps=(), labels=(), faults=(), sightings=()):
+    nodes = [SimpleNamespace(name=name, group="", conditions=[]) for name in steps]
+    phases = Phases(0.0, labels, faults, nodes, sightings)
+    return RecordedSteps(steps, (0.0, END), gaps, phases, power_loss=power_loss)
+
+
+def times(steps, **options):
+    return [instant.time for instant in recorded(steps, **options).one_of_each_kind()]
+
+
+@pytest.mark.parametrize(
+    "paths",
+    [
+        ["wal/1.log", "wal/22.log", "wal/333.log", "wal/4.log"],
+        ["00af3c.sst", "00AF4D.sst", "ffffff.sst", "123456.sst"],
+        ["tmpab_cdefg", "tmpzyxwvuts", "tmp12345678", "tmpqqqqqqqq"],
+        [f"{digit * 8}-a{digit}bc-4def-8abc-{digit * 12}" for digit in "1a2b"],
+    ],
+)
+def test_paths_that_differ_only_in_numbers_are_tried_once(paths):
+    assert times({"s1": writes(*paths)}) == [1, END, 3]
+
+
+def test_rare_kinds_come_first():
+    assert times({"s1": writes(*"aaaaab", *"aaaaa")}) == [1, 6, 7, END, 8]
+
+
+def test_a_sync_is_a_point_only_with_power_loss():
+    steps = {"s1": [*writes("a"), Step(2.0, Action.SYNC, ("a",))]}
+    assert (times(steps), times(steps, power_loss=True)) == ([1, END], [1, 2, END])
+
+
+def test_nodes_are_told_apart_only_by_their_roles():
+    steps = {"s1": writes(*"aaa"), "s2": writes(*"aaa", since=11), "s3": writes(*"aaa", since=21)}
+    assert len(times(steps)) == 3
+    assert {1, 21} < set(times(steps, sightings=[Sighting(0.0, "s1", ())]))
+    assert {11, 21} < set(times(steps, labels=[Phase(0.0, "while {node} was catching up", ("s2",))]))
+
+
+def test_a_fault_begins_two_phases_whose_repeated_steps_come_last():
+    fault = ActiveFault("isolate s1", facts=FaultFacts(FaultKind.ISOLATION, nodes=("s1",)))
+    fault.requested_at, fault.active_since, fault.ended = 3.5, 3.6, 4.5
+    steps = recorded({"s1": writes(*"aaaaaaab", *"bbbbb")}, faults=[fault])
+    assert [instant.time for instant in steps.one_of_each_kind()] == [1, 4, 8, END, 11, 3, 6]
+    assert [fault.description in steps.position("s1", time) for time in (3, 4, 5)] == [False, True, True]
+
+
+def test_no_point_lies_where_the_files_of_any_node_are_unknown():
+    assert times({"s1": writes(*"abcd")}, gaps=[(1.0, 3.0)]) == [1, 4, END]
+
+
+def test_the_end_is_tried_once_for_all_nodes():
+    instants = recorded({"s1": writes("a"), "s2": writes("b", since=2)}).one_of_each_kind()
+    assert instants == [Instant(1, "s1"), Instant(2, "s2"), Instant(END, "s1")]
+
+
+def test_a_position_names_the_steps_around_it_and_what_was_going_on():
+    steps = {"s1": [*writes("wal/0.wal"), Step(2.0, Action.CREATE, ("snap/2.snap",))], "s2": []}
+    described = recorded(steps, labels=[Phase(1.5, "while {node} was catching up", ("s1",))])
+    assert [described.position(node, 2.0) for node in steps] == [
+        "between writing `wal/0.wal` and creating `snap/2.snap`, while it was catching up",
+        "with its files unchanged, while s1 was catching up",
+    ]
+
+
+def test_a_mapping_is_a_doubt_from_the_creation_of_its_file_until_its_last_writeback():
+    mapped = [Step(2.0, Action.CREATE, ("data.mdb",)), Step(4.0, Action.WRITE_MAPPED, ("data.mdb",))]
+    rebuilt = [Step(9.0, Action.WRITE_MAPPED, (path,)) for path in ("app.db-shm", "lock.mdb")]
+    steps = recorded({"s1": mapped + rebuilt})
+    assert [time for time in (1, 2, 3, 4, 5) if steps.mapped_file(time)] == [3, 4]

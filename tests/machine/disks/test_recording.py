@@ -1,0 +1,209 @@
+"""Each instant of a recording has the files that the disk really had, or that a power loss really leaves."""
+
+import json
+import os
+from contextlib import contextmanager
+from itertools import count
+
+import pytest
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from cutheal.clock import monotonic
+from cutheal.harness.machine.disks.recording.control import RecordingControl, RecordingLimits
+from cutheal.harness.machine.disks.recording.file_trees import remove_contents
+from cutheal.harness.machine.disks.recording.steps import Action
+from tests.machine.disks.random_operations import describe_tree
+
+pytestmark = pytest.mark.takes_long
+
+SLOTS = st.integers(0, 1)
+PATHS = st.sampled_from(["a", "b", "c", "d", "d/a"])
+OFFSETS = st.sampled_from([0, 0, 1, 4095, 4096, 5000, 8192, 40_000])
+SIZES = st.sampled_from([1, 100, 4096, 9000])
+OPEN_FLAGS = st.sampled_from([os.O_CREAT, os.O_CREAT | os.O_TRUNC, os.O_CREAT | os.O_DSYNC])
+KEEP_SIZE, PUNCH_HOLE = 1, 3
+
+
+def call(name, *arguments):
+    return st.tuples(st.just(name), *arguments)
+
+
+FREQUENT = st.one_of(
+    call("write", SLOTS, OFFSETS, SIZES, st.integers(0, 255)),
+    call("open", SLOTS, PATHS, OPEN_FLAGS),
+    call("rename", PATHS, PATHS),
+    st.tuples(st.sampled_from(["fsync", "fdatasync"]), SLOTS),
+)
+RARE = st.one_of(
+    call("open", SLOTS, st.just("."), st.just(getattr(os, "O_TMPFILE", 0))),
+    call("truncate", SLOTS, OFFSETS),
+    call("allocate", SLOTS, st.sampled_from([0, KEEP_SIZE, PUNCH_HOLE]), OFFSETS, SIZES),
+    call("chmod", SLOTS, st.sampled_from([0o600, 0o755])),
+    call("chown", SLOTS, st.sampled_from([0, 1234])),
+    call("setxattr", SLOTS, st.sampled_from(["x", "y"])),
+    call("link", SLOTS, PATHS),
+    call("exchange", PATHS, PATHS),
+    call("sync_directory"),
+    st.tuples(st.sampled_from(["close", "syncfs"]), SLOTS),
+    st.tuples(st.sampled_from(["symlink", "mkfifo", "mkdir", "rmdir", "unlink"]), PATHS),
+)
+OPERATION = st.booleans().flatmap(lambda is_rare: RARE if is_rare else FREQUENT)
+BEFORE = st.lists(OPERATION, max_size=8)
+DURING = st.lists(OPERATION, min_size=4, max_size=14)
+FIRST = [("open", 0, "a", os.O_CREAT), ("open", 1, "b", os.O_CREAT), ("mkdir", "d")]
+"""With these, most operations succeed."""
+
+WRITE = ("write", 0, 0, 5000, 7)
+EXAMPLES = int(os.environ.get("RECORDING_EXAMPLES", "15"))
+SHARED_DISK = settings(max_examples=EXAMPLES, suppress_health_check=list(HealthCheck), deadline=None)
+NUMBERS = count()
+
+
+@contextmanager
+def program_on(machine):
+    """Yield a function that executes one operation of `random_operations.py`, and returns its output."""
+    with machine.start("from tests.machine.disks.random_operations import main; main()") as program:
+
+        def execute(*operation):
+            print(json.dumps(operation), file=program.stdin, flush=True)
+            return json.loads(program.stdout.readline())
+
+        try:
+            yield execute
+        finally:
+            program.kill()
+
+
+@contextmanager
+def new_recording(machine):
+    directory = machine.backing.with_name(f"recording-{next(NUMBERS)}")
+    recording = RecordingControl(machine.disk.control_address, directory)
+    try:
+        yield recording
+    finally:
+        recording.discard()
+
+
+@contextmanager
+def prepared(machine, operations):
+    """Empty the disk, execute operations, and sync them. Their files stay open."""
+    machine.disk.forget()
+    remove_contents(machine.backing)
+    with program_on(machine) as execute:
+        for operation in (*FIRST, *operations):
+            execute(*operation)
+        machine.disk.sync()
+        yield execute
+
+
+def files_at(machine, recording, time, *, power_loss=False):
+    recording.restore(time, power_loss=power_loss)
+    with program_on(machine) as execute:
+        return execute("describe")
+
+
+@SHARED_DISK
+@given(BEFORE, DURING)
+@example([WRITE, ("unlink", "a")], [("write", 0, 9, 1, 1), ("rename", "b", "d/a"), ("link", 1, "c")])
+@example([("open", 0, ".", getattr(os, "O_TMPFILE", 0)), WRITE], [("link", 0, "c"), ("truncate", 0, 1)])
+@example([("link", 0, "c"), ("chown", 0, 1234), ("setxattr", 0, "x"), ("symlink", "d/a")], [WRITE])
+def test_each_instant_has_the_files_of_a_copy_made_then(each_machine, before, during):
+    with new_recording(each_machine) as recording:
+        with prepared(each_machine, before) as execute:
+            recording.start(RecordingLimits())
+            copies = [(execute(*operation), execute("describe")) for operation in [("nothing",), *during]]
+            assert recording.finish(is_down=False) == []
+        for time, copy in reversed(copies):
+            assert files_at(each_machine, recording, time) == copy
+
+
+@SHARED_DISK
+@given(BEFORE, DURING)
+@example([("allocate", 0, 0, 0, 9000)], [WRITE, ("rename", "a", "b"), ("sync_directory",)])
+@example([], [WRITE, ("rename", "a", "b"), ("sync_directory",), ("write", 0, 0, 1, 1), ("syncfs", 0)])
+@example([WRITE], [("truncate", 0, 0), WRITE, ("close", 0), ("sync_directory",)])
+def test_each_instant_with_power_loss_has_what_lose_power_leaves(machine, before, during):
+    with new_recording(machine) as recording:
+        with prepared(machine, before) as execute:
+            recording.start(RecordingLimits())
+            times = [execute(*operation) for operation in during]
+            recording.finish(is_down=False)
+        for done, time in enumerate(times, 1):
+            with prepared(machine, before) as execute:
+                for operation in during[:done]:
+                    execute(*operation)
+                machine.disk.lose_power()
+                left = describe_tree(machine.backing)
+            recording.restore(time, power_loss=True)
+            assert describe_tree(machine.backing) == left
+
+
+def test_a_step_is_stamped_before_its_call_returns_and_a_point_excludes_it(machine):
+    with new_recording(machine) as recording:
+        with prepared(machine, []) as execute:
+            recording.start(RecordingLimits())
+            called, returned = monotonic(), execute("write", 0, 0, 1, 7)
+            recording.finish(is_down=False)
+        (step,) = recording.steps()
+        assert (step.action, step.paths) == (Action.WRITE, ("a",))
+        assert called < step.time < returned
+        recording.restore(step.time, power_loss=False)
+        assert (machine.backing / "a").read_bytes() == b""
+
+
+def test_data_whose_sync_has_failed_is_lost_although_a_later_sync_succeeds(machine):
+    with new_recording(machine) as recording:
+        with prepared(machine, [("write", 0, 0, 1, 1)]) as execute:
+            recording.start(RecordingLimits())
+            execute("write", 0, 0, 1, 2)
+            with machine.disk.fail("fsync"):
+                execute("fsync", 0)
+            time = execute("fsync", 0)
+            recording.finish(is_down=False)
+        for power_loss, content in ((False, b"\2"), (True, b"\1")):
+            recording.restore(time, power_loss=power_loss)
+            assert (machine.backing / "a").read_bytes() == content
+
+
+def test_unsynced_data_survives_a_restart_but_not_a_later_power_loss(machine):
+    with new_recording(machine) as recording:
+        with prepared(machine, []) as execute:
+            recording.start(RecordingLimits())
+            execute("write", 0, 0, 1, 7)
+        with program_on(machine) as execute:
+            time = execute("mkdir", "c")
+        assert recording.finish(is_down=True) == []
+        for power_loss, content in ((False, b"\7"), (True, b"")):
+            recording.restore(time, power_loss=power_loss)
+            assert (machine.backing / "a").read_bytes() == content
+
+
+def test_writes_to_a_mapping_that_were_never_flushed_are_noticed(machine):
+    code = (
+        "import mmap, os; fd = os.open('a', os.O_RDWR | os.O_CREAT); os.truncate(fd, 9); "
+        "memory = mmap.mmap(fd, 9); memory[0] = 7; print(flush=True); input()"
+    )
+    with new_recording(machine) as recording:
+        recording.start(RecordingLimits())
+        with machine.start(code) as program:
+            program.stdout.readline()
+            recording.finish(is_down=False)
+            program.kill()
+        assert (Action.WRITE_MAPPED, ("a",)) in [step[1:] for step in recording.steps()]
+
+
+def test_files_that_their_owner_may_not_read_are_restored(each_machine):
+    each_machine.run(
+        "import os; os.mkdir('d'); open('d/a', 'w').write('x'); os.chmod('d/a', 0); os.chmod('d', 0)"
+    )
+    with new_recording(each_machine) as recording:
+        recording.start(RecordingLimits())
+        time = monotonic()
+        each_machine.run("import os; os.chmod('d', 0o700); os.unlink('d/a')")
+        recording.finish(is_down=True)
+        recording.restore(time, power_loss=False)
+    code = (
+        "import os; print(os.stat('d').st_mode & 0o777, os.stat('d/a').st_mode & 0o777, open('d/a').read())"
+    )
+    assert each_machine.run(code) == "0 0 x"
