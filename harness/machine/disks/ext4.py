@@ -99,6 +99,11 @@ class Ext4Journal:
         """The time of the last `catch_up`."""
         return self._now
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether everything is durable, so that a new journal would behave like this one."""
+        return not (self.changes or self._files_in_transaction or self._write_back_at or self.failed_files)
+
     def catch_up(self) -> None:
         """Perform the commits and writebacks that have become due, in order."""
         now = self._clock()

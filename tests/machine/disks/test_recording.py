@@ -10,7 +10,12 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from cutheal.clock import monotonic
-from cutheal.harness.machine.disks.recording.control import RecordingControl, RecordingLimits
+from cutheal.harness.machine.disks.recording.control import (
+    SPACING,
+    RecordingControl,
+    RecordingLimits,
+    Spacing,
+)
 from cutheal.harness.machine.disks.recording.file_trees import remove_contents
 from cutheal.harness.machine.disks.recording.steps import Action
 from tests.machine.disks.random_operations import describe_tree
@@ -51,6 +56,8 @@ RARE = st.one_of(
 OPERATION = st.booleans().flatmap(lambda is_rare: RARE if is_rare else FREQUENT)
 BEFORE = st.lists(OPERATION, max_size=8)
 DURING = st.lists(OPERATION, min_size=4, max_size=14)
+DENSE = Spacing(requests=1, log_per_copy=0)
+SPACINGS = st.sampled_from([SPACING, DENSE])
 FIRST = [("open", 0, "a", os.O_CREAT), ("open", 1, "b", os.O_CREAT), ("mkdir", "d")]
 """With these, most operations succeed."""
 
@@ -104,31 +111,33 @@ def files_at(machine, recording, time, *, power_loss=False):
 
 
 @SHARED_DISK
-@given(BEFORE, DURING)
-@example([WRITE, ("unlink", "a")], [("write", 0, 9, 1, 1), ("rename", "b", "d/a"), ("link", 1, "c")])
-@example([("open", 0, ".", getattr(os, "O_TMPFILE", 0)), WRITE], [("link", 0, "c"), ("truncate", 0, 1)])
-@example([("link", 0, "c"), ("chown", 0, 1234), ("setxattr", 0, "x"), ("symlink", "d/a")], [WRITE])
-def test_each_instant_has_the_files_of_a_copy_made_then(each_machine, before, during):
+@given(BEFORE, DURING, SPACINGS)
+@example([WRITE, ("unlink", "a")], [("write", 0, 9, 1, 1), ("rename", "b", "d/a"), ("link", 1, "c")], DENSE)
+@example(
+    [("open", 0, ".", getattr(os, "O_TMPFILE", 0)), WRITE], [("link", 0, "c"), ("truncate", 0, 1)], DENSE
+)
+@example([("link", 0, "c"), ("chown", 0, 1234), ("setxattr", 0, "x"), ("symlink", "d/a")], [WRITE], DENSE)
+def test_each_instant_has_the_files_of_a_copy_made_then(each_machine, before, during, spacing):
     with new_recording(each_machine) as recording:
         with prepared(each_machine, before) as execute:
             recording.start(RecordingLimits())
             copies = [(execute(*operation), execute("describe")) for operation in [("nothing",), *during]]
-            assert recording.finish(is_down=False) == []
+            assert recording.finish(is_down=False, spacing=spacing) == []
         for time, copy in reversed(copies):
             assert files_at(each_machine, recording, time) == copy
 
 
 @SHARED_DISK
-@given(BEFORE, DURING)
-@example([("allocate", 0, 0, 0, 9000)], [WRITE, ("rename", "a", "b"), ("sync_directory",)])
-@example([], [WRITE, ("rename", "a", "b"), ("sync_directory",), ("write", 0, 0, 1, 1), ("syncfs", 0)])
-@example([WRITE], [("truncate", 0, 0), WRITE, ("close", 0), ("sync_directory",)])
-def test_each_instant_with_power_loss_has_what_lose_power_leaves(machine, before, during):
+@given(BEFORE, DURING, SPACINGS)
+@example([("allocate", 0, 0, 0, 9000)], [WRITE, ("rename", "a", "b"), ("sync_directory",)], DENSE)
+@example([], [WRITE, ("rename", "a", "b"), ("sync_directory",), ("write", 0, 0, 1, 1), ("syncfs", 0)], DENSE)
+@example([WRITE], [("truncate", 0, 0), WRITE, ("close", 0), ("sync_directory",)], DENSE)
+def test_each_instant_with_power_loss_has_what_lose_power_leaves(machine, before, during, spacing):
     with new_recording(machine) as recording:
         with prepared(machine, before) as execute:
             recording.start(RecordingLimits())
             times = [execute(*operation) for operation in during]
-            recording.finish(is_down=False)
+            recording.finish(is_down=False, spacing=spacing)
         for done, time in enumerate(times, 1):
             with prepared(machine, before) as execute:
                 for operation in during[:done]:

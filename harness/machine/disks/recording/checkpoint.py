@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cutheal.harness.machine.disks.ext4 import Allocation
 from cutheal.harness.machine.disks.inodes import ROOT, TRASH
-from cutheal.harness.machine.disks.recording.file_trees import copy_content, copy_tree
+from cutheal.harness.machine.disks.recording.file_trees import copy_file, copy_tree
 from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
 
 
@@ -15,12 +15,14 @@ class KnownInode(NamedTuple):
     """An inode that later requests may name without having looked it up.
 
     Args:
-        path: One of its paths, or None for a file that is open but has no name.
+        root: ROOT, or TRASH for a file that is open but has no name.
+        path: One of its paths below that directory.
         references: Its number of references in the inode table.
         allocation: The state of its model, if it has one.
     """
 
-    path: str | None
+    root: int
+    path: str
     references: int
     allocation: Allocation | None
 
@@ -30,7 +32,7 @@ class Checkpoint:
     """All files of a disk at one instant. Whatever starts from a checkpoint treats them as durable.
 
     Args:
-        directory: Where the copy is. A file without a name is directly in it, under its node ID.
+        directory: Where the copy is.
         journal_time: The time that the model of ext4 had.
         inodes: The inodes that were in use, by their node IDs.
         owners: The entries of `InodeTable.owners`, by path.
@@ -46,6 +48,11 @@ class Checkpoint:
         """The copy of the backing directory."""
         return self.directory / "files"
 
+    @property
+    def nameless_files(self) -> Path:
+        """A directory with the files that were open but had no name."""
+        return self.directory / "nameless"
+
     def copy_to(self, target: Path) -> dict[int, tuple[int, int]]:
         """Copy the files into an empty directory, and return the `InodeTable.owners` that belong to them."""
         copy_tree(self.files, target)
@@ -60,19 +67,19 @@ def take_checkpoint(disk: SimulatedDisk, backing: Path, directory: Path) -> Chec
     disk.catch_up()
     checkpoint = Checkpoint(directory, disk.journal.now, {}, {})
     checkpoint.files.mkdir(parents=True)
+    checkpoint.nameless_files.mkdir()
     paths = copy_tree(backing, checkpoint.files) | {ROOT: "."}
     for node_id, inode in disk.inodes:
-        path = paths.get(node_id)
+        root, path = ROOT, paths.get(node_id)
         if node_id in (ROOT, TRASH) or inode.references <= 0:
             continue
         if path is None:
             if not disk.inodes.is_regular_file(node_id) or inode.reopen_at is not None:
                 continue  # A removed directory cannot get entries, and a closed file is not in use.
-            copy = directory / str(node_id)
-            copy_content(inode.path, str(copy))
-            copy.chmod(os.fstat(inode.fd).st_mode)
+            root, path = TRASH, f"open-{node_id}"
+            copy_file(inode.path, str(checkpoint.nameless_files / path), os.fstat(inode.fd))
         allocation = inode.content.model.allocation() if inode.content else None
-        checkpoint.inodes[node_id] = KnownInode(path, inode.references, allocation)
+        checkpoint.inodes[node_id] = KnownInode(root, path, inode.references, allocation)
     owners = disk.inodes.owners
     checkpoint.owners.update({paths[node_id]: owners[node_id] for node_id in owners.keys() & paths.keys()})
     return checkpoint

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint, take_checkpoint
-from cutheal.harness.machine.disks.recording.control import RecordingLimits
+from cutheal.harness.machine.disks.recording.control import RecordingLimits, Spacing
 from cutheal.harness.machine.disks.recording.file_trees import copy_tree, remove_contents
 from cutheal.harness.machine.disks.recording.recorder import Occasion, Recorder
 from cutheal.harness.machine.disks.recording.verified import VerifiedRecording
@@ -43,7 +43,8 @@ class RecordingCommands:
             case "start":
                 self._start(directory, RecordingLimits(*command["limits"]))
             case "finish":
-                return {"gaps": self._finish(directory, is_down=command["is_down"]).gaps}
+                spacing = Spacing(*command["spacing"])
+                return {"gaps": self._finish(directory, spacing, is_down=command["is_down"]).gaps}
             case "keep_files":
                 with self._disk.lock:
                     self._kept[directory] = take_checkpoint(self._disk, self._backing, directory / "kept")
@@ -67,7 +68,7 @@ class RecordingCommands:
         if recorder.problem:
             raise ValueError(recorder.problem)
 
-    def _finish(self, directory: Path, *, is_down: bool) -> VerifiedRecording:
+    def _finish(self, directory: Path, spacing: Spacing, *, is_down: bool) -> VerifiedRecording:
         with self._disk.lock:
             recorder, self._disk.recorder = self._disk.recorder, None
             assert recorder is not None, "a recording is finished once, after its start"
@@ -75,7 +76,9 @@ class RecordingCommands:
             recorder.close()
         if recorder.problem:
             raise ValueError(recorder.problem)
-        self._recordings[directory] = VerifiedRecording(directory, recorder.marks, self._replay_open_max)
+        self._recordings[directory] = VerifiedRecording(
+            directory, recorder.marks, spacing, self._replay_open_max
+        )
         return self._recordings[directory]
 
     def _restore(self, command: Mapping[str, Any], target: Path) -> dict[int, tuple[int, int]]:

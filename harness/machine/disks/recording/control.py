@@ -19,6 +19,22 @@ class RecordingLimits(NamedTuple):
     steps: int = 1_000_000
 
 
+class Spacing(NamedTuple):
+    """The least distance between the further checkpoints that shorten the replay for each instant.
+
+    Args:
+        requests: A number of requests.
+        log_per_copy: The size of those requests, as a multiple of that of the checkpoint. With 1, these
+            checkpoints together take no more space than the log.
+    """
+
+    requests: int
+    log_per_copy: float
+
+
+SPACING = Spacing(requests=250, log_per_copy=1)
+
+
 class RecordingControl:
     """One recording of a disk. Its methods raise ValueError with the reason if the disk refuses.
 
@@ -35,9 +51,10 @@ class RecordingControl:
         """Copy the files, and log every request from now on."""
         self._request("start", limits=limits)
 
-    def finish(self, *, is_down: bool) -> list[tuple[float, float]]:
+    def finish(self, *, is_down: bool, spacing: Spacing = SPACING) -> list[tuple[float, float]]:
         """End the recording and verify it. Return the periods in which the files are not known."""
-        return [(since, until) for since, until in self._request("finish", is_down=is_down)["gaps"]]
+        response = self._request("finish", is_down=is_down, spacing=spacing)
+        return [(since, until) for since, until in response["gaps"]]
 
     def steps(self) -> list[Step]:
         """Return the steps of a finished recording, oldest first."""

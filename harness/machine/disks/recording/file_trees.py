@@ -45,19 +45,24 @@ def copy_tree(source: Path, target: Path) -> dict[int, str]:
             (target / path).mkdir(exist_ok=True)
             directories.append((original, copy, status))
             continue
-        if stat.S_ISREG(status.st_mode):
-            copy_content(original, copy)
-        elif stat.S_ISLNK(status.st_mode):
-            os.symlink(os.readlink(original), copy)  # noqa: PTH115, PTH211 - a Path would normalize the target
-        else:
-            os.mknod(copy, status.st_mode, status.st_rdev)
-        _copy_attributes(original, copy, status)
+        copy_file(original, copy, status)
     for directory in reversed(directories):  # A new entry changes its directory's time, and needs permission.
         _copy_attributes(*directory)
     return paths
 
 
-def copy_content(source: str, target: str) -> None:
+def copy_file(original: str, copy: str, status: os.stat_result) -> None:
+    """Copy anything but a directory, given its status."""
+    if stat.S_ISREG(status.st_mode):
+        _copy_content(original, copy)
+    elif stat.S_ISLNK(status.st_mode):
+        os.symlink(os.readlink(original), copy)  # noqa: PTH115, PTH211 - a Path would normalize the target
+    else:
+        os.mknod(copy, status.st_mode, status.st_rdev)
+    _copy_attributes(original, copy, status)
+
+
+def _copy_content(source: str, target: str) -> None:
     """Copy the data of a regular file, and leave its holes as holes."""
     with _opened(source, os.O_RDONLY) as reader, _opened(target, os.O_WRONLY | os.O_CREAT) as writer:
         for offset, size in _data_chunks(reader):
@@ -120,12 +125,11 @@ def _data_chunks(fd: int) -> Iterator[tuple[int, int]]:
 def _copy_attributes(original: str, copy: str, status: os.stat_result) -> None:
     if os.geteuid() == 0:  # All files of an ordinary user's disk belong to that user.
         os.chown(copy, status.st_uid, status.st_gid, follow_symlinks=False)
-    with suppress(OSError):  # The file system has none, or refuses to set one such as an SELinux label.
-        for name in os.listxattr(original, follow_symlinks=False):  # type: ignore[attr-defined, unused-ignore]
-            value = os.getxattr(original, name, follow_symlinks=False)  # type: ignore[attr-defined, unused-ignore]
-            with suppress(PermissionError):
-                os.setxattr(copy, name, value, follow_symlinks=False)  # type: ignore[attr-defined, unused-ignore]
     if not stat.S_ISLNK(status.st_mode):
+        with suppress(OSError):  # The file system has no extended attributes.
+            for name in os.listxattr(original):  # type: ignore[attr-defined, unused-ignore]
+                with suppress(PermissionError):  # It is one such as an SELinux label.
+                    os.setxattr(copy, name, os.getxattr(original, name))  # type: ignore[attr-defined, unused-ignore]
         os.chmod(copy, stat.S_IMODE(status.st_mode))  # noqa: PTH101 - the path is a string
     os.utime(copy, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
 

@@ -140,7 +140,8 @@ class Recorder:
             logged = LoggedRequest(
                 now, self._disk.journal.now, request, mount_owner, entry_id, has_failed_sync
             )
-            self._log_bytes += logged.write_to(self._requests)
+            logged.write_to(self._requests)
+            self._log_bytes += logged.size_bytes
             if request.opcode == SYNC_ALL:
                 self._add_step(Step(now, Action.SYNC_ALL, ()))
             elif request.opcode in STEP_OPCODES:

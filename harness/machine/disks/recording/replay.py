@@ -3,6 +3,7 @@
 import os
 import shutil
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from msgspec import structs
@@ -10,9 +11,9 @@ from msgspec import structs
 from cutheal.harness.machine.disks import fuse_protocol as fuse
 from cutheal.harness.machine.disks.fuse_operations import FuseOperations
 from cutheal.harness.machine.disks.fuse_protocol import Opcode, Request
-from cutheal.harness.machine.disks.inodes import ROOT, TRASH
-from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint
-from cutheal.harness.machine.disks.recording.file_trees import copy_content
+from cutheal.harness.machine.disks.inodes import ROOT
+from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint, take_checkpoint
+from cutheal.harness.machine.disks.recording.file_trees import copy_tree
 from cutheal.harness.machine.disks.recording.request_log import SYNC_ALL, LoggedRequest
 from cutheal.harness.machine.disks.simulated_disk import IoFault, SimulatedDisk
 
@@ -41,6 +42,8 @@ class Replay:
     def __init__(self, checkpoint: Checkpoint, target: Path, trash: Path, open_max: int) -> None:
         owners = checkpoint.copy_to(target)
         trash.mkdir(0o700)
+        copy_tree(checkpoint.nameless_files, trash)
+        self._target = target
         self._trash = trash
         self._now = checkpoint.journal_time
         self._disk = SimulatedDisk(target, trash, lambda: self._now)
@@ -51,6 +54,17 @@ class Replay:
         self._ids = {ROOT: ROOT}
         """This disk's node ID for each one of the recorded disk."""
         self._adopt_inodes(checkpoint)
+
+    @property
+    def is_durable(self) -> bool:
+        """Whether a power loss would change nothing now."""
+        return self._disk.journal.is_idle
+
+    def take_checkpoint(self, directory: Path) -> Checkpoint:
+        """Return a checkpoint from which another replay can continue with the next request."""
+        own = take_checkpoint(self._disk, self._target, directory)
+        ids = self._ids.items()
+        return replace(own, inodes={old: own.inodes[new] for old, new in ids if new in own.inodes})
 
     def execute(self, logged: LoggedRequest) -> None:
         """Execute one request. Raises MissingFile and OSError."""
@@ -81,23 +95,11 @@ class Replay:
     def _adopt_inodes(self, checkpoint: Checkpoint) -> None:
         inodes = self._disk.inodes
         for recorded_id, known in checkpoint.inodes.items():
-            if known.path is None:
-                node_id = self._create_nameless(checkpoint.directory / str(recorded_id))
-            else:
-                node_id = inodes.lookup(ROOT, known.path)
-            self._ids[recorded_id] = node_id
+            node_id = self._ids[recorded_id] = inodes.lookup(known.root, known.path)
             inodes.acquire(node_id, known.references)
             if known.allocation:
                 inodes.content(node_id).model.adopt_allocation(known.allocation)
             inodes.close_excess_fds()
-        self._disk.journal.sync()
-
-    def _create_nameless(self, content: Path) -> int:
-        inodes = self._disk.inodes
-        fd = os.open(inodes[TRASH].path, os.O_RDWR | os.O_TMPFILE)  # type: ignore[attr-defined, unused-ignore]
-        copy_content(str(content), f"/proc/self/fd/{fd}")
-        os.fchmod(fd, content.stat().st_mode)
-        return inodes.add_created(fd)
 
     def _dispatch(self, logged: LoggedRequest) -> None:
         request = self._translated(logged.request)

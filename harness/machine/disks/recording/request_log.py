@@ -32,8 +32,13 @@ class LoggedRequest(NamedTuple):
     entry_id: int = 0
     has_failed_sync: bool = False
 
-    def write_to(self, log: BinaryIO) -> int:
-        """Append the request to a log, and return its size in bytes."""
+    @property
+    def size_bytes(self) -> int:
+        """How much of a log it takes."""
+        return _HEADER.size + len(self.request.body)
+
+    def write_to(self, log: BinaryIO) -> None:
+        """Append the request to a log."""
         request = self.request
         header = _HEADER.pack(
             self.time,
@@ -47,7 +52,8 @@ class LoggedRequest(NamedTuple):
             self.has_failed_sync,
             len(request.body),
         )
-        return log.write(header) + log.write(request.body)
+        log.write(header)
+        log.write(request.body)
 
 
 def read_requests(path: Path, start: int, stop: int) -> Iterator[LoggedRequest]:

@@ -5,15 +5,16 @@ changes. Comparing a replay with each checkpoint finds such changes.
 """
 
 import shutil
-from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from cutheal.clock import monotonic, wall_ns
 from cutheal.excerpt import printable
-from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE
-from cutheal.harness.machine.disks.recording.file_trees import differing_paths
+from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint
+from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE, Spacing
+from cutheal.harness.machine.disks.recording.file_trees import differing_paths, stored_bytes
 from cutheal.harness.machine.disks.recording.recorder import Mark, Occasion
 from cutheal.harness.machine.disks.recording.replay import MissingFile, Replay
 from cutheal.harness.machine.disks.recording.request_log import LoggedRequest, read_requests
@@ -21,10 +22,21 @@ from cutheal.harness.machine.disks.recording.request_log import LoggedRequest, r
 FILE_TIME_LAG_S = 0.05
 """The kernel stamps files with a coarse clock, which is behind the exact one by less than this."""
 
-_BEHIND_THE_DISK = (
-    "while the node was running, and not through its simulated disk, so the time of that is unknown; "
-    "change its data_dir before the block, or while it is down"
-)
+
+class _Start(NamedTuple):
+    """A checkpoint from which a replay can begin.
+
+    Args:
+        checkpoint: The files.
+        time: It is of use for the instants after this CLOCK_MONOTONIC time.
+        offset: The place of the next request in the log.
+        suits_power_loss: False if it has data that was not durable, which a replay from it would keep.
+    """
+
+    checkpoint: Checkpoint
+    time: float
+    offset: int
+    suits_power_loss: bool = True
 
 
 class VerifiedRecording:
@@ -33,24 +45,31 @@ class VerifiedRecording:
     Args:
         directory: The directory of the recording.
         marks: Its checkpoints, of which the last one ends it.
+        spacing: How often the verification adds a checkpoint of its own.
         open_max: Returns how many inodes a replay may keep open.
 
     Raises:
         ValueError: The requests do not lead to the files that the disk really had.
     """
 
-    def __init__(self, directory: Path, marks: Sequence[Mark], open_max: Callable[[], int]) -> None:
+    def __init__(
+        self, directory: Path, marks: Sequence[Mark], spacing: Spacing, open_max: Callable[[], int]
+    ) -> None:
         self._directory = directory
+        self._scratch = directory / "scratch"
+        self._spacing = spacing
         self._open_max = open_max
         self._end_offset = marks[-1].offset
-        self._starts: list[Mark] = []
-        """The checkpoints that the requests before them do not lead to, oldest first."""
+        self._starts: list[_Start] = []
+        """Oldest first. They include each mark that the requests before it do not lead to."""
         self.gaps: list[tuple[float, float]] = []
         """The periods in which the node was down and its files were changed, at some unknown time."""
         remaining = list(marks)
         while remaining:
-            self._starts.append(remaining.pop(0))
-            self._drop_reached(remaining)
+            mark = remaining.pop(0)
+            self._starts.append(_Start(mark.checkpoint, mark.time, mark.offset))
+            if remaining:
+                self._drop_reached(remaining)
 
     def restore(self, target: Path, time: float, power_loss_at: float | None) -> dict[int, tuple[int, int]]:
         """Fill an empty directory with the files of an instant, and return their `InodeTable.owners`.
@@ -60,10 +79,10 @@ class VerifiedRecording:
             time: A CLOCK_MONOTONIC time. The steps with an earlier stamp have been done.
             power_loss_at: The same time on the journal's clock, if what was not durable is to be lost.
         """
-        index = max(0, bisect_right(self._starts, time, key=lambda mark: mark.time) - 1)
-        start, *later = self._starts[index:]
+        suitable = (start for start in self._starts if start.suits_power_loss or power_loss_at is None)
+        start = [self._starts[0], *(start for start in suitable if start.time < time)][-1]
         with closing(self._replay(start, target)) as replay:
-            for logged in self._requests(start.offset, later[0].offset if later else self._end_offset):
+            for logged in self._requests(start.offset, self._end_offset):
                 if logged.time >= time:
                     break
                 replay.execute(logged)
@@ -72,40 +91,59 @@ class VerifiedRecording:
             return replay.owners
 
     def _drop_reached(self, marks: list[Mark]) -> None:
-        """Replay from the latest start, and remove each next checkpoint as long as the replay reaches it."""
-        if not marks:
-            return
-        scratch, offset = self._directory / "scratch", self._starts[-1].offset
-        scratch.mkdir()
+        """Replay from the latest start, and remove each next mark as long as the replay reaches it."""
+        start = self._starts[-1]
+        offset = start.offset
+        self._scratch.mkdir()
         with ExitStack() as cleanup:
-            cleanup.callback(shutil.rmtree, scratch)
-            replay = cleanup.enter_context(closing(self._replay(self._starts[-1], scratch)))
+            cleanup.callback(shutil.rmtree, self._scratch)
+            replay = cleanup.enter_context(closing(self._replay(start, self._scratch)))
             while marks:
                 mark = marks[0]
-                self._execute(replay, offset, mark.offset)
+                try:
+                    self._execute(replay, offset, mark.offset)
+                except MissingFile as missing:
+                    raise _changed_while_running(missing.path) from None
+                except (FileExistsError, FileNotFoundError) as error:
+                    raise _changed_while_running(str(error.filename)) from None
                 if mark.occasion is Occasion.REPLACED:
                     return
-                if paths := differing_paths(scratch, mark.checkpoint.files):
-                    _require_changed_while_down(mark, paths, self._starts[-1].time)
+                if paths := differing_paths(self._scratch, mark.checkpoint.files):
+                    _require_changed_while_down(mark, paths, start.time)
                     self.gaps.append((mark.quiet_since, mark.time))
                     return
                 offset = mark.offset
                 shutil.rmtree(marks.pop(0).checkpoint.directory)
 
-    def _execute(self, replay: Replay, start: int, stop: int) -> None:
-        try:
-            for logged in self._requests(start, stop):
-                replay.execute(logged)
-        except MissingFile as missing:
-            raise ValueError(f"`{printable(missing.path)}` was created {_BEHIND_THE_DISK}") from None
-        except (FileExistsError, FileNotFoundError) as error:
-            raise ValueError(f"`{printable(str(error.filename))}` was changed {_BEHIND_THE_DISK}") from None
+    def _execute(self, replay: Replay, offset: int, stop: int) -> None:
+        """Execute a part of the log, and add starts on the way, preferably where all is durable."""
+        spacing = self._spacing
+        count, due_offset = 0, 0
+        for logged in self._requests(offset, stop):
+            replay.execute(logged)
+            offset += logged.size_bytes
+            count += 1
+            is_due = count >= spacing.requests * (1 if replay.is_durable else 2)
+            if not is_due or offset < due_offset:
+                continue
+            due_offset = self._starts[-1].offset + round(spacing.log_per_copy * stored_bytes(self._scratch))
+            count = 0
+            if offset >= due_offset:
+                checkpoint = replay.take_checkpoint(self._directory / f"start-{len(self._starts)}")
+                self._starts.append(_Start(checkpoint, logged.time, offset, replay.is_durable))
 
-    def _replay(self, start: Mark, target: Path) -> Replay:
+    def _replay(self, start: _Start, target: Path) -> Replay:
         return Replay(start.checkpoint, target, self._directory / "trash", self._open_max())
 
     def _requests(self, start: int, stop: int) -> Iterator[LoggedRequest]:
         return read_requests(self._directory / REQUESTS_FILE, start, stop)
+
+
+def _changed_while_running(path: str) -> ValueError:
+    return ValueError(
+        f"`{printable(path)}` was changed while the node was running, and not through its simulated disk, "
+        "so the time of that is unknown; change its data_dir before the block, or while it is down"
+    )
 
 
 def _require_changed_while_down(mark: Mark, paths: Sequence[str], since: float) -> None:
@@ -117,4 +155,4 @@ def _require_changed_while_down(mark: Mark, paths: Sequence[str], since: float) 
             status = (mark.checkpoint.files / path).lstat()
             is_too_early |= since < status.st_mtime - wall_offset_s < mark.quiet_since - FILE_TIME_LAG_S
         if is_too_early:
-            raise ValueError(f"`{printable(path)}` was changed {_BEHIND_THE_DISK}")
+            raise _changed_while_running(path)
