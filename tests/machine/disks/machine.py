@@ -40,7 +40,7 @@ class Machine:
 
 
 @contextmanager
-def start_machine(uid: int) -> Iterator[Machine]:
+def start_machine(uid: int, speed: float = FROZEN_CLOCK) -> Iterator[Machine]:
     """Serve a disk as this user until the block ends."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
@@ -51,7 +51,7 @@ def start_machine(uid: int) -> Iterator[Machine]:
             "cutheal.harness.machine.disks.disk_server",
             directory / "backing",
             directory / "mounts",
-            FROZEN_CLOCK,
+            speed,
         )
         with controlled(DiskControl, *server, cwd=ROOT, user=uid) as (disk, _):
             yield Machine(directory, uid, disk)

@@ -10,6 +10,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from cutheal.clock import monotonic
+from cutheal.harness.machine.disks.ext4 import COMMIT_S, WRITE_BACK_S
 from cutheal.harness.machine.disks.recording.control import (
     SPACING,
     RecordingControl,
@@ -18,6 +19,7 @@ from cutheal.harness.machine.disks.recording.control import (
 )
 from cutheal.harness.machine.disks.recording.file_trees import remove_contents
 from cutheal.harness.machine.disks.recording.steps import Action
+from tests.machine.disks.machine import start_machine
 from tests.machine.disks.random_operations import describe_tree
 
 pytestmark = pytest.mark.takes_long
@@ -186,6 +188,21 @@ def test_unsynced_data_survives_a_restart_but_not_a_later_power_loss(machine):
         for power_loss, content in ((False, b"\7"), (True, b"")):
             recording.restore(time, power_loss=power_loss)
             assert (machine.backing / "a").read_bytes() == content
+
+
+def test_the_background_work_of_ext4_follows_the_times_of_the_recording():
+    speed = 0.001  # A commit is then due after more than an hour.
+    with start_machine(os.getuid(), speed) as machine, new_recording(machine) as recording:
+        with prepared(machine, []) as execute:
+            recording.start(RecordingLimits())
+            execute("write", 0, 0, 1, 7)
+            time = execute("mkdir", "c")
+            recording.finish(is_down=False)
+        left = []
+        for delay_s in (0, COMMIT_S, WRITE_BACK_S + COMMIT_S):
+            recording.restore(time + delay_s / speed, power_loss=True)
+            left.append(((machine.backing / "c").exists(), (machine.backing / "a").read_bytes()))
+    assert left == [(False, b""), (True, b""), (True, b"\7")]
 
 
 def test_writes_to_a_mapping_that_were_never_flushed_are_noticed(machine):
