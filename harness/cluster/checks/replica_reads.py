@@ -151,7 +151,7 @@ class ReplicaReads:
 
         self._repeat(have_all_agreed)
         deleters = dict(zip(agreed, sorted(nodes), strict=False))
-        outcomes = {replicas.perform(node, Call(f="delete", key=key))[0] for key, node in deleters.items()}
+        outcomes = {replicas.change(node, key, None)[0] for key, node in deleters.items()}
         if outcomes != {Kind.OK}:
             self._note_unconfirmed(obstacle)
         result = self._await_deletes(keys)
@@ -189,14 +189,11 @@ class ReplicaReads:
         def have_all_arrived() -> bool:
             return not replicas.unsettled(writers, dict.fromkeys(writers, (_VALUE,)), is_final=True)
 
-        def change_all(f: str, value: str | None) -> bool:
-            results = [
-                replicas.perform(node, Call(f=f, key=key, value=value)) for key, node in writers.items()
-            ]
-            return {kind for kind, _ in results} == {Kind.OK}
+        def change_all(value: str | None) -> bool:
+            return {replicas.change(node, key, value)[0] for key, node in writers.items()} == {Kind.OK}
 
-        is_written = change_all("write", _VALUE) and self._repeat(have_all_arrived)
-        is_deleted = change_all("delete", None)
+        is_written = change_all(_VALUE) and self._repeat(have_all_arrived)
+        is_deleted = change_all(None)
         return list(writers), is_written and is_deleted
 
     def _await_deletes(self, keys: Sequence[str]) -> Conclusion:

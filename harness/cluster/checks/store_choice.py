@@ -18,12 +18,17 @@ Where there are two sets of functions, the test's replace those of the same name
 4. `check("set", REDIS)` on `RedisSentinel`
 5. `check("set")` on `RedisSentinel`
 
-`connect=` always replaces the connection. The first rule has two limits, which keep older tests as they were:
+A *system* is a `DistributedSystem`, such as `Etcd`, whose nodes in a cluster are a `Part`. Its `Clients` have
+a connection, functions for some models, and perhaps a `ReplicatedStore`. nodecore is the default program.
 
-- For `check("eventual")`, it applies only if no later rule would find functions. Calls that have some have
-  always assumed a durable store in which any write may win, whatever the system declares.
-- It does not apply to a subclass that has replaced the store or the connection of a ready-made system, and
-  has merely inherited the declaration.
+`connect=` always replaces the connection. Rule 1 has three exceptions, in which the later rules decide:
+
+- `check("eventual", REDIS)`, or any `check` for which a later rule finds functions. Released tests rely on
+  such a call assuming a durable store in which any write may win, whatever the system declares.
+- `check_replication("partition", connect=..., write=..., ...)` if the system's client library is not
+  installed. The declaration cannot be read then, and the test does not need it.
+- `check_replication("partition")` on a subclass of `Redis` that has replaced the functions or the connection
+  of its `Clients`. It was written before systems declared stores, and has merely inherited the declaration.
 """
 
 from collections.abc import Callable, Sequence
@@ -143,7 +148,7 @@ def choose_store(roster: Roster, arguments: StoreArguments) -> StoreChoice:
     model, connect, given = arguments.model, arguments.connect, arguments.all_functions
     named = _named_nodes(roster, arguments)
     targets = roster.nodes_for_clients(named or list(roster.systems)) or list(roster.nodes)
-    part = _system_of(roster, targets, has_functions=bool(given))
+    part = _system_of(roster, targets, has_test_functions=bool(given))
     clients = _clients_of(part, arguments) if part else None
     program_connect = connect or roster.spec.program.connect
 
@@ -184,11 +189,12 @@ def _named_nodes(roster: Roster, arguments: StoreArguments) -> list[Node | str]:
     raise several_systems(keys, "check(...)")
 
 
-def _system_of(roster: Roster, nodes: Sequence[Node], *, has_functions: bool) -> Part | None:
+def _system_of(roster: Roster, nodes: Sequence[Node], *, has_test_functions: bool) -> Part | None:
     """Return the one system to which some nodes belong, if there is one."""
     first, *others = {node.state.part for node in nodes}
-    if first is None and not has_functions and roster.spec.variant.election:
-        return roster.systems_of_one_program().get("")  # nodecore with Raft has the clients of a system.
+    if first is None and not has_test_functions and roster.spec.variant.election:
+        # nodecore with Raft is a program, but also offers itself as a system, which has clients.
+        return next(iter(roster.systems_of_one_program().values()), None)
     return None if others else first
 
 
@@ -211,11 +217,12 @@ def _uses_declared_store(part: Part, clients: Clients, arguments: StoreArguments
     if not isinstance(clients.replicated, ReplicatedStore):  # An older subclass may have such a field.
         return False
     if not arguments.is_replication:
-        has_functions = arguments.store or EVENTUAL in clients.store or given.keys() - {"setup"}
-        return arguments.model == EVENTUAL and not has_functions
-    has_own_functions = bool(given) and not arguments.connect
+        later_rule_applies = arguments.store or EVENTUAL in clients.store or given.keys() - {"setup"}
+        return arguments.model == EVENTUAL and not later_rule_applies
+    # With `connect=`, the test's functions do not depend on the connection that a subclass has replaced.
+    needs_its_connection = bool(given) and not arguments.connect
     return not (
-        is_ready_made(part.system) and has_overridden_store(clients, has_own_functions=has_own_functions)
+        is_ready_made(part.system) and has_overridden_store(clients, has_own_functions=needs_its_connection)
     )
 
 

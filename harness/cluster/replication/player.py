@@ -1,13 +1,15 @@
 """Sends the requests of stories to those nodes that accept writes at present.
 
-A story has a first part for the node `here`, and may have a second part for the node `there`. The first part
-ends in one of four ways:
+A story has a first part for the node `here`, and may have a second part for the node `there`. After the
+attempt to send the first part, a key is done, or is in one of three states:
 
-- It succeeds, and the second part follows at once.
-- It succeeds, and the key is *waiting*. The second part follows when `there` shows the first.
-- It is sent and fails, so the key has *failed*. It is replayed if its node accepts writes again.
-- No node accepts writes, so the key is *unplayed*. It is played if any node accepts writes again.
+| State    | The first part                     | The story goes on               | In a sharded store       |
+| -------- | ---------------------------------- | ------------------------------- | ------------------------ |
+| waiting  | has succeeded, and the story waits | when `there` shows that part    | A failed read ends it    |
+| failed   | was sent, and has failed           | when its node accepts again     | It is never played again |
+| unplayed | found no node that accepts writes  | when any node accepts again     | Only if sent in sequence |
 
+A sharded store drops stories sooner, because a key whose shard is out of reach would only fail again.
 Until a story has ended, `Keys.skipped` has a sentence for the failure that says how far it got.
 
 During a fault, nodes may be unable to take writes, which the player handles in three ways:
@@ -116,7 +118,7 @@ class Player:
                 return
             store.progress.report_step()
             if self._await_writer(here):
-                self._replay_failed_story(there)  # This may find that the store is sharded.
+                self._test_for_shards(there)
             self._play_story(key, here, there)
 
     def play_waiting_stories(self) -> bool:
@@ -130,7 +132,9 @@ class Player:
             kind, shown = self._perform(node, Call(f="read", key=key))
             if (kind, shown) == (Kind.OK, story.awaited):
                 self._play_second_part(key, node)
-            elif kind is Kind.OK or not self._is_sharded:  # Otherwise the key's shard is out of reach.
+            elif kind is not Kind.OK and self._is_sharded:
+                continue  # The key's shard is out of reach, so its story ends here.
+            else:
                 self.phase.waiting[key] = story  # It is now last, so that it does not hold up the others.
                 lagging.add(node)
         return not self.phase.waiting
@@ -149,7 +153,7 @@ class Player:
         for node in recovered:
             self.phase.health[node].on_acknowledged()
         for node in recovered:
-            self._replay_failed_story(self.phase.partners[node])
+            self._test_for_shards(self.phase.partners[node])
             # In a sharded store, the failed keys are those whose shard is out of reach, and would fail again.
             failed = [] if self._is_sharded else self.phase.failed_keys.pop(node, [])
             self.play([*failed, *map(self._keys.new, stories)], node, self.phase.partners[node])
@@ -185,10 +189,12 @@ class Player:
             if node is None:
                 self._keys.skipped[key] = "The story's second part was skipped, because no node took writes."
 
-    def _replay_failed_story(self, there: str) -> None:
-        """Replay the oldest failed story of each node that has accepted another change since.
+    def _test_for_shards(self, there: str) -> None:
+        """Switch to the rules for a sharded store, for good, if some errors turn out to depend on the key.
 
-        If it fails again, its key must be the reason, and the store counts as sharded from then on.
+        Each node that has failed a story, and has accepted another change since, replays that story. Any
+        error that counts against the node then counts as such proof, even one of the read that follows the
+        story. The quick refusal of a delete does not, because the key may simply be absent.
         """
         for node, keys in list(self.phase.failed_keys.items()):
             is_accepting = self.phase.health[node].state is WriterState.ACCEPTING and self._is_running(node)
@@ -210,7 +216,7 @@ class Player:
         with ClientThreads(self._store) as threads:
             for start in range(THREADS_IF_SHARDED):
                 threads.start(partial(play_share, keys[start::THREADS_IF_SHARDED]))
-        # Their errors are not taken over, because those are due to the keys.
+        # Their failed and unplayed keys are dropped, and so are their errors, which are due to those keys.
         for phase in phases:
             self.phase.waiting |= phase.waiting
         times = (phase.first_acknowledged_at for phase in (self.phase, *phases))
