@@ -70,6 +70,11 @@ SUITES = {
     "queues": Suite(
         ["tests/systems/test_worker_queues.py", "examples/test_celery_drill.py"], options=WAITING_TESTS
     ),
+    "crashes": Suite(
+        ["tests/systems/test_crash_scenarios.py", "tests/replication/test_crash_scenarios.py"],
+        mark="slow",
+        options="-n 2 --dist worksteal --links embedded",  # More workers would leave time for fewer points.
+    ),
     "stores": Suite(["tests/systems/test_replication.py"], mark="slow", options=WAITING_TESTS),
     "systems": Suite(["tests/systems"], mark="systems", options=HEAVY_SERVERS),
     "frameworks": Suite(

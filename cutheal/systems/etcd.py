@@ -18,13 +18,25 @@ from cutheal.systems.ready_made import (
 from cutheal.systems.settings import (
     as_text,
     is_off,
+    is_on,
     unquoted,
 )
 from cutheal.systems.software import Installation, Software
 
-SOFTWARE = Software(name="etcd", executables=["etcd"], install="apt install etcd-server", oldest=(3, 4))
+SOFTWARE = Software(
+    name="etcd",
+    executables=["etcd"],
+    install="apt install etcd-server",
+    oldest=(3, 4),
+    packages=["etcd"],
+)
 
 PEER_PORT = 2380
+
+LOSS_WITHOUT_SYNC = (
+    "A power loss can lose writes, and corrupt the files. "
+    'Remove the setting "unsafe-no-fsync" to prevent that.'
+)
 
 START = """#!/bin/sh
 [ -e rejoin ] && state=existing || state=new
@@ -156,6 +168,7 @@ class Etcd(ReadyMade):
                 ("empty_node_in_partition", "empty_node_meets_stale_node"),
                 "etcd lets an empty member join only while a majority of the others is connected to it",
             ),
+            known_losses={"power_loss": LOSS_WITHOUT_SYNC} if is_on(self._setting("unsafe-no-fsync")) else {},
         )
         return Clients(connect=connect, store={"set": elements, "register": register}, replicated=replicated)
 

@@ -206,8 +206,24 @@ class Galera(MySqlServer):
             functions={name: partial(_on_own_copy, function) for name, function in SQL["eventual"].items()},
             conflicts="latest",
             ruled_out={"empty_node_meets_stale_node": NO_WAY_BACK_TO_QUORUM},
+            known_losses=self._cutheal_crash_losses,
+            crash_problem=_why_no_primary_component,
         )
         return Clients(connect=connect, store={"set": SQL["set"]}, replicated=replicated)
+
+
+def _why_no_primary_component(nodes: Sequence[Node]) -> str | None:
+    """After a crash of all nodes, Galera goes on by itself only if all have stored one view, of all nodes."""
+    views = set()
+    for node in nodes:
+        try:
+            state = (node.data_dir / "data" / "gvwstate.dat").read_text()
+        except FileNotFoundError:
+            state = ""
+        views.add((*re.findall(r"^view_id: .*", state, re.MULTILINE), state.count("member: ")))
+    if len(views) == 1 and views.pop()[-1] == len(nodes):
+        return None
+    return "Galera needs an operator unless all nodes were in its primary component when they crashed"
 
 
 def _on_own_copy(function: Callable[..., Any], connection: Any, *arguments: Any) -> Any:

@@ -240,7 +240,7 @@ class MySQL(MySqlServer, Operated):
         replicated = ReplicatedStore(
             functions=SQL["eventual"],
             conflicts="latest",
-            known_losses={"failover": LOSS_IN_FAILOVER + dialect.semisync},
+            known_losses={"failover": LOSS_IN_FAILOVER + dialect.semisync, **self._cutheal_crash_losses},
         )
         return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 

@@ -42,6 +42,14 @@ class MySqlServer(WithAccount):
         return None
 
     @property
+    def _cutheal_crash_losses(self) -> dict[str, str]:
+        """The entry of `known_losses` for a log of InnoDB that is not written and synced at each commit."""
+        level = str(self._setting("innodb_flush_log_at_trx_commit", 1))
+        event, cause = {"0": ("restart", "A crash"), "2": ("power_loss", "A power loss")}.get(level, ("", ""))
+        remedy = 'The setting "innodb_flush_log_at_trx_commit": 1 prevents that.'
+        return {event: f"{cause} of all nodes loses the latest commits. {remedy}"} if event else {}
+
+    @property
     def _database(self) -> str:
         return str(self.database or "test")
 

@@ -209,6 +209,11 @@ class PostgresServer(WithAccount):
             losses["restart"] = (
                 'A kill loses the latest commits. The setting "synchronous_commit": "on" prevents that.'
             )
+        if unsafe := [name for name in ("fsync", "full_page_writes") if is_off(self._parameters.get(name))]:
+            remedy = " with ".join(f'"{name}": "on"' for name in unsafe)
+            losses["power_loss"] = (
+                f"A power loss can lose commits, and corrupt the files. The setting {remedy} prevents that."
+            )
         remedies = [self._cutheal_synchronous_setting()]
         if is_off(level) or str(level).lower() == "local":
             remedies.append('"synchronous_commit": "on"')

@@ -53,6 +53,10 @@ LOSS_IN_FAILOVER = (
     "setting prevents that, and min-replicas-to-write only limits for how long a primary that is cut off "
     "takes writes."
 )
+LOSS_WITHOUT_SYNC = (
+    "A power loss discards the writes that were not synced. "
+    'The setting "appendfsync": "always" prevents that.'
+)
 LOSS_IN_RESTART = (
     'A primary that is killed returns without its data, and its replicas then copy it. "appendonly": True '
     "prevents that."
@@ -121,6 +125,8 @@ class RedisServer(WithAccount):
     ) -> ReplicatedStore:
         """Return the store for replication checks. `call` sends the words of a command over a connection."""
         is_durable = is_on(self._setting("appendonly"))
+        if str(self._setting("appendfsync")).lower() != "always":
+            losses = {**losses, "power_loss": LOSS_WITHOUT_SYNC}
         return ReplicatedStore(
             functions={
                 "write": lambda client, key, value: call(client, "SET", key, value),

@@ -36,7 +36,7 @@ class Software:
         directories: Glob patterns for directories outside PATH into which packages put it.
         version_arguments: The arguments with which it prints its version.
         packages: Its package on conda-forge and those of its tools, if it can be fetched.
-        example: A version that messages suggest fetching.
+        example: A version that messages suggest fetching. Without one, they suggest none.
         fork: Another product that can take its place, and that `version=` selects by its name.
     """
 
@@ -159,7 +159,7 @@ class Software:
 
     @property
     def _or_fetch(self) -> str:
-        if not self.packages:
+        if not self.example:
             return ""
         return f', or name a version for cutheal to fetch, such as version="{self.example}"'
 

@@ -1,14 +1,15 @@
 """`ReplicatedStore`: how a system serves as a store of keys, and what it promises as one."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from cutheal.excerpt import join_words
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import ProgramError
 
 FUNCTIONS = ("write", "delete", "read")
-LOSS_EVENTS = ("failover", "restart", "wipe")
+LOSS_EVENTS = ("failover", "restart", "wipe", "power_loss")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,8 +29,11 @@ class ReplicatedStore:
         conflicts: As in `check_replication`. It applies only to these functions.
         durable: Whether a node keeps its data when it is killed.
         ruled_out: For each scenario that the system's design does not allow, the reason.
-        known_losses: For "failover", "restart" or "wipe", how the design loses acknowledged changes in that
-            event, and what prevents it. A check that finds a loss after the event still fails, and says this.
+        known_losses: For "failover", "restart", "wipe" or "power_loss", how the design loses acknowledged
+            changes in that event, and what prevents it. A check that finds a loss after the event still
+            fails, and says this.
+        crash_problem: Given the nodes just after their start from a crash point, it returns why they need an
+            operator by design, or None. Such a point is skipped and counted.
 
     Raises:
         ProgramError: A function is missing, or `known_losses` names another event.
@@ -42,6 +46,7 @@ class ReplicatedStore:
     durable: bool = True
     ruled_out: Mapping[str, str] = field(default_factory=dict)
     known_losses: Mapping[str, str] = field(default_factory=dict)
+    crash_problem: Callable[[Sequence[Any]], str | None] | None = None
 
     def __post_init__(self) -> None:
         if missing := [name for name in FUNCTIONS if name not in self.functions]:
@@ -49,6 +54,5 @@ class ReplicatedStore:
                 f"ReplicatedStore: functions: expected write, delete and read, but {missing[0]} is missing"
             )
         if unknown := [event for event in self.known_losses if event not in LOSS_EVENTS]:
-            raise ProgramError(
-                f'ReplicatedStore: known_losses: expected "failover", "restart" or "wipe", got {unknown[0]!r}'
-            )
+            expected = join_words([f'"{event}"' for event in LOSS_EVENTS], "or")
+            raise ProgramError(f"ReplicatedStore: known_losses: expected {expected}, got {unknown[0]!r}")

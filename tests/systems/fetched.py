@@ -8,7 +8,7 @@ python -m tests.systems.fetched python LINK VERSION    fetches a Python, such as
 import sys
 from pathlib import Path
 
-from cutheal.systems import MongoReplicaSet, MySQL, Postgres, Redis
+from cutheal.systems import Etcd, MongoReplicaSet, MySQL, Postgres, Redis
 from cutheal.systems.downloads import Download
 
 POSTGRES = ("16", "18")
@@ -18,6 +18,7 @@ MYSQL = ("8.4", "9")
 VALKEY = "valkey 9"
 MONGODB = "8"
 COUCHDB = (3, 3, 1)
+ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX = "3.4.3", "3.4.9"
 
 
 def fetch_servers() -> Path:
@@ -27,6 +28,8 @@ def fetch_servers() -> Path:
         for version in versions:
             system(version=version).prepare(print)
     Postgres(version=POSTGRES[0], extensions=EXTENSIONS).prepare(print)
+    for version in (ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX):
+        Etcd(version=version).prepare(print)
     mongodb.prepare(print)
     return mongodb.installation().server.resolve()
 

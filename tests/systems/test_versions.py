@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.systems]
 
 SERVERS = Path("/opt/cutheal-servers")
 ETCD = SERVERS / "etcd"
-"""cutheal cannot fetch etcd and NATS, so `.ci/run` builds them."""
+"""conda-forge has no NATS and no recent etcd, so `.ci/run` builds them."""
 
 MUTE_AT_FIRST = """#!/bin/sh
 if [ "$(basename "$PWD")" = nats2 ] && mkdir started; then

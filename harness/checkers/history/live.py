@@ -3,8 +3,10 @@
 from collections import Counter, defaultdict
 from pathlib import Path
 
+import msgspec
+
 from cutheal.clock import REAL_PACE, Pace
-from cutheal.harness.checkers.history import NEMESIS, History, HistoryWriter, Json, Kind
+from cutheal.harness.checkers.history import FAULT, NEMESIS, SPEED, Call, History, HistoryWriter, Json, Kind
 from cutheal.harness.checkers.history.reader import HistoryBuilder
 from cutheal.harness.checkers.operation import Operation, Value
 
@@ -25,6 +27,36 @@ class LiveHistory(HistoryWriter):
             self._rows_by_key[event["key"]].append(self.operation_count)
             self.change_counts[event["key"]] += event["f"] != "read"
         self._builder.add_event({**event, "type": str(event["type"])})
+
+    def copy_until(self, source: "LiveHistory", real_ns: int, crash: str) -> None:
+        """Begin this empty history with the events of another before an instant, at which all nodes crashed.
+
+        The operations that were pending then become indeterminate, and the faults that were active end.
+        `crash` describes the instant as a fault of its own.
+        """
+        until_ns = self._pace.on_nodes(real_ns)
+        pending: dict[tuple[Json, Json], dict[str, Json]] = {}
+        with self._lock, source.path.open("rb") as lines:
+            for event in map(msgspec.json.decode, lines):
+                # The lines of faults are not in the order of time, and the speed has been written already.
+                if event["time_ns"] >= until_ns or event["f"] == SPEED:
+                    continue
+                event |= {"index": self._index, "type": Kind(event["type"])}
+                self._index += 1
+                self._append(event)
+                owner = event["process"], event["key"]
+                if event["type"] is Kind.INVOKE:
+                    pending[owner] = event
+                else:
+                    pending.pop(owner, None)
+        for (process, key), event in pending.items():
+            call = Call(f=event["f"], key=key, value=event["value"])
+            if process == NEMESIS:
+                self.write(process, Kind.OK, call, time_ns=real_ns)
+            else:
+                self.write(process, Kind.INFO, call, time_ns=real_ns, error=f"no response before {crash}")
+        for kind in (Kind.INVOKE, Kind.OK):
+            self.write(NEMESIS, kind, Call(f=FAULT, key=0, value=crash), time_ns=real_ns)
 
     @property
     def operation_count(self) -> int:

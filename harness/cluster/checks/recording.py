@@ -85,6 +85,12 @@ class Recording:
         self.writer.close()
         self._cluster.history_periods[self.path] = (self._began, monotonic())
 
+    def _discard(self) -> None:
+        """Delete the history of a recording that has ended."""
+        self._cluster.histories.remove(self.path)
+        del self._cluster.history_periods[self.path]
+        self.path.unlink()
+
     def history(self) -> History:
         """Return everything that has been recorded so far.
 

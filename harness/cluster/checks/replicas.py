@@ -128,6 +128,10 @@ class Replicas:
         """Return new clients for another thread, which has to create and close them."""
         return Replicas(self._nodes, self._make_client, self._writer, process_suffix=f"-{number}")
 
+    def with_writer(self, writer: HistoryWriter) -> "Replicas":
+        """Return new clients for this thread, which record in another history."""
+        return Replicas(self._nodes, self._make_client, writer, in_parallel=self.can_call_in_parallel)
+
     def guarded(self, name: str, function: Callable[[], T]) -> T:
         """Call a function of the test. Raises WorkloadStuck if it does not return."""
         try:

@@ -78,7 +78,7 @@ class CrashPointRun:
         self._disks: dict[Node, RecordingControl] = {}
         self._labels: list[Phase] = []
         self._sightings: list[Sighting] = []
-        self._began = self._loop_began = math.inf
+        self._began = self._ended = self._loop_began = math.inf
         self._recorded: RecordedSteps | None = None
         self._pending: deque[Instant] = deque()
         self._programs_before_loop: dict[str, Program] = {}
@@ -123,7 +123,8 @@ class CrashPointRun:
 
     def finish_recording(self) -> None:
         """End the recording, verify it, and choose the points. Raises Unsupported and FaultNotApplied."""
-        period = self._began, monotonic()
+        self._ended = monotonic()
+        period = self._began, self._ended
         try:
             self._choose_points(period)
         except BaseException:
@@ -197,6 +198,16 @@ class CrashPointRun:
         elif not self._pending or monotonic() - self._loop_began > self.budget_real_s:
             return None
         return self._restore(self._pending.popleft())
+
+    def try_end_first(self) -> None:
+        """Before the loop, make the end of the recording its first point, whatever its kind."""
+        end = next((instant for instant in self._pending if instant.time == self._ended), None)
+        if end:
+            self._pending.remove(end)
+        else:  # Another instant of its kind has been chosen.
+            end = Instant(self._ended, self._nodes[0].name)
+            self.kinds += 1
+        self._pending.appendleft(end)
 
     def skip(self, reason: str) -> None:
         """Count the current point as skipped instead of tried, and excuse the exits of nodes in its turn.

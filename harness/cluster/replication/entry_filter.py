@@ -1,18 +1,26 @@
 """Decides which differences between the nodes' own contents count against the store.
 
-An *entry* is one item of what `data=` returns. Besides the check's keys, a store may list entries of its own,
-such as leases. Those keep changing, and so are seldom equal on all nodes at the same moment. An entry that
-differs counts, unless it is one of these:
+An *entry* is one item of what `data=` returns. With only `digest=`, the digest is the one entry. An entry is
+*foreign* unless it is named after a story's key. A foreign entry may belong to the store itself, as a lease
+does, which keeps changing and so is seldom equal on all nodes at once. Two things can be seen of one:
 
-| Kind      | The entry                                                  | It counts again           |
-| --------- | ---------------------------------------------------------- | ------------------------- |
-| ignored   | differed at a time when the check chose to ignore that     | once it has been equal    |
-| trial     | is named after a key that only tried out unusual data      | never                     |
-| restless  | keeps changing on every node during the current wait       | in the next wait          |
-| unrelated | has none of the check's data, and was equal in this wait   | in the next wait          |
-| excused   | has once been restless while it had none of that data      | never                     |
+- It is *unrelated* if it has none of the check's keys and values, while other entries have some.
+- It is *restless* if it keeps changing on every node during a wait, in which the check changes nothing.
 
-An entry that is named after a story's key is never restless or unrelated.
+An entry that differs counts against the store, except in these cases:
+
+| The entry                                              | is left out                 |
+| ------------------------------------------------------ | --------------------------- |
+| differed when the check called `ignore`                | until it has been equal     |
+| is named after a key that only tried out unusual data  | always                      |
+| is unrelated, and has been equal in this wait          | for the rest of the wait    |
+| is restless, and not unrelated                         | for the rest of the wait    |
+| is restless and unrelated                              | for the rest of the check   |
+
+Take a lease that is renewed every second. If the nodes happen to hold the same lease at some look, its later
+differences do not count in that wait. If they never do, the wait goes on until the lease has proved restless,
+and from then on no wait counts it. An entry that holds all data, with the lease inside, has to prove restless
+anew in each wait, and the check gets a note, because its own keys are then not compared.
 """
 
 from collections import Counter, defaultdict
@@ -35,7 +43,7 @@ class _Wait:
         began: The CLOCK_MONOTONIC time of its start.
         look_count: How often all nodes have been observed.
         difference_counts: At how many of those looks each entry differed. It is at most `look_count`.
-        unrelated: The entries that differed at the last look, and that had none of the check's data.
+        unrelated: The unrelated entries among those that differed at the last look.
         values_seen: For each foreign entry that has differed, the values that each node has shown since.
     """
 
@@ -58,11 +66,14 @@ class EntryFilter:
     def __init__(self, keys: Keys, restless_after_real_s: float) -> None:
         self.ignored: set[str] = set()
         """The entries of the last `ignore` that have not been equal since. A note names them."""
-        self.restless: set[str] = set()
-        """The entries that have ever been restless, and may have the check's data. A note names them."""
-        self._excused: set[str] = set()
+        self.uncompared: set[str] = set()
+        """The entries that were ever restless and not unrelated. This is only a record for others, because
+        equal contents prove nothing about a key once there is such an entry.
+        """
+        self._left_out_for_good: set[str] = set()
+        """The entries that were ever restless and unrelated."""
         self._keys = keys
-        self._restless_after_real_s = restless_after_real_s
+        self.restless_after_real_s = restless_after_real_s
         self._has_seen_own_data = False
         """Until the check's data shows somewhere, it could be in any entry, for example as a hash."""
         self._wait = _Wait()
@@ -77,7 +88,7 @@ class EntryFilter:
 
     def counts(self, entry: str) -> bool:
         """Return whether an entry that differs means that the nodes disagree."""
-        if entry in self.ignored or entry in self._excused or self._keys.are_only_trials_in(entry):
+        if entry in self.ignored or entry in self._left_out_for_good or self._keys.are_only_trials_in(entry):
             return False
         was_equal = self._wait.difference_counts[entry] < self._wait.look_count
         return not (self._is_restless(entry) or (entry in self._wait.unrelated and was_equal))
@@ -90,13 +101,13 @@ class EntryFilter:
         Args:
             views: The contents of each node.
             differing: The entries that are not equal on all nodes.
-            foreign: Those of them that are not named after a story's key.
+            foreign: Those of them that are foreign.
             is_in_sync: Whether all nodes are ready, and have nothing left to send.
         """
         wait = self._wait
         wait.look_count += 1
         wait.difference_counts.update(differing)
-        wait.unrelated = self._without_own_data(views, foreign)
+        wait.unrelated = self._unrelated_among(views, foreign)
         if is_in_sync:  # Otherwise an entry may be equal only because all nodes have yet to load it.
             self.ignored &= differing
 
@@ -106,9 +117,12 @@ class EntryFilter:
             for name, view in views.items():
                 values_by_node[name].add(tuple(view.data.get(entry, ())) if view.data else view.digest)
         for entry in filter(self._is_restless, foreign):
-            (self._excused if entry in wait.unrelated else self.restless).add(entry)
+            if entry in wait.unrelated:
+                self._left_out_for_good.add(entry)
+            else:
+                self.uncompared.add(entry)
 
-    def _without_own_data(self, views: Mapping[str, View], entries: Collection[str]) -> set[str]:
+    def _unrelated_among(self, views: Mapping[str, View], entries: Collection[str]) -> set[str]:
         """Return those entries that certainly have none of the check's keys and values, on any node."""
 
         def has_own_data(entry: str) -> bool:
@@ -121,6 +135,6 @@ class EntryFilter:
 
     def _is_restless(self, entry: str) -> bool:
         wait = self._wait
-        if entry not in wait.values_seen or monotonic() < wait.began + self._restless_after_real_s:
+        if entry not in wait.values_seen or monotonic() < wait.began + self.restless_after_real_s:
             return False
         return all(len(values) >= RESTLESS_VALUES for values in wait.values_seen[entry].values())

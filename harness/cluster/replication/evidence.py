@@ -105,9 +105,9 @@ def account_for_comparisons(store: CheckedStore) -> None:
             "not compared, because the nodes' contents differed without any fault",
             _some(contents.filter.ignored),
         )
-    if contents.filter.restless:
+    if contents.filter.uncompared:
         verdict.note(
-            "not compared, because the nodes' contents kept changing", _some(contents.filter.restless)
+            "not compared, because the nodes' contents kept changing", _some(contents.filter.uncompared)
         )
     if vanished := contents.vanished_entries():
         verdict.note(

@@ -14,6 +14,7 @@ from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumst
 from cutheal.harness.checkers.formatting import abbreviate, explain_first
 from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful
 from cutheal.harness.checkers.history import History
+from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.stories import PROBE
 from cutheal.harness.cluster.replication.suspects import NO_SUSPECTS, Suspects, find_stuck, quote_logs
@@ -75,6 +76,13 @@ def failure_with_stories(
     return _failure(store, headline, lines, [str(finding.key) for finding in findings])
 
 
+def explain_crash(store: CheckedStore) -> list[str]:
+    """At a crash point, return the system's own explanations for any failure, such as an unsafe setting."""
+    events = {Event.CRASHED: ["restart"], Event.POWER_LOST: ["restart", "power_loss"]}
+    losses = store.choice.declared.known_losses if store.choice.declared else {}
+    return [losses[event] for event in events.get(store.moment.event, ()) if event in losses]
+
+
 def _known_losses(store: CheckedStore, history: History, findings: Sequence[Finding]) -> list[str]:
     """Return the system's own explanations for lost changes, for the events that this check has had."""
     are_losses = all(finding.kind in (Anomaly.LOST, Anomaly.RESURRECTED) for finding in findings)
@@ -85,15 +93,18 @@ def _known_losses(store: CheckedStore, history: History, findings: Sequence[Find
         "failover": store.parts.leaders.has_changed_since(store.began),
         "restart": any(time_ns not in wipe_times_ns for time_ns, _ in exits_of(history)),
         "wipe": bool(wipe_times_ns),
+        "power_loss": False,  # `explain_crash` gives that text.
     }
     texts = (text for event, text in store.choice.declared.known_losses.items() if has_happened[event])
-    return list(dict.fromkeys(texts))
+    return [text for text in dict.fromkeys(texts) if text not in explain_crash(store)]
 
 
 def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence[str]) -> AssertionError:
     """Record a failure in the verdict, and return its error, which ends with a call that repeats it."""
     scenario = store.verdict.result.scenario
     store.verdict.fail(problem)
+    for explanation in explain_crash(store):
+        lines += _paragraph(explanation)
     if store.verdict.has_scenario_passed:
         lines += _paragraph(
             f'The scenario "{scenario}" itself had passed. This is {store.progress.step}, '
@@ -124,7 +135,12 @@ def _tell_stories(store: CheckedStore, history: History, keys: Sequence[str]) ->
 def _explain_divergence(store: CheckedStore, *, do_contents_differ: bool) -> str:
     """Return the advice for nodes whose reads differ."""
     contents = store.contents
-    if do_contents_differ or contents.filter.ignored or contents.filter.restless or not contents.show_changes:
+    if (
+        do_contents_differ
+        or contents.filter.ignored
+        or contents.filter.uncompared
+        or not contents.show_changes
+    ):
         return f"The nodes had {store.format_duration(store.within_real_s)} to agree; within_s= changes that."
     return (
         "data= is equal on all nodes, and only the reads differ. Either a read uses a cache or an index that "

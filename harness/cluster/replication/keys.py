@@ -2,12 +2,14 @@
 
 import re
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from copy import copy
 from itertools import count, islice
 from typing import NamedTuple
 
 from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
     DELETE,
+    MANY_CHANGES,
     ONE_NODE_RACES,
     RESTORE,
     STREAM_STORIES,
@@ -84,6 +86,13 @@ class Keys:
         self.stories[key] = story
         return key
 
+    def without_agreements(self) -> "Keys":
+        """Return a copy in which the nodes have agreed on nothing. Keys that it creates stay unknown here."""
+        other = copy(self)
+        other.stories, other.first_values = dict(self.stories), dict(self.first_values)
+        other.skipped, other.agreed_values, other.agreed_changes = {}, {}, {}
+        return other
+
     def new_unchecked(self, suffix: str) -> str:
         """Return an unused key whose value does not matter."""
         number = next(self._key_numbers)
@@ -105,7 +114,7 @@ class Keys:
 
     def without_bulk(self) -> list[str]:
         """Return all keys but the many of a backlog, a stream or a race."""
-        bulk = {*BULK_STORIES, *STREAM_STORIES, *TWO_NODE_RACES, *ONE_NODE_RACES}
+        bulk = {MANY_CHANGES, *BULK_STORIES, *STREAM_STORIES, *TWO_NODE_RACES, *ONE_NODE_RACES}
         return [key for key, story in self.stories.items() if story not in bulk]
 
     def named_in(self, text: str) -> str | None:

@@ -56,6 +56,10 @@ class Event(Enum):
     SKEW_OVERWRITTEN = "after keys had been overwritten that {} had written with its clock a minute ahead"
     SKEW_RESTARTED = "after {} had restarted in a partition, and changed keys from the fast clock of {}"
 
+    # A crash point, which describes itself
+    CRASHED = "after a crash {}"
+    POWER_LOST = "after a power loss {}"
+
     def of(self, *subjects: Node | str | int) -> "Moment":
         """Return the moment after this event, given one subject for each `{}`."""
         return Moment(self, tuple(each.name if isinstance(each, Node) else each for each in subjects))

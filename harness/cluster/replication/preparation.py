@@ -1,7 +1,7 @@
 """Validates the arguments of `cluster.check_replication`, and runs the check with its clients and history."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import cast
 
@@ -11,11 +11,13 @@ from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.checks.replicas import Replicas, why_not_whole
 from cutheal.harness.cluster.checks.store_choice import Connect, StoreArguments, StoreChoice, choose_store
+from cutheal.harness.cluster.crash_points.node_restarts import require_own_disks
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.replication.check import run_check
 from cutheal.harness.cluster.replication.contents import Contents
+from cutheal.harness.cluster.replication.crash_trial import StateElsewhere
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.preflight import set_up
 from cutheal.harness.cluster.replication.progress import Progress
@@ -70,9 +72,12 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
         if reason := _why_not_applicable(stage, plan.scenario):
             verdict.rule_out(reason)
             return verdict.result
+        if scenario.records_disks:
+            require_own_disks(parts, f"{CALL}({plan.scenario!r})")
         if setup := choice.functions.get("setup"):
             set_up(store, setup, choice.setup_connect)
-        run_check(stage, scenario)
+        with suppress(StateElsewhere):  # The verdict has the reason.
+            run_check(stage, scenario)
         verdict.conclude()
     if parts.mode.strict and (reasons := verdict.reasons_not_tested):
         raise FaultNotApplied.because(
@@ -105,6 +110,8 @@ def _why_not_applicable(stage: Stage, name: str) -> str | None:
     store, scenario, declared = stage.store, BY_NAME[name], stage.store.choice.declared
     if declared and name in declared.ruled_out:
         return declared.ruled_out[name]
+    if scenario.records_disks and not stage.is_durable:
+        return "the store is not durable, so it promises nothing after a crash of all nodes"
     if scenario.deposes and len(store.writers) == 1:
         return f"{store.writers[0]} can have no successor, because no other node takes writes"
     if not store.keys.select((*scenario.stories, LAST_DELETE)):

@@ -6,16 +6,20 @@ The last four consist of short rounds, which have modules of their own.
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
+from functools import partial
 from typing import NamedTuple
 
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication import catch_up_rounds, clock_rounds, failover_rounds, race_rounds
 from cutheal.harness.cluster.replication.concurrent_writes import streaming
+from cutheal.harness.cluster.replication.crash_rounds import crash_points
 from cutheal.harness.cluster.replication.moments import Event, Moment
 from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Round, Stage
 from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
     FAILOVER_STORIES,
+    LEADER_DELETE,
+    MANY_CHANGES,
     ONE_NODE_RACES,
     SKEW_STORIES,
     STORIES,
@@ -275,6 +279,7 @@ class Scenario(NamedTuple):
         kills: Whether it kills `a`, which empties a node that is not durable.
         deposes: Whether it is about a successor of `a`. If no leader is known, each node is `a` in turn.
         skews: Whether a clock is wrong, so that no store can tell which of two changes is the later.
+        records_disks: Whether it restarts the nodes from crash points, which takes `disk=True` and minutes.
     """
 
     run: Round | tuple[Round, ...]
@@ -284,10 +289,12 @@ class Scenario(NamedTuple):
     kills: bool = False
     deposes: bool = False
     skews: bool = False
+    records_disks: bool = False
 
 
 _CUTS = (Capability.DIAL_MAP,)
 RESTARTS = (Capability.KILL, Capability.RESTART)
+_CRASH_STORIES = (*BULK_STORIES, MANY_CHANGES, LEADER_DELETE)
 
 BY_NAME = {
     "no_fault": Scenario(_no_fault, ()),
@@ -316,12 +323,19 @@ BY_NAME = {
     "clock_skew": Scenario(
         clock_rounds.ROUNDS, (*_CUTS, *RESTARTS, Capability.PAUSE), SKEW_STORIES, skews=True
     ),
+    "crash_points": Scenario((crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True),
+    "power_loss": Scenario(
+        (partial(crash_points, power_loss=True),), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True
+    ),
 }
 
-SCENARIOS = tuple(name for name, scenario in BY_NAME.items() if not scenario.skews)
+SCENARIOS = tuple(
+    name for name, scenario in BY_NAME.items() if not (scenario.skews or scenario.records_disks)
+)
 """The names of the scenarios of `cluster.check_replication`. They are experimental.
 
 "clock_skew" is not among them, because a store that orders changes by the wall clock fails it by design.
+Neither are "crash_points" and "power_loss", which need `disk=True`.
 
 Example:
     @pytest.mark.parametrize("scenario", SCENARIOS)

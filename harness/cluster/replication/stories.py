@@ -115,6 +115,9 @@ SKEW_REWRITES = Story("skew-many-updates", (WRITE,) * 300)
 SKEW_STORIES = (SKEW_UPDATE, SKEW_DELETE, SKEW_REWRITES)
 """A node whose clock is ahead has written the first values of these."""
 
+MANY_CHANGES = Story("many-changes", is_new=True)
+"""A load changes each of these keys many times, with a delete now and then."""
+
 LAST_DELETE = Story("last-delete", is_new=True)
 """Its key is written and deleted just before the nodes restart."""
 

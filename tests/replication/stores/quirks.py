@@ -502,6 +502,44 @@ class ExportsItsChanges(LastWriterWins):
             print(json.dumps(record), file=file)
 
 
+class RewritesItsStateInPlace(LastWriterWins):
+    """It keeps a count of its changes in a file, which it empties before each write, and needs at a start."""
+
+    def start(self):
+        self.count_path = self.directory / "count"
+        if self.count_path.exists():
+            int(self.count_path.read_text())
+        return super().start()
+
+    def commit(self, record):
+        with self.lock:
+            super().commit(record)
+            self.count_path.write_text(str(len(self.feed)))
+
+
+class AcknowledgesBeforeItStores(LastWriterWins):
+    """On s1, a record reaches the journal only along with the next one, or before the next sync."""
+
+    unwritten = b""
+
+    def commit(self, record):
+        with self.lock:
+            self.flush()
+            self.unwritten = json.dumps(record).encode() + b"\n"
+            self.apply(record)
+            if self.name != "s1":  # The recording kills s3, which must not show the bug.
+                self.flush()
+
+    def flush(self):
+        with self.lock:
+            self.journal.write(self.unwritten)
+            self.unwritten = b""
+
+    def wait_for_next_sync(self):
+        super().wait_for_next_sync()
+        self.flush()
+
+
 class ForgetsCustomersInARestart(LastWriterWins):
     def commit(self, entry):
         if entry["key"].startswith("customer"):

@@ -1,0 +1,171 @@
+"""Checks a store whose nodes have been restarted from a crash point.
+
+What happened after the point never happened for those nodes. So each point gets a history of its own, which
+is a copy of the check's history up to that instant. The usual waits and the model "eventual" do the rest.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from itertools import cycle, product
+from typing import cast
+
+from cutheal.harness.checkers.eventual.checker import describe_value
+from cutheal.harness.checkers.formatting import abbreviate
+from cutheal.harness.checkers.grouping import successful
+from cutheal.harness.checkers.history import Call
+from cutheal.harness.checkers.history.live import LiveHistory
+from cutheal.harness.checkers.model_registry import EVENTUAL
+from cutheal.harness.cluster.checks.recording import Recording
+from cutheal.harness.cluster.crash_points.point import CrashPoint
+from cutheal.harness.cluster.crash_points.run import CrashPointRun
+from cutheal.harness.cluster.replication.agreement import await_all_keys, await_changes, await_return
+from cutheal.harness.cluster.replication.changes import await_writers, make_changes
+from cutheal.harness.cluster.replication.failure import explain_crash
+from cutheal.harness.cluster.replication.keys import Change
+from cutheal.harness.cluster.replication.moments import Event
+from cutheal.harness.cluster.replication.store import CheckedStore
+from cutheal.harness.cluster.waiting.waits import NodeDied
+from cutheal.harness.workload.workload import Indeterminate, Refused
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+CHANGED_KEYS = 6
+"""So many keys are changed again at each point. Half of them are deleted."""
+
+_STATE_ELSEWHERE = "the store keeps its state outside node.data_dir, which alone goes back to a point"
+_SHARED_MAPPING = "a failure may be due to a shared mapping, whose changes the disk sees out of order"
+
+
+class StateElsewhere(Exception):
+    """The nodes have kept what happened after a point. The check's history then no longer describes them."""
+
+
+def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
+    """Check the store at each point that fits into the budget, and then put its latest files back.
+
+    Raises:
+        StateElsewhere: The verdict is "not tested", and the check cannot go on.
+    """
+    step, evidence = store.progress.step, None
+    trial_keys: list[str] = []  # Only the points have written these.
+    while not evidence and (point := run.next_point()):
+        store.progress.step = f"{step}, at crash point {run.tried + run.skipped.total()} of {run.kinds}"
+        store.progress.report_step()
+        evidence = _try_point(store, run, point, trial_keys)
+    store.progress.step = step
+    run.end_loop()
+    for client in store.replicas.clients.values():
+        client.close()  # Otherwise its next request would fail on the connection to a killed process.
+    store.restarted += store.nodes
+    store.moment = Event.RESTARTED.of("all nodes")
+    store.verdict.result.notes.append(run.summary())  # The summary of the run has this line already.
+    await_return(store, store.nodes)
+    if evidence := evidence or _leftover(store, trial_keys[-1:]):
+        store.verdict.note_not_tested(_STATE_ELSEWHERE, evidence)
+        raise StateElsewhere
+    if not run.tried:
+        store.verdict.note_not_tested("no crash point could be tried", run.summary())
+
+
+def _try_point(
+    store: CheckedStore, run: CrashPointRun, point: CrashPoint, trial_keys: list[str]
+) -> str | None:
+    """Raise an error if the store is wrong at a point, and add the keys that only this point has had.
+
+    Return the evidence instead if the failure shows that the store keeps its state elsewhere.
+    """
+    declared = store.choice.declared
+    if declared and declared.crash_problem and (reason := declared.crash_problem(store.nodes)):
+        run.skip(reason)
+        return None
+    with _rewound(store, point) as trial:
+        try:
+            _check(trial)
+        except (AssertionError, NodeDied) as error:
+            evidence = _value_from_the_future(store, trial, point)
+            if not (evidence or point.mapped_file):
+                _explain(trial, error)
+                raise
+            store.verdict.withdraw_failure()
+            run.skip(_STATE_ELSEWHERE if evidence else _SHARED_MAPPING)
+            if not evidence:
+                store.verdict.note_not_tested(_SHARED_MAPPING, point.mapped_file)
+            return evidence
+        agreed = trial.keys.agreed_values
+        trial_keys += [key for key in agreed if agreed[key] is not None and key not in store.keys.stories]
+    return None
+
+
+def _explain(trial: CheckedStore, error: Exception) -> None:
+    """Complete the error of a node that does not start. The other failures of a check have all this."""
+    if trial.verdict.result.verdict != "failed":
+        trial.verdict.fail(f"A node does not work {trial.moment}")
+        for text in explain_crash(trial):
+            error.add_note(text)
+
+
+def _leftover(store: CheckedStore, trial_keys: Iterable[str]) -> str | None:
+    """Describe a key of the last point that a node still shows, although its files have been put back."""
+    for key, node in product(trial_keys, store.replicas.clients):
+        with suppress(Refused, Indeterminate):
+            if store.replicas.perform_unrecorded(node, Call(f="read", key=key)) is not None:
+                return f"{node} still showed {abbreviate(key)}, which was written at an earlier point"
+    return None
+
+
+def _check(trial: CheckedStore) -> None:
+    """Require that the nodes start, agree on legal values, and replicate further changes."""
+    await_return(trial, trial.nodes)
+    # Until a store accepts writes, its nodes may agree merely because none has recovered anything yet.
+    accepting = await_writers(trial)
+    await_all_keys(trial)
+    # The newest values have the highest versions, which a counter that has fallen back cannot beat.
+    writes = reversed(successful(trial.history.operations_since(0), "write"))
+    keys = list(dict.fromkeys(str(write.key) for write in writes))[:CHANGED_KEYS]
+    values = (None if number % 2 else trial.keys.new_value() for number in range(CHANGED_KEYS))
+    trial.moment = trial.moment._replace(has_further_writes=True)
+    make_changes(trial, list(map(Change, cycle(accepting), reversed(keys), values)), accepting)
+    await_changes(trial)
+    trial.parts.waits.check_alive_now()
+
+
+@contextmanager
+def _rewound(store: CheckedStore, point: CrashPoint) -> Iterator[CheckedStore]:
+    """Yield the store as it was at a point. Its history is kept only if the block fails."""
+    parts = store.parts
+    recording = Recording(parts, EVENTUAL, writer_type=LiveHistory)
+    history = cast("LiveHistory", recording.writer)
+    crash = "all nodes lose power" if point.power_loss else "all nodes crash"
+    history.copy_until(store.history, round(point.time * 1e9), crash)
+    keys = store.keys.without_agreements()
+    with recording, closing(store.replicas.with_writer(history)) as replicas:
+        yield replace(
+            store,
+            history=history,
+            replicas=replicas,
+            keys=keys,
+            contents=store.contents.with_keys(keys, replicas),
+            moment=(Event.POWER_LOST if point.power_loss else Event.CRASHED).of(_describe(point)),
+            agreed_at=0.0,
+            restarted=[],
+        )
+    recording._discard()  # noqa: SLF001 - a test's own recordings are always kept
+
+
+def _value_from_the_future(store: CheckedStore, trial: CheckedStore, point: CrashPoint) -> str | None:
+    """Describe a value that a node has shown at a point, although it was first sent only later."""
+    point_ns = store.history.snapshot().pace.on_nodes(round(point.time * 1e9))
+    first_sent_ns: dict[object, int] = {}
+    for write in (operation for operation in store.history.operations_since(0) if operation.f == "write"):
+        first_sent_ns.setdefault((write.key, write.value), write.invoked_ns)
+    for read in successful(trial.history.operations_since(0), "read"):
+        if first_sent_ns.get((read.key, read.result), 0) > point_ns:
+            shown = f"{describe_value(read.result)} for {abbreviate(read.key)}"
+            return f"{read.node} showed {shown}, which was first sent after the point"
+    return None
+
+
+def _describe(point: CrashPoint) -> str:
+    """Complete the phrase "after a crash ..."."""
+    return f"of all nodes, with {point.node} {point.positions[point.node]}"

@@ -1,0 +1,117 @@
+"""The scenarios `crash_points` and `power_loss` restart a store from the instants of a recorded run."""
+
+import pytest
+
+from cutheal import SCENARIOS, NodeDied, Unsupported, read_history
+from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.cluster.replication import crash_rounds
+from tests.replication.stores import durable, quirks
+from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, on_store, program, program_of
+
+pytestmark = [pytest.mark.takes_long, pytest.mark.needs_linux, pytest.mark.timeout(900)]
+
+BRIEFLY = {"for_s": 0.5, "within_s": 5}
+DURABLE = [durable.DurableElections, durable.DurablePrimary, durable.DurableQuorum]
+
+
+@pytest.fixture
+def small_run(monkeypatch):
+    """A small load, and time for all points, so that a busy machine finds the same bugs."""
+    monkeypatch.setattr(crash_rounds, "LOAD_CHANGES", 60)
+    monkeypatch.setattr(crash_rounds, "BURST_CHANGES", 9)
+    monkeypatch.setattr(crash_rounds, "LOAD_KEYS_PER_CLIENT", 3)
+    monkeypatch.setattr(crash_rounds, "LOAD_MIN_CHANGES", 0)
+    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 800)
+
+
+def cluster_of(cluster_factory, quirk):
+    return cluster_factory(program=program(quirks.make_app, {"QUIRK": quirk.__name__}), nodes=3, disk=True)
+
+
+def durable_cluster(cluster_factory, store):
+    options = {"leader": "/leader"} if store is durable.DurableElections else {}
+    subject = program(durable.make_app, {"STORE": store.__name__}, **options)
+    return cluster_factory(program=subject, nodes=3, disk=True)
+
+
+def findings_of(cluster):
+    findings = check_history("eventual", read_history(cluster.histories[-1])).findings
+    return {finding.kind for finding in findings}
+
+
+@on_store()
+@pytest.mark.parametrize("scenario", ["crash_points", "power_loss"])
+def test_a_cluster_without_disks_is_refused_before_any_write(cluster, scenario):
+    assert scenario not in SCENARIOS
+    with pytest.raises(Unsupported, match=r"\A.*disk=True\Z"):
+        cluster.check_replication(scenario, KEYS)
+    assert cluster["s1"].api.get("/keys").json() == {}
+    assert cluster.check_replication(scenario, KEYS, durable=False).verdict == "not applicable"
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_store_that_never_syncs_survives_crashes_and_fails_a_power_loss(cluster_factory):
+    cluster = cluster_of(cluster_factory, quirks.LastWriterWins)
+    assert cluster.check_replication("crash_points", KEYS, **BRIEFLY).verdict == "passed"
+    assert len(cluster.histories) == 1
+    assert check_history("eventual", read_history(cluster.histories[-1])).verdict == "yes"
+    with pytest.raises(AssertionError, match=r"\A.*after a power loss"):
+        cluster.check_replication("power_loss", KEYS, **BRIEFLY)
+    assert "lost" in findings_of(cluster)
+    # The first point is the end of the recording, so its history has every write.
+    recorded, at_point = (read_history(path).operations for path in cluster.histories[-2:])
+    assert [write.value for write in at_point[: len(recorded)]] == [write.value for write in recorded]
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_store_that_syncs_survives_a_power_loss(cluster_factory, monkeypatch):
+    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 10)
+    cluster = durable_cluster(cluster_factory, durable.DurableQuorum)
+    assert cluster.check_replication("power_loss", KEYS, conflicts="latest").verdict == "passed"
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_node_has_to_start_from_every_point(cluster_factory):
+    cluster = cluster_of(cluster_factory, quirks.RewritesItsStateInPlace)
+    with pytest.raises(NodeDied, match="ValueError"):
+        cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_change_that_was_acknowledged_before_a_point_must_not_be_lost(cluster_factory):
+    cluster = cluster_of(cluster_factory, quirks.AcknowledgesBeforeItStores)
+    with pytest.raises(AssertionError, match=r"\A.*after a crash.*`journal`"):
+        cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    assert findings_of(cluster) & {"lost", "resurrected"}
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_store_with_its_data_elsewhere_is_not_tested(cluster_factory):
+    cluster = cluster_of(cluster_factory, quirks.LogsHereAndKeepsItsJournalElsewhere)
+    result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    assert result.verdict == "not tested"
+    assert any("first sent after the point" in note for note in result.notes)
+
+
+@pytest.mark.usefixtures("small_run")
+def test_data_elsewhere_is_noticed_even_if_only_the_last_point_is_tried(cluster_factory, monkeypatch):
+    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
+    cluster = cluster_of(cluster_factory, quirks.KeepsItsJournalElsewhere)
+    result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    assert result.verdict == "not tested"
+    assert any("an earlier point" in note for note in result.notes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("design", FACTORIES)
+def test_a_correct_store_passes_in_every_scenario_with_crashes(cluster_factory, design):
+    cluster = cluster_factory(program=program_of(design), nodes=3, disk=True)
+    assert cluster.check_replication("crash_points", KEYS, conflicts=CONFLICTS[design]).verdict == "passed"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", DURABLE)
+@pytest.mark.parametrize("scenario", ["crash_points", "power_loss"])
+def test_a_store_that_syncs_passes_in_every_scenario_with_crashes(cluster_factory, store, scenario):
+    cluster = durable_cluster(cluster_factory, store)
+    assert cluster.check_replication(scenario, KEYS, conflicts="latest").verdict == "passed"

@@ -1,0 +1,74 @@
+"""Crash points and power losses fail a ready-made system with an unsafe setting, and pass the safe one."""
+
+import pytest
+
+from cutheal import NodeDied
+from cutheal.systems import Etcd, Galera, Postgres, Redis
+from tests.systems.contract import require
+from tests.systems.fetched import ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs_linux, pytest.mark.timeout(900)]
+
+SYNCHRONOUS = {"synchronous_standby_names": "ANY 1 (*)"}
+FREQUENT_SNAPSHOTS = {"snapshot-count": 300}
+
+
+def check(cluster_factory, system, scenario):
+    return cluster_factory(program=require(system), disk=True).check_replication(scenario)
+
+
+def text_of(failure):
+    return " ".join(" ".join([str(failure.value), *getattr(failure.value, "__notes__", ())]).split())
+
+
+@pytest.mark.parametrize(
+    ("system", "scenario", "setting"),
+    [
+        (Postgres(nodes=3, settings=SYNCHRONOUS | {"fsync": "off"}), "power_loss", '"fsync"'),
+        (Etcd(settings={"unsafe-no-fsync": True}), "power_loss", '"unsafe-no-fsync"'),
+        (Redis(nodes=3, settings={"appendonly": True}), "power_loss", '"appendfsync"'),
+        (Galera(settings={"innodb_flush_log_at_trx_commit": 0}), "crash_points", "flush_log_at_trx_commit"),
+    ],
+    ids=["postgres", "etcd", "redis", "galera"],
+)
+def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario, setting):
+    with pytest.raises((AssertionError, NodeDied)) as failure:
+        check(cluster_factory, system, scenario)
+    print(failure.value)
+    assert setting in text_of(failure)
+
+
+@pytest.mark.parametrize(
+    ("system", "scenario"),
+    [
+        (Postgres(nodes=3, settings=SYNCHRONOUS), "power_loss"),
+        (Redis(nodes=3, settings={"appendonly": True, "appendfsync": "always"}), "power_loss"),
+        (Galera(), "crash_points"),
+    ],
+    ids=["postgres", "redis", "galera"],
+)
+def test_the_safe_setting_passes(cluster_factory, system, scenario):
+    assert check(cluster_factory, system, scenario).verdict == "passed"
+
+
+@pytest.fixture
+def installed_etcd():
+    require(Etcd())
+
+
+@pytest.mark.usefixtures("installed_etcd")
+@pytest.mark.cluster(program=Etcd(), disk=True)
+@pytest.mark.parametrize("scenario", ["crash_points", "power_loss"])
+def test_etcd_recovers_from_any_crash(cluster, scenario):
+    cluster.check_replication(scenario)
+
+
+def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster_factory):
+    system = Etcd(version=ETCD_WITH_SNAPSHOT_BUG, settings=FREQUENT_SNAPSHOTS)
+    with pytest.raises(NodeDied, match=r"panic: .* state.commit"):
+        check(cluster_factory, system, "crash_points")
+
+
+def test_etcd_with_the_fix_passes(cluster_factory):
+    system = Etcd(version=ETCD_WITH_SNAPSHOT_FIX, settings=FREQUENT_SNAPSHOTS)
+    assert check(cluster_factory, system, "crash_points").verdict == "passed"
