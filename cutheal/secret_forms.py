@@ -1,7 +1,8 @@
 """Recognizes a secret by its name or by the text around it, as in `password=...` or `redis://:...@host`.
 
 Node logs can be large, so each pattern takes linear time: it begins with a keyword or a delimiter, and
-either consumes what it has scanned or stops at the next place where it could begin.
+either consumes what it has scanned or stops at the next place where it could begin. A repeated group is
+atomic instead of possessive, because Python before 3.11.5 matches a possessive one wrongly.
 """
 
 import re
@@ -21,9 +22,9 @@ _PASSWORD_NAME = re.compile(_PASSWORD, re.IGNORECASE)
 
 _QUOTE = r"""(?:\\{0,3}["']|&quot;|&#(?:34|39|x27);)"""
 _SCHEME = r"(?:(?:bearer|basic|token|apikey) )?"
-_QUOTED = rf"[bE]?(?P<quote>{_QUOTE})(?![\s,)\]}}]){_SCHEME}(?P<quoted>(?:(?!(?P=quote))(?:\\.|[^\n]))*+)"
+_QUOTED = rf"[bE]?(?P<quote>{_QUOTE})(?![\s,)\]}}]){_SCHEME}(?P<quoted>(?>(?:(?!(?P=quote))(?:\\.|[^\n]))*))"
 """The closing quote is optional, because the text may have been shortened."""
-_BARE = rf"""{_SCHEME}(?![=(\[{{<]|f["'])(?P<bare>(?:(?![,;][\w ]{{1,30}}=|</|\\[rn])[^\s&"'`])++)"""
+_BARE = rf"""{_SCHEME}(?![=(\[{{<]|f["'])(?P<bare>(?>(?:(?![,;][\w ]{{1,30}}=|</|\\[rn])[^\s&"'`])+))"""
 _VALUE = rf"(?:{_QUOTED}|{_BARE})"
 _NEXT_WORD = rf"(?:{_QUOTE}, ?(?=b?{_QUOTE})| {{1,8}})"
 """What separates two arguments, in a list or on a command line."""
@@ -44,10 +45,10 @@ _FORMS = [
         ("password |identified ", rf"\b(?P<name>password|identified (?:with \w{{1,40}} )?by) {_QUOTED}"),
         ("header value", rf"header value:? {_QUOTED}"),  # how requests and http.client refuse one
         ("bearer |basic |auth ", rf"\b(?-i:(?:Bearer|Basic|AUTH) {_NO_WORD})(?P<bare>[\w.~+/=-]{{6,}})"),
-        ("cookie: ", r"""\bcookie: (?P<bare>[\w.-]{1,80}=(?:(?!\\[rn])[^\r\n"'])*+)"""),
+        ("cookie: ", r"""\bcookie: (?P<bare>[\w.-]{1,80}=(?>(?:(?!\\[rn])[^\r\n"'])*))"""),
         ("@", rf"""://[^\s/:"'\[]*+:(?!\d{{1,5}}[/?#,'])(?P<url>{_IN_AUTHORITY}+|{_IN_URL}+)@"""),
         ("@tcp|@unix", r":(?P<url>[^\s:]+)@(?:tcp|unix)\("),  # Go's MySQL driver
-        ("private key", r"PRIVATE KEY-----(?:\\n|\s)*+(?P<quoted>(?:\\n|[\w+/=\s]){40,})"),
+        ("private key", r"PRIVATE KEY-----(?>(?:\\n|\s)*)(?P<quoted>(?:\\n|[\w+/=\s]){40,})"),
     )
 ]
 """Pairs of a hint, which is much faster to search for in lowercase text, and the form that contains it."""
@@ -67,7 +68,7 @@ _NO_VALUE = re.compile(r"|none|null|nil|true|false|yes|no|on|off|\.*", re.IGNORE
 _PLACEHOLDER = re.compile(r"\*+|\$\{?[A-Z_][A-Z\d_]*\}?|\{[a-z_][\w.\[\]()']*\}|%s|\$\d", re.ASCII)
 _CODE = re.compile(r"str|bytes|int|[A-Z]+(?:_[A-Z]+)+|self\.\w+|[A-Za-z_][\w.]*[(\[](?:[a-z_.\d]*|\).*)")
 """Tracebacks quote source code, in which the value of `password=` is usually an expression."""
-_WORDS = re.compile(r"[a-z]+|[A-Z]+|[a-z]*+(?:[A-Z][a-z]{2,}+)++")
+_WORDS = re.compile(r"[a-z]+|[A-Z]+|[a-z]*+(?>(?:[A-Z][a-z]{2,}+)+)")
 _FURTHER_WORD = re.compile(r",? [A-Za-z]")
 _LONG_RUN = re.compile(r"[A-Za-z\d]{12,}")
 _PERCENT_ESCAPE = re.compile(r"%[\dA-F]{2}")

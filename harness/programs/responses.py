@@ -111,7 +111,8 @@ def _error_of(response: Any, node: Observed | None) -> ApiError | None:
     if status >= HTTPStatus.MULTIPLE_CHOICES:
         return redirect_error(status, getattr(response, "headers", {}), url)
     # The client may have followed a redirect to the leader, whose data all nodes would then share.
-    if is_same_node(url, url_of(_first_response_of(response)), node.plan if node else None):
+    asked_url = url_of(_first_response_of(response))
+    if url == asked_url or is_same_node(url, asked_url, node.plan if node else None):
         return None
     return _followed_redirect_error(response)
 
