@@ -6,7 +6,7 @@ permissions:
   contents: read
 
 env:
-  # Where cutheal comes from: its repository, at a commit that you have tried. A wheel will do too: ./cutheal-0.14.0-py3-none-any.whl
+  # Where cutheal comes from: its repository, at a commit that you have tried. A wheel will do too: ./cutheal-0.15.0-py3-none-any.whl
   CUTHEAL: git+https://github.com/OWNER/cutheal@COMMIT
 
 jobs:

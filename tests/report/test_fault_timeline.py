@@ -106,7 +106,10 @@ def test_faults_count_as_active_when_the_exception_was_raised() -> None:
                 nodes=[],
                 faults=[outer, inner],
                 parts=Namespace(
-                    leaders=Namespace(group_labels=dict), failovers=(), drills_since=lambda _since: ()
+                    leaders=Namespace(group_labels=dict),
+                    failovers=(),
+                    drills_since=lambda _since: (),
+                    crash_point_since=lambda _since: None,
                 ),
                 stall_warning=lambda _since: "",
                 pace=REAL_PACE,
