@@ -6,6 +6,7 @@ import socket
 from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
+from itertools import count
 from typing import Any
 from unittest.mock import Mock
 
@@ -16,6 +17,7 @@ from cutheal.harness.checkers.operation import Outcome
 from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
 from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from cutheal.harness.workload.clients import FunctionClient
+from cutheal.remarks import RemarkKind
 
 CLOSED = "closed on Sundays"
 
@@ -65,6 +67,32 @@ def check_with_stale_reads(cluster: Cluster, is_stale: Callable[[str], bool], wi
 def test_writes_that_only_a_deposed_leader_has_are_lost(cluster: Cluster) -> None:
     with pytest.raises(AssertionError, match="lost"):
         check_with_stale_reads(cluster, lambda node: node != "s1", within_s=1)
+
+
+def test_a_failed_read_does_not_hide_the_writes_that_a_node_has_lost(cluster: Cluster) -> None:
+    reads = count(1)
+
+    def is_stale(node: str) -> bool:
+        if node == "s3" and next(reads) == 2:
+            refuse()
+        return node == "s3"
+
+    with pytest.raises(AssertionError, match="lost"):
+        check_with_stale_reads(cluster, is_stale, within_s=60)
+
+
+def test_a_stale_node_that_stops_serving_reads_gets_a_remark(cluster: Cluster) -> None:
+    reads = count(1)
+
+    def is_stale(node: str) -> bool:
+        if node == "s3" and next(reads) > 1:
+            refuse()
+        return node == "s3"
+
+    check_with_stale_reads(cluster, is_stale, within_s=10)
+    (remark,) = cluster.parts.remarks.take()
+    assert remark.kind is RemarkKind.UNCHECKED
+    assert "s3" in remark.text
 
 
 def test_a_lagging_replica_gets_time_to_catch_up(cluster: Cluster) -> None:
