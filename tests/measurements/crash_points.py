@@ -86,15 +86,22 @@ def main(argv: Sequence[str] | None = None) -> int:
         for name, runs in document.items()
         for costs in runs
     ]
+    for name, (short, long) in results.items():
+        factors = ", ".join(f"{cost} x{growth:.1f}" for cost, growth in growths(short, long).items())
+        lines.append(f"{name}: {factors}; the goals are {'met' if meets_goals(short, long) else 'missed'}")
     print_result(arguments, document, "\n".join(lines))
     return ExitCode.OK if all(meets_goals(*runs) for runs in results.values()) else ExitCode.FAILED
 
 
+def growths(short: Costs, long: Costs) -> dict[str, float]:
+    """Return how many times each cost of the long run is that of the short one."""
+    costs = ("finish_s", "recording_mib", "restore_s")
+    return {cost: getattr(long, cost) / getattr(short, cost) for cost in costs}
+
+
 def meets_goals(short: Costs, long: Costs) -> bool:
-    growths = [
-        getattr(long, cost) / getattr(short, cost) for cost in ("finish_s", "recording_mib", "restore_s")
-    ]
-    return max(growths) <= FACTOR and all(costs.restore_s <= costs.restart_s for costs in (short, long))
+    is_linear = max(growths(short, long).values()) <= FACTOR
+    return is_linear and all(costs.restore_s <= costs.restart_s for costs in (short, long))
 
 
 def measure(cluster: Cluster, subject: Subject, count: int, arguments: argparse.Namespace) -> Costs:

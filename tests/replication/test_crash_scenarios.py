@@ -1,8 +1,19 @@
 """The scenarios `crash_points` and `power_loss` restart a store from the instants of a recorded run."""
 
+from dataclasses import dataclass
+
 import pytest
 
-from cutheal import SCENARIOS, NodeDied, Unsupported, read_history
+from cutheal import (
+    SCENARIOS,
+    Clients,
+    DistributedSystem,
+    HttpClient,
+    NodeDied,
+    ReplicatedStore,
+    Unsupported,
+    read_history,
+)
 from cutheal.harness.checkers.model_registry import check_history
 from cutheal.harness.cluster.replication import crash_rounds
 from tests.replication.stores import durable, quirks
@@ -100,6 +111,47 @@ def test_data_elsewhere_is_noticed_even_if_only_the_last_point_is_tried(cluster_
     result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
     assert result.verdict == "not tested"
     assert any("an earlier point" in note for note in result.notes)
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_failure_that_a_shared_mapping_may_have_caused_is_not_tested(cluster_factory, monkeypatch):
+    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
+    cluster = cluster_of(cluster_factory, quirks.CountsInAMapping)
+    result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    assert result.verdict == "not tested"
+    assert any("`count` of s" in note for note in result.notes)
+
+
+@dataclass(frozen=True)
+class AlwaysNeedsAnOperator(DistributedSystem):
+    name = "operated"
+
+    def programs(self, prefix):
+        store = program(quirks.make_app, {"QUIRK": "LastWriterWins"}, netns=True)
+        return {f"{prefix}s{number}": store for number in (1, 2, 3)}
+
+    def url(self, addresses):
+        return f"http://{addresses[0]}"
+
+    def write(self, leader, others, key):
+        pass
+
+    def clients(self):
+        replicated = ReplicatedStore(
+            functions=KEYS["eventual"],
+            ruled_out={"failover": "it has no leader"},
+            crash_problem=lambda _nodes: "it needs an operator",
+        )
+        return Clients(connect=lambda node: HttpClient(node.address), store={}, replicated=replicated)
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_store_whose_points_are_all_skipped_is_not_tested(cluster_factory, monkeypatch):
+    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
+    cluster = cluster_factory(program=AlwaysNeedsAnOperator(), disk=True)
+    result = cluster.check_replication("crash_points", **BRIEFLY)
+    assert result.verdict == "not tested"
+    assert any("skipped 1, because it needs an operator; raise within_s=" in note for note in result.notes)
 
 
 @pytest.mark.slow

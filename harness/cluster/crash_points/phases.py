@@ -67,10 +67,13 @@ class Phases:
         events += [phase for node in nodes for phase in _phases_of_node(node, since)]
         events.sort(key=lambda phase: phase.since)
         self._phases: list[Phase] = []
+        previous = None
         for time in sorted({phase.since for phase in (*events, *labels)}):
             label = _latest(labels, time)
             phase = label if label and label.clause else _latest(events, time) or Phase(time)
-            self._phases.append(phase._replace(since=time))
+            if phase is not previous:  # A label lasts through the faults that begin or end during it.
+                self._phases.append(phase._replace(since=time))
+            previous = phase
         times = [phase.since for phase in self._phases]
         self._leaders = {
             time: {(seen.group, seen.key): seen.leader for seen in sightings if seen.at < until}.values()

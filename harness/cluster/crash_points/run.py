@@ -63,6 +63,8 @@ class CrashPointRun:
         self._power_loss = power_loss
         self.budget_real_s = budget_real_s
         """The loop begins no further point after this time. It may be changed until then."""
+        self.budget_argument = "budget_real_s"
+        """The argument with which the user can raise that time."""
         self.stage = Stage.NEW
         self.current: CrashPoint | None = None
         """The point from which the nodes were last started, until the loop has ended."""
@@ -273,7 +275,7 @@ class CrashPointRun:
         clauses = [f"tried {self.tried} of {pluralize(self.kinds, 'kind')} of {points}, from {steps}"]
         clauses += [f"skipped {count}, because {reason}" for reason, count in self.skipped.items()]
         if self._pending and self.stage is Stage.OVER:
-            clauses.append("raise budget_real_s= for the others")
+            clauses.append(f"raise {self.budget_argument}= for the others")
         if self._mapped_file:
             clauses.append(
                 f"the changes of {self._mapped_file} through a shared mapping were not seen in order"

@@ -24,6 +24,9 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 BUDGET_REAL_S = 120.0
 """No further point is tried after this time."""
 
+BUDGET_GROWS_FROM_REAL_S = 30.0
+"""If `within_s` is longer than this, which is its default, the budget grows in proportion."""
+
 FEW_KEYS = 5
 
 LOAD_CHANGES = 6000
@@ -63,7 +66,9 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     also finds a change that is acknowledged before it is synced.
     """
     store = stage.store
-    points = store.parts.crash_points(power_loss=power_loss, budget_real_s=BUDGET_REAL_S)
+    budget_real_s = BUDGET_REAL_S * max(1.0, store.within_real_s / BUDGET_GROWS_FROM_REAL_S)
+    points = store.parts.crash_points(power_loss=power_loss, budget_real_s=budget_real_s)
+    points.run.budget_argument = "within_s"
     is_recorded = False
     try:
         with points:

@@ -4,16 +4,16 @@ What happened after the point never happened for those nodes. So each point gets
 is a copy of the check's history up to that instant. The usual waits and the model "eventual" do the rest.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
-from itertools import cycle, product
+from itertools import cycle
 from typing import cast
 
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.checkers.grouping import successful
-from cutheal.harness.checkers.history import Call
+from cutheal.harness.checkers.history import Call, Json
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks.recording import Recording
@@ -61,7 +61,9 @@ def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
     store.moment = Event.RESTARTED.of("all nodes")
     store.verdict.result.notes.append(run.summary())  # The summary of the run has this line already.
     await_return(store, store.nodes)
-    if evidence := evidence or _leftover(store, trial_keys[-1:]):
+    if not evidence and trial_keys:
+        evidence = _leftover(store, trial_keys[-1])
+    if evidence:
         store.verdict.note_not_tested(_STATE_ELSEWHERE, evidence)
         raise StateElsewhere
     if not run.tried:
@@ -98,19 +100,27 @@ def _try_point(
 
 
 def _explain(trial: CheckedStore, error: Exception) -> None:
-    """Complete the error of a node that does not start. The other failures of a check have all this."""
+    """Complete the error of a node that does not start. Other failures already have these texts."""
     if trial.verdict.result.verdict != "failed":
         trial.verdict.fail(f"A node does not work {trial.moment}")
         for text in explain_crash(trial):
             error.add_note(text)
 
 
-def _leftover(store: CheckedStore, trial_keys: Iterable[str]) -> str | None:
+def _leftover(store: CheckedStore, key: str) -> str | None:
     """Describe a key of the last point that a node still shows, although its files have been put back."""
-    for key, node in product(trial_keys, store.replicas.clients):
-        with suppress(Refused, Indeterminate):
-            if store.replicas.perform_unrecorded(node, Call(f="read", key=key)) is not None:
-                return f"{node} still showed {abbreviate(key)}, which was written at an earlier point"
+    shown: dict[str, Json] = {}
+
+    def have_all_responded() -> bool:
+        for node in store.replicas.clients.keys() - shown.keys():
+            with suppress(Refused, Indeterminate):
+                shown[node] = store.replicas.perform_unrecorded(node, Call(f="read", key=key))
+        return len(shown) == len(store.nodes)
+
+    # A node that never responds fails the check's next wait.
+    store.poll("the nodes to serve reads", have_all_responded, store.within_real_s)
+    if keepers := sorted(node for node, value in shown.items() if value is not None):
+        return f"{keepers[0]} still showed {abbreviate(key)}, which was written at an earlier point"
     return None
 
 

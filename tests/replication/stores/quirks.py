@@ -2,6 +2,7 @@
 
 import ctypes
 import json
+import mmap
 import os
 import select
 import threading
@@ -515,6 +516,26 @@ class RewritesItsStateInPlace(LastWriterWins):
         with self.lock:
             super().commit(record)
             self.count_path.write_text(str(len(self.feed)))
+
+
+class CountsInAMapping(LastWriterWins):
+    """This is correct. It counts each record in a shared mapping first, and checks the count at a start."""
+
+    def start(self):
+        path = self.directory / "count"
+        with path.open("a+b") as file:
+            file.truncate(mmap.PAGESIZE)
+            self.count = memoryview(mmap.mmap(file.fileno(), mmap.PAGESIZE)).cast("Q")
+        app = super().start()
+        with self.lock:
+            if self.count[0] < len(self.feed):
+                raise RuntimeError("the journal has records that were never counted")
+        return app
+
+    def commit(self, record):
+        with self.lock:
+            self.count[0] += 1
+            super().commit(record)
 
 
 class AcknowledgesBeforeItStores(LastWriterWins):
