@@ -49,8 +49,8 @@ def nodes_of_store(roster: Roster, writers: Collection[Node]) -> list[Node]:
         return peers
 
     def is_replica(node: Node) -> bool:
-        # Without `data=`, a server counts only beside a primary that has a program to itself. Otherwise it is
-        # more likely an application or a router.
+        # Another server without `data=` counts as a replica only if just one node runs the writers' program,
+        # as a primary does. Otherwise it is more likely an application or a router.
         has_data = Capability.CONVERGENCE in node.program.capabilities
         return not node.state.part and (has_data or (len(peers) == 1 and has_port(node.program)))
 
@@ -180,7 +180,9 @@ class Replicas:
             return kind is Kind.OK
 
         def read_all_on(node: str) -> None:
-            all(not self._is_closing and read_on(node, key) for key in shown)
+            for key in shown:
+                if self._is_closing or not read_on(node, key):
+                    return
 
         if self._pool and len(names) > 1 and len(shown) > 1:
             for future in [self._pool.submit(copy_context().run, read_all_on, node) for node in names]:

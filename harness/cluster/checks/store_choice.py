@@ -220,10 +220,10 @@ def _uses_declared_store(part: Part, clients: Clients, arguments: StoreArguments
         later_rule_applies = arguments.store or EVENTUAL in clients.store or given.keys() - {"setup"}
         return arguments.model == EVENTUAL and not later_rule_applies
     # With `connect=`, the test's functions do not depend on the connection that a subclass has replaced.
-    needs_its_connection = bool(given) and not arguments.connect
-    return not (
-        is_ready_made(part.system) and has_overridden_store(clients, has_own_functions=needs_its_connection)
-    )
+    has_own_functions = bool(given) and not arguments.connect
+    if is_ready_made(part.system):
+        return not has_overridden_store(clients, has_own_functions=has_own_functions)
+    return True
 
 
 def _declared_choice(

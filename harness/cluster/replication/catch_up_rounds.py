@@ -15,7 +15,7 @@ from cutheal.harness.checkers.history import Kind
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.data_files import Files, describe_files, has_data_files
 from cutheal.harness.cluster.replication.moments import Event
-from cutheal.harness.cluster.replication.stage import QUICK_POLL_REAL_S, Round, Stage
+from cutheal.harness.cluster.replication.stage import FAILED_REPLICATION_WAIT, QUICK_POLL_REAL_S, Round, Stage
 from cutheal.harness.cluster.replication.stories import DELETE
 from cutheal.harness.programs.protocol import Capability
 
@@ -33,9 +33,6 @@ WATCHED_KEYS = 4
 READ_POLL_REAL_S = 0.002
 FILE_POLL_REAL_S = 0.0005
 """A kill has to follow its signal within milliseconds, or the node will have finished that step."""
-
-FAILED_REPLICATION_WAIT = 1 / 6
-"""After the changes, the cut goes on for this long, so that attempts to send them to the node fail."""
 
 FILE_WRITE_WAIT = 1 / 2
 """A node that has been reconnected gets this long to write to its files."""

@@ -42,7 +42,9 @@ def _retry_until_done(store: CheckedStore, change: Change, accepting: Sequence[s
         if error is None:
             return True
         errors[node] = error
-        return value is None and node in accepting and _retry_refused_delete(store, node, key)
+        if value is None and node in accepting:
+            return _retry_refused_delete(store, node, key)  # This sends further changes, and may wait.
+        return False
 
     what = "a delete" if value is None else "a write"
     if not store.poll(

@@ -26,9 +26,10 @@ def overwrite(stage: Stage, a: Node, b: Node, c: Node) -> None:
     counter overflows.
     """
     keys = _written_ahead(stage, a, [SKEW_UPDATE, SKEW_DELETE, SKEW_UPDATE, SKEW_DELETE, SKEW_REWRITES])
+    count_on_b = len(stage.store.keys.select([SKEW_UPDATE, SKEW_DELETE]))  # `stories=` may leave some out.
     with stage.short_round(Event.SKEW_OVERWRITTEN.of(a)):
-        stage.play(keys[:2], b, c)
-        stage.play(keys[2:], c, b)
+        stage.play(keys[:count_on_b], b, c)
+        stage.play(keys[count_on_b:], c, b)
 
 
 def overwrite_after_restart(stage: Stage, a: Node, b: Node, c: Node) -> None:

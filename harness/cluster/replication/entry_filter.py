@@ -91,7 +91,9 @@ class EntryFilter:
         if entry in self.ignored or entry in self._left_out_for_good or self._keys.are_only_trials_in(entry):
             return False
         was_equal = self._wait.difference_counts[entry] < self._wait.look_count
-        return not (self._is_restless(entry) or (entry in self._wait.unrelated and was_equal))
+        if entry in self._wait.unrelated and was_equal:
+            return False
+        return not self._is_restless(entry)
 
     def observe(
         self, views: Mapping[str, View], differing: set[str], foreign: Collection[str], *, is_in_sync: bool

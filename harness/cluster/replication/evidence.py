@@ -94,7 +94,7 @@ def account_for_cuts(store: CheckedStore, rounds: Sequence[Sequence[ActiveCut]])
 def account_for_comparisons(store: CheckedStore) -> None:
     """Say which nodes and which data the check has not really compared."""
     verdict, contents = store.verdict, store.contents
-    if not contents.show_changes:
+    if not contents.reflect_changes:
         _account_for_reads(store)
     if not store.choice.routes_by_key:
         _account_for_stand_ins(store)

@@ -139,7 +139,7 @@ def _explain_divergence(store: CheckedStore, *, do_contents_differ: bool) -> str
         do_contents_differ
         or contents.filter.ignored
         or contents.filter.uncompared
-        or not contents.show_changes
+        or not contents.reflect_changes
     ):
         return f"The nodes had {store.format_duration(store.within_real_s)} to agree; within_s= changes that."
     return (

@@ -69,7 +69,7 @@ class Keys:
         *,
         suffix: str = "",
         first_value: str | None = None,
-        prefers: Callable[[str], bool] = bool,
+        prefers: Callable[[str], bool] = lambda _key: True,
     ) -> str:
         """Return an unused key for a story, and if possible one that a predicate prefers."""
 
@@ -87,7 +87,7 @@ class Keys:
         return key
 
     def without_agreements(self) -> "Keys":
-        """Return a copy in which the nodes have agreed on nothing. Keys that it creates stay unknown here."""
+        """Return a copy in which the nodes have agreed on nothing. Its new keys are not checked here."""
         other = copy(self)
         other.stories, other.first_values = dict(self.stories), dict(self.first_values)
         other.skipped, other.agreed_values, other.agreed_changes = {}, {}, {}

@@ -3,21 +3,28 @@
 A story has a first part for the node `here`, and may have a second part for the node `there`. After the
 attempt to send the first part, a key is done, or is in one of three states:
 
-| State    | The first part                     | The story goes on               | In a sharded store       |
-| -------- | ---------------------------------- | ------------------------------- | ------------------------ |
-| waiting  | has succeeded, and the story waits | when `there` shows that part    | A failed read ends it    |
-| failed   | was sent, and has failed           | when its node accepts again     | It is never played again |
-| unplayed | found no node that accepts writes  | when any node accepts again     | Only if sent in sequence |
+| State    | The first part                     | The story goes on            |
+| -------- | ---------------------------------- | ---------------------------- |
+| waiting  | has succeeded, and the story waits | when `there` shows that part |
+| failed   | was sent, and has failed           | when its node accepts again  |
+| unplayed | found no node that accepts writes  | when any node accepts again  |
 
-A sharded store drops stories sooner, because a key whose shard is out of reach would only fail again.
 Until a story has ended, `Keys.skipped` has a sentence for the failure that says how far it got.
 
-During a fault, nodes may be unable to take writes, which the player handles in three ways:
+During a fault, a node may be unable to take writes. The player assumes at first that an error is due to the
+node. If that node is unavailable (see `writer_health.py`), another one plays its part. If all nodes are, they
+may be electing a leader, so the player probes them for as long as a fault lasts.
 
-- If a node is unavailable (see `writer_health.py`), another node plays its part.
-- If all nodes are, they may be electing a leader. The player probes them for as long as a fault lasts.
-- If a node fails one key twice and accepts another in between, the store is *sharded*, and the fault has made
-  only some keys unavailable. Errors then count less, and a refused change is offered to the other nodes.
+In a store with shards, an error may instead be due to the key, whose shard is out of reach. The player infers
+that from the responses, in `_replay_failed_stories`. Once `_errors_depend_on_key` is set, five rules change:
+
+| Method                    | Usually                             | If errors depend on the key              |
+| ------------------------- | ----------------------------------- | ---------------------------------------- |
+| `play`                    | Plays one story after another       | Uses threads, so that timeouts overlap   |
+| `play_waiting_stories`    | Repeats a failed read               | Ends that story                          |
+| `retry_unavailable_nodes` | Plays the failed stories again      | Drops them, as they would fail again     |
+| `send`                    | Ends a story at a refusal           | Offers its first change to other nodes   |
+| `_perform`                | Gives a node up after a few errors  | Tolerates timeouts, and many more errors |
 """
 
 from collections import defaultdict
@@ -81,12 +88,14 @@ class _Phase:
 class Player:
     """Plays stories from one thread, through that thread's clients."""
 
-    def __init__(self, store: CheckedStore, replicas: Replicas, *, is_sharded: bool = False) -> None:
+    def __init__(
+        self, store: CheckedStore, replicas: Replicas, *, errors_depend_on_key: bool = False
+    ) -> None:
         self._store = store
         self._keys = store.keys
         self._replicas = replicas
-        self._is_sharded = is_sharded
-        """Once this is True, it stays so, even in later phases."""
+        self._errors_depend_on_key = errors_depend_on_key
+        """Once this is True, it stays so, even in later phases. The module's docstring has its effects."""
         self.begin_phase()
 
     def begin_phase(self) -> None:
@@ -108,7 +117,7 @@ class Player:
         self.phase.partners |= {here: there, there: here}
         deadline = monotonic() + store.within_real_s
         for played, key in enumerate(keys):
-            if self._is_sharded and self._replicas.can_call_in_parallel:
+            if self._errors_depend_on_key and self._replicas.can_call_in_parallel:
                 self._play_in_parallel(keys[played:], here, there)
                 return
             if monotonic() > deadline:
@@ -117,8 +126,8 @@ class Player:
                 store.verdict.note(f"writes were too slow to play the stories of {left}; raise within_s=")
                 return
             store.progress.report_step()
-            if self._await_writer(here):
-                self._test_for_shards(there)
+            if self._await_writer(here):  # Its probe may find that a node which has failed accepts again.
+                self._replay_failed_stories(there)
             self._play_story(key, here, there)
 
     def play_waiting_stories(self) -> bool:
@@ -132,7 +141,7 @@ class Player:
             kind, shown = self._perform(node, Call(f="read", key=key))
             if (kind, shown) == (Kind.OK, story.awaited):
                 self._play_second_part(key, node)
-            elif kind is not Kind.OK and self._is_sharded:
+            elif kind is not Kind.OK and self._errors_depend_on_key:
                 continue  # The key's shard is out of reach, so its story ends here.
             else:
                 self.phase.waiting[key] = story  # It is now last, so that it does not hold up the others.
@@ -153,9 +162,8 @@ class Player:
         for node in recovered:
             self.phase.health[node].on_acknowledged()
         for node in recovered:
-            self._test_for_shards(self.phase.partners[node])
-            # In a sharded store, the failed keys are those whose shard is out of reach, and would fail again.
-            failed = [] if self._is_sharded else self.phase.failed_keys.pop(node, [])
+            self._replay_failed_stories(self.phase.partners[node])
+            failed = [] if self._errors_depend_on_key else self.phase.failed_keys.pop(node, [])
             self.play([*failed, *map(self._keys.new, stories)], node, self.phase.partners[node])
         for node in list(self.phase.unplayed_keys) if recovered else ():
             self.play(self.phase.unplayed_keys.pop(node), node, self.phase.partners[node])
@@ -189,19 +197,18 @@ class Player:
             if node is None:
                 self._keys.skipped[key] = "The story's second part was skipped, because no node took writes."
 
-    def _test_for_shards(self, there: str) -> None:
-        """Switch to the rules for a sharded store, for good, if some errors turn out to depend on the key.
+    def _replay_failed_stories(self, there: str) -> None:
+        """Replay one failed story on each node that has since accepted a change of another key.
 
-        Each node that has failed a story, and has accepted another change since, replays that story. Any
-        error that counts against the node then counts as such proof, even one of the read that follows the
-        story. The quick refusal of a delete does not, because the key may simply be absent.
+        If a request of that story fails again, the node is fine and the key is not, so this sets
+        `_errors_depend_on_key`. A refused delete is no failure here, because the key may simply be absent.
         """
         for node, keys in list(self.phase.failed_keys.items()):
             is_accepting = self.phase.health[node].state is WriterState.ACCEPTING and self._is_running(node)
-            if keys and is_accepting and not self._is_sharded:
+            if keys and is_accepting and not self._errors_depend_on_key:
                 self._play_story(keys.pop(0), node, self.phase.partners.get(node, there))
                 if self.phase.health[node].state is not WriterState.ACCEPTING:
-                    self._is_sharded = True
+                    self._errors_depend_on_key = True
                     self.phase.health.clear()  # The errors so far say nothing about the nodes.
 
     def _play_in_parallel(self, keys: Sequence[str], here: str, there: str) -> None:
@@ -209,7 +216,7 @@ class Player:
         phases: list[_Phase] = []
 
         def play_share(share: Sequence[str], replicas: Replicas) -> None:
-            player = Player(self._store, replicas, is_sharded=True)
+            player = Player(self._store, replicas, errors_depend_on_key=True)
             player.play(share, here, there)
             phases.append(player.phase)
 
@@ -237,7 +244,7 @@ class Player:
             return None, False
         for position, value in enumerate(values):
             kind = self._change(node, key, value)
-            if kind is Kind.FAIL and self._is_sharded and position == 0:
+            if kind is Kind.FAIL and self._errors_depend_on_key and position == 0:
                 node, kind = self._find_owner(node, key, value)
             if kind is not Kind.OK:
                 return node, False
@@ -265,10 +272,10 @@ class Player:
         kind, result = self._replicas.perform(node, call)
         if kind is Kind.OK:
             return kind, result
-        if not self._is_sharded and monotonic() - began > TIMEOUT_AFTER * self._store.for_real_s:
+        if not self._errors_depend_on_key and monotonic() - began > TIMEOUT_AFTER * self._store.for_real_s:
             self.phase.health[node].on_timeout()
         elif (call.f, kind) != ("delete", Kind.FAIL):  # A store may refuse to delete an absent key.
-            self.phase.health[node].on_error(is_sharded=self._is_sharded)
+            self.phase.health[node].on_error(errors_depend_on_key=self._errors_depend_on_key)
         return kind, result
 
     # ---- nodes ----

@@ -1,7 +1,7 @@
 """The scenarios. Each stages faults around the node `a`, and plays all stories inside them.
 
 `b` and `c` are two other nodes. A scenario ends without any fault, and the check then waits for agreement.
-The last four consist of short rounds, which have modules of their own.
+Those that consist of short rounds have modules of their own.
 """
 
 from collections.abc import Callable
@@ -236,6 +236,7 @@ def _empty_node_meets_stale_node(stage: Stage, a: Node, b: Node, c: Node) -> Non
             stage.read(first + second, b)  # The loss of `a` excuses only what no other node has shown.
             downtime.enter_context(stage.down(a, wipe=True))
             next_cut.enter_context(stage.separate(a, c))
+        # The first cut has now healed, and `a` has then started. Only `next_cut` is still active.
         stage.wait(STALE_CONTACT)
     stage.store.moment = Event.EMPTIED_NEAR_STALE_NODE.of(a, c)
 

@@ -51,10 +51,10 @@ class WriterHealth:
         """Record that the node has acknowledged a change."""
         self.state, self.errors_in_a_row = WriterState.ACCEPTING, 0
 
-    def on_error(self, *, is_sharded: bool) -> None:
+    def on_error(self, *, errors_depend_on_key: bool) -> None:
         """Record a failed request. In a sharded store, that may be due to its key, and so counts less."""
         self.errors_in_a_row += 1
-        if self.errors_in_a_row >= (ERRORS_IN_A_ROW_IF_SHARDED if is_sharded else ERRORS_IN_A_ROW):
+        if self.errors_in_a_row >= (ERRORS_IN_A_ROW_IF_SHARDED if errors_depend_on_key else ERRORS_IN_A_ROW):
             self.state = WriterState.UNAVAILABLE
         elif self.state is not WriterState.UNAVAILABLE:
             self.state = WriterState.FAILING
