@@ -8,8 +8,8 @@ from cutheal.nodecore.core.model.operations import ServiceView
 from cutheal.nodecore.core.model.records import DEFAULT_GROUP
 from cutheal.nodecore.errors import BadRequest, NotFound
 from cutheal.nodecore.runtime.wire import naming_json, parameters
-from cutheal.nodecore.runtime.wire.datum_codec import datum_instance_body
 from cutheal.nodecore.runtime.wire.http_messages import HttpResponse, json_response
+from cutheal.nodecore.runtime.wire.instance_formats import datum_instance_body
 from cutheal.nodecore.runtime.wire.json_codec import wall_clock_ms
 from cutheal.nodecore.runtime.wire.parameter_binding import PARAMETER_BY_FIELD
 from cutheal.nodecore.runtime.wire.parameters import Parameters

@@ -139,13 +139,10 @@ class DeregisterInstance(InstanceScoped, frozen=True, kw_only=True):
 
 
 class PatchInstance(InstanceScoped, frozen=True, kw_only=True):
-    """PATCH /instance: change the fields that are not None."""
+    """PATCH /instance: change some fields of an instance, and keep the others."""
 
-    weight: float | None = None
-    healthy: bool | None = None
-    enabled: bool | None = None
-    metadata: records.Metadata | None = None
-    app: str | None = None
+    new_values: tuple[tuple[str, object], ...] = ()
+    """Pairs of a name from `records.PATCHABLE_FIELDS` and its value."""
     ephemeral: bool | None = None
     """None selects whichever kind of instance this node has under that identity."""
 

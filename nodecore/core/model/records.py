@@ -53,6 +53,12 @@ class Instance(Struct, frozen=True, kw_only=True):
         return replace(self, metadata=changed_metadata(self.metadata, changes, remove=remove))
 
 
+_FIXED_FIELDS = ("ip", "port", "service", "cluster", "ephemeral", "marked", "said_healthy")
+
+PATCHABLE_FIELDS = tuple(name for name in Instance.__struct_fields__ if name not in _FIXED_FIELDS)
+"""The fields of an `Instance` that a client may change with PATCH /instance."""
+
+
 class Instances(Struct, frozen=True):
     """All instances of one service. This is the unit that Distro replicates."""
 

@@ -145,9 +145,7 @@ class InstanceRequests(Struct):
                 f"{operation.ip}:{operation.port} in cluster {operation.cluster} of {operation.service}"
             )
             return RefusedAnswer(400, f"instance not found: {location}")
-        names = ("weight", "healthy", "enabled", "metadata", "app")
-        changes = {name: value for name in names if (value := getattr(operation, name)) is not None}
-        self._write_if_changed(key, [replace(stored, **changes)], now)
+        self._write_if_changed(key, [replace(stored, **dict(operation.new_values))], now)
         return Done()
 
     def _change_metadata(self, key: str, operation: operations.ChangeMetadata, now: float) -> Answer:

@@ -11,7 +11,6 @@ from cutheal.nodecore.core.model.datum_keys import SWITCH_KEY, is_persistent, me
 from cutheal.nodecore.core.model.operations import ChangeMetadata, GetService, PatchInstance, RegisterInstance
 from cutheal.nodecore.core.model.records import Instance, Instances, Service
 from cutheal.nodecore.core.parts import NodeParts
-from cutheal.nodecore.core.persistent.state_machines import PATCHED_FIELDS
 
 
 class PersistentRequests(Struct):
@@ -67,7 +66,7 @@ class PersistentRequests(Struct):
         if not is_persistent(key):
             message = f"namespaceId {operation.namespace} cannot hold persistent instances: use another one"
             return answers.RefusedAnswer(400, message)
-        if isinstance(operation, PatchInstance) and operation.healthy is not None:
+        if isinstance(operation, PatchInstance) and "healthy" in dict(operation.new_values):
             message = "cannot patch healthy: health checks decide it for a persistent instance"
             return answers.RefusedAnswer(400, message)
         return answers.CpRequired(_instances_command(operation, key), operation)
@@ -142,8 +141,7 @@ def _instances_command(operation: operations.ListWrite, key: str) -> LogCommand:
         case operations.DeregisterInstance():
             kind, instances = CommandKind.DEREGISTER, [_instance_with(service, operation.identity)]
         case PatchInstance():
-            values = {name: getattr(operation, name) for name in PATCHED_FIELDS}
-            changes = {name: value for name, value in values.items() if value is not None}
+            changes = dict(operation.new_values)
             kind, instances = CommandKind.PATCH, [_instance_with(service, operation.identity, **changes)]
             fields = tuple(sorted(changes))
         case ChangeMetadata():

@@ -52,8 +52,8 @@ class GroupRecords(Generic[_Record]):
         return Applied(changed=((key, record),), value=value)
 
 
-PATCHED_FIELDS = ("weight", "enabled", "metadata", "app")
-"""The fields that a client may patch. Checks decide the health, and the other fields are fixed."""
+_PATCHED_FIELDS = (*(name for name in records.PATCHABLE_FIELDS if name != "healthy"), "said_healthy")
+"""The fields that a PATCH command may set. Checks decide `healthy`, and an operator sets `said_healthy`."""
 
 
 class PersistentLists(GroupRecords[Instances]):
@@ -119,7 +119,7 @@ class PersistentLists(GroupRecords[Instances]):
                 f"{missing.ip}:{missing.port} in cluster {missing.cluster} of {service_of(command.key)}"
             )
             return Rejected(400, f"instance not found: {location}")
-        names = [name for name in (*PATCHED_FIELDS, "said_healthy") if name in command.fields]
+        names = [name for name in _PATCHED_FIELDS if name in command.fields]
         patched = [
             replace(stored[instance.identity], **{name: getattr(instance, name) for name in names})
             for instance in given.instances

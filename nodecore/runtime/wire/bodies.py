@@ -9,25 +9,8 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from cutheal.nodecore.core.model import records
 from cutheal.nodecore.core.model.versioned_list import Entry, Version
+from cutheal.nodecore.runtime.wire.instance_formats import InstanceBody
 from cutheal.nodecore.runtime.wire.json_codec import LenientInt, MetadataJson
-
-
-class InstanceBody(Struct, rename="camel"):
-    """An instance in a datum. Receivers ignore `lastBeat`, because only the owner tracks heartbeats."""
-
-    ip: str
-    port: LenientInt
-    weight: float | None = None
-    healthy: bool | None = None
-    enabled: bool | None = None
-    ephemeral: bool | None = None
-    marked: bool | None = None
-    cluster: str | None = field(default=None, name="clusterName")
-    service: Any = field(default=None, name="serviceName")
-    app: str | None = None
-    metadata: MetadataJson | None = None
-    instance_id: Any = None
-    last_beat: Any = None
 
 
 class InstancesBody(Struct, rename="camel"):
@@ -88,18 +71,6 @@ class ListDigestsBody(Struct):
     """The digests of individual lists, by key. `lists` is absent in a digest of the whole store."""
 
     lists: dict[str, str] | None = None
-
-
-class BeatBody(Struct, kw_only=True, rename={"service": "serviceName"}):
-    """The instance that a full heartbeat describes."""
-
-    ip: str | None = None
-    port: LenientInt
-    cluster: str | None = None
-    service: Any = None
-    weight: float | None = None
-    ephemeral: bool | None = None
-    metadata: MetadataJson | None = None
 
 
 class NamedInstance(Struct, rename={"cluster": "clusterName"}):

@@ -8,30 +8,17 @@ from msgspec.structs import force_setattr
 from cutheal.nodecore.core.model import messages
 from cutheal.nodecore.core.model.records import Datum, Instance, Instances
 from cutheal.nodecore.core.model.versioned_list import Entry, VersionedList
-from cutheal.nodecore.errors import Malformed
-from cutheal.nodecore.runtime.wire.bodies import DatumBody, InstanceBody, InstancesBody, ListBody
+from cutheal.nodecore.runtime.wire.bodies import DatumBody, InstancesBody, ListBody
+from cutheal.nodecore.runtime.wire.instance_formats import datum_instance, datum_instance_body
 from cutheal.nodecore.runtime.wire.json_codec import (
     decode_json_entries,
     encode_json,
-    to_metadata,
     wall_clock_ms,
 )
 
 _InternTable = dict[Hashable, Hashable]
 
-_get_body_fields = attrgetter(*InstanceBody.__struct_fields__[:-1])
-"""Read from an `Instance` all fields of `InstanceBody` except the last, `last_beat`, in one fast call."""
-
-_FIELDS_WITH_DEFAULTS = ("cluster", "weight", "healthy", "enabled", "ephemeral", "marked", "app")
 _INTERNED_FIELDS = ("port", "service", "cluster", "metadata", "app")
-
-
-def datum_instance_body(instance: Instance, now_ms: int) -> InstanceBody:
-    """Return an instance as it appears in a datum."""
-    body = InstanceBody(*_get_body_fields(instance))
-    body.metadata = dict(instance.metadata)
-    body.last_beat = now_ms
-    return body
 
 
 def encode_datums(datums: Iterable[Datum]) -> bytes:
@@ -54,7 +41,7 @@ def decode_datums(body: bytes) -> tuple[Datum, ...]:
     interned: _InternTable = {}
     datums = []
     for key, datum in decode_json_entries(DatumBody, body, "the map of datums"):
-        instances = [_intern(_to_instance(item, key), interned) for item in datum.value.instance_list]
+        instances = [_intern(datum_instance(item, key), interned) for item in datum.value.instance_list]
         datums.append(Datum(key=key, value=Instances(tuple(instances)), timestamp=int(datum.timestamp or 1)))
     return tuple(sorted(datums, key=attrgetter("key")))
 
@@ -73,15 +60,6 @@ def decode_lists(body: bytes) -> messages.ListsByKey:
     interned: _InternTable = {}
     entries = decode_json_entries(ListBody, body, "the map of lists")
     return tuple((key, _to_versioned_list(list_body, interned)) for key, list_body in entries)
-
-
-def _to_instance(body: InstanceBody, key: str) -> Instance:
-    service = key.partition("##")[2] or body.service
-    if not isinstance(service, str):
-        raise Malformed(f"{key}: expected the serviceName of an instance, got {service!r:.80}")
-    present = {name: value for name in _FIELDS_WITH_DEFAULTS if (value := getattr(body, name)) is not None}
-    metadata = to_metadata(body.metadata, f"{key}.metadata")
-    return Instance(ip=body.ip, port=int(body.port), service=service, metadata=metadata, **present)
 
 
 def _list_body(versioned_list: VersionedList) -> ListBody:

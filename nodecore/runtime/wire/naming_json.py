@@ -11,6 +11,7 @@ from cutheal.nodecore.core.model import answers, operations
 from cutheal.nodecore.core.model.datum_keys import bare_name, group_of
 from cutheal.nodecore.core.model.records import ClusterChecks, Instance, Service
 from cutheal.nodecore.runtime.wire.checker_codec import checker_body
+from cutheal.nodecore.runtime.wire.instance_formats import catalog_host_body, host_body
 from cutheal.nodecore.runtime.wire.json_codec import wall_clock_ms
 
 JAVA_AGENT = "Nacos-Java-Client"
@@ -36,7 +37,7 @@ def list_body(answer: answers.InstancesAnswer, list_format: ListFormat) -> dict[
         "name": answer.service,
         "clusters": list_format.clusters,
         "cacheMillis": round(answer.cache_s * 1000),
-        "hosts": [_host_body(instance, is_java=is_java) for instance in answer.instances if instance.enabled],
+        "hosts": [host_body(instance, is_java=is_java) for instance in answer.instances if instance.enabled],
     }
     if not answer.known:
         return body
@@ -47,20 +48,6 @@ def list_body(answer: answers.InstancesAnswer, list_format: ListFormat) -> dict[
         "useSpecifiedURL": False,
         "env": "",
         "metadata": {},
-    }
-
-
-def instance_body(instance: Instance) -> dict[str, object]:
-    """Return the body of GET /instance."""
-    return {
-        "service": instance.service,
-        "ip": instance.ip,
-        "port": instance.port,
-        "weight": instance.weight,
-        "healthy": instance.healthy,
-        "clusterName": instance.cluster,
-        "instanceId": instance.instance_id,
-        "metadata": dict(instance.metadata),
     }
 
 
@@ -129,41 +116,13 @@ def catalog_detail(view: operations.ServiceView) -> dict[str, object]:
     """Return an entry of GET /catalog/services, with its clusters and their instances."""
     clusters = {}
     for name in view.service.clusters:
-        hosts = [_catalog_host_body(instance) for instance in view.instances if instance.cluster == name]
+        hosts = [catalog_host_body(instance) for instance in view.instances if instance.cluster == name]
         clusters[name] = {"hosts": hosts}
     return {
         "serviceName": bare_name(view.service.name),
         "groupName": group_of(view.service.name),
         "clusterMap": clusters,
         "metadata": dict(view.service.metadata),
-    }
-
-
-def _host_body(instance: Instance, *, is_java: bool) -> dict[str, object]:
-    return {
-        "ip": instance.ip,
-        "port": instance.port,
-        "healthy": instance.healthy,
-        "marked": instance.marked,
-        "enabled": instance.enabled,
-        "weight": instance.weight,
-        "ephemeral": instance.ephemeral,
-        "valid": instance.healthy,
-        "instanceId": instance.instance_id,
-        "clusterName": instance.cluster,
-        "serviceName": instance.service if is_java else bare_name(instance.service),
-        "metadata": dict(instance.metadata),
-    }
-
-
-def _catalog_host_body(instance: Instance) -> dict[str, object]:
-    return {
-        "ip": instance.ip,
-        "port": instance.port,
-        "weight": instance.weight,
-        "enabled": instance.enabled,
-        "valid": instance.healthy,
-        "metadata": dict(instance.metadata),
     }
 
 

@@ -67,9 +67,17 @@ PARAMETER_BY_FIELD = {
     "use_instance_port": Parameter("useInstancePort4Check", parameters.parse_boolean),
 }
 
+
+def _read_new_values(given: Parameters) -> tuple[tuple[str, object], ...]:
+    """Return the fields of an instance that a PATCH request sets, with their values."""
+    values = {field: PARAMETER_BY_FIELD[field].read(given) for field in records.PATCHABLE_FIELDS}
+    return tuple((field, value) for field, value in values.items() if value is not None)
+
+
 _READER_BY_FIELD: Mapping[str, FieldReader] = {
     **{field: parameter.read for field, parameter in PARAMETER_BY_FIELD.items()},
     "service": parameters.grouped_service,  # This field combines two parameters.
+    "new_values": _read_new_values,
 }
 
 
@@ -95,8 +103,12 @@ def from_parameters(struct_type: type[_Target], given: Parameters, **custom_read
 
 def to_parameters(struct: Struct) -> dict[str, object]:
     """Return the parameters from which `from_parameters` rebuilds a struct. None values are omitted."""
-    values: dict[str, object] = {}
+    values: dict[str, Any] = {}
     for field in struct.__struct_fields__:
-        if field in PARAMETER_BY_FIELD and (value := getattr(struct, field)) is not None:
-            values[PARAMETER_BY_FIELD[field].name] = dict(value) if field == "metadata" else value
-    return values
+        value = getattr(struct, field)
+        values |= dict(value) if field == "new_values" else {field: value}
+    return {
+        PARAMETER_BY_FIELD[field].name: dict(value) if field == "metadata" else value
+        for field, value in values.items()
+        if field in PARAMETER_BY_FIELD and value is not None
+    }

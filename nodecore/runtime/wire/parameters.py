@@ -14,7 +14,6 @@ from typing import Any
 from cutheal.nodecore.core.model import operations, records
 from cutheal.nodecore.core.model.subscriber import Subscriber
 from cutheal.nodecore.errors import BadRequest, Malformed
-from cutheal.nodecore.runtime.wire.bodies import BeatBody
 from cutheal.nodecore.runtime.wire.json_codec import decode_json, to_metadata
 
 MAX_WEIGHT = 10000
@@ -76,20 +75,6 @@ def parse_subscriber(parameters: Parameters, agent: str, remote_ip: str) -> Subs
         agent=_validate_length("User-Agent", agent),
         clusters=_validate_length("clusters", parameters.get("clusters", "")),
         app=_validate_length("app", optional(parameters, "app", "unknown")),
-    )
-
-
-def parse_full_beat(text: str, service: str) -> records.Instance:
-    """Parse the instance in a full heartbeat. Its service comes from the request, not from the JSON."""
-    beat = decode_json(BeatBody, text, "beat")
-    return records.Instance(
-        ip=validate_ip((beat.ip or "").strip()),
-        port=validate_port(int(beat.port)),
-        service=service,
-        cluster=validate_cluster(beat.cluster or records.DEFAULT_CLUSTER),
-        weight=1.0 if beat.weight is None else parse_weight(str(beat.weight)),
-        ephemeral=beat.ephemeral is not False,
-        metadata=to_metadata(beat.metadata, "beat.metadata"),
     )
 
 

@@ -4,15 +4,22 @@ import hashlib
 import os
 from collections.abc import Iterable
 
-from msgspec import to_builtins
+from msgspec import structs, to_builtins
 
 from cutheal.nodecore.core.model import answers, operations
 from cutheal.nodecore.core.model.datum_keys import namespace_of, service_of
 from cutheal.nodecore.core.model.records import Datum, Instance, Instances, ServerStatus, Service
 from cutheal.nodecore.core.raft.status import RaftStatus
 
-_RARE_FIELD_DEFAULTS = {"marked": False, "app": "DEFAULT", "said_healthy": None}
-"""The fields of an instance that a state shows only if they have another value."""
+_USUAL_FIELDS = ("ip", "port", "cluster", "healthy", "enabled", "weight", "metadata")
+"""The fields of an instance that a state always shows."""
+
+_RARE_FIELD_DEFAULTS = {
+    field.name: field.default
+    for field in structs.fields(Instance)
+    if field.name not in (*_USUAL_FIELDS, "service", "ephemeral")  # These two follow from the list.
+}
+"""The other fields, which a state shows only if they differ from these defaults."""
 
 
 def metrics_body(status: ServerStatus, metrics: operations.MetricsAnswer) -> dict[str, object]:
@@ -87,14 +94,6 @@ def _service_body(service: Service) -> dict[str, object]:
     }
 
 
-def _rare_fields(instance: Instance) -> dict[str, object]:
-    return {
-        name: value
-        for name, default in _RARE_FIELD_DEFAULTS.items()
-        if (value := getattr(instance, name)) != default
-    }
-
-
 def _load_average() -> float:
     try:
         return os.getloadavg()[0]
@@ -116,16 +115,14 @@ def _service_id(key: str) -> str:
 
 def _instances_body(instances: Instances) -> list[dict[str, object]]:
     """Return the instances, sorted by IP address, port and cluster."""
-    return [
-        {
-            "ip": instance.ip,
-            "port": instance.port,
-            "cluster": instance.cluster,
-            "healthy": instance.healthy,
-            "enabled": instance.enabled,
-            "weight": instance.weight,
-            "metadata": dict(instance.metadata),
-            **_rare_fields(instance),
-        }
-        for instance in sorted(instances.instances, key=lambda instance: instance.identity)
-    ]
+    ordered = sorted(instances.instances, key=lambda instance: instance.identity)
+    return [_instance_body(instance) for instance in ordered]
+
+
+def _instance_body(instance: Instance) -> dict[str, object]:
+    body = {name: getattr(instance, name) for name in _USUAL_FIELDS}
+    body["metadata"] = dict(instance.metadata)
+    for name, default in _RARE_FIELD_DEFAULTS.items():
+        if (value := getattr(instance, name)) != default:
+            body[name] = value
+    return body

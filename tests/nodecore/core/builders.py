@@ -47,9 +47,10 @@ def beat(service: str = A0, instance: Instance | None = None) -> Beat:
 
 
 def patch(service: str = A0, **fields: object) -> PatchInstance:
+    new_values = tuple(fields.items())
     return PatchInstance(
-        namespace="public", service=service, ip="10.0.0.1", port=80, cluster="DEFAULT", **fields
-    )  # type: ignore[arg-type]
+        namespace="public", service=service, ip="10.0.0.1", port=80, cluster="DEFAULT", new_values=new_values
+    )
 
 
 def change_metadata(*pairs: tuple[str, str], service: str = A0, remove: bool = False) -> ChangeMetadata:

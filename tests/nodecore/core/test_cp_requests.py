@@ -52,9 +52,9 @@ def persistent(ip: str = "10.0.0.7", **fields: object) -> Instance:
     return replace(make_instance(A0, ip), ephemeral=False, **fields)  # type: ignore[arg-type]
 
 
-def patch(**fields: object) -> PatchInstance:
-    where = {"namespace": "public", "service": A0, "ip": "10.0.0.7", "port": 80, "cluster": "DEFAULT"}
-    return PatchInstance(**(where | fields))  # type: ignore[arg-type]
+def patch(ip: str = "10.0.0.7", ephemeral: bool | None = None, **fields: object) -> PatchInstance:
+    where = {"namespace": "public", "service": A0, "ip": ip, "port": 80, "cluster": "DEFAULT"}
+    return PatchInstance(**where, new_values=tuple(fields.items()), ephemeral=ephemeral)  # type: ignore[arg-type]
 
 
 def get(ip: str = "10.0.0.7", **fields: object) -> GetInstance:

@@ -275,9 +275,16 @@ WRITES: list[InstanceWrite] = [
     Beat(**INSTANCE_KEY, instance=replace(INSTANCE_1, weight=3.0, metadata=AWKWARD_METADATA)),
     PatchInstance(**INSTANCE_KEY),
     PatchInstance(
-        **INSTANCE_KEY, weight=1 / 3, healthy=True, enabled=False, metadata=AWKWARD_METADATA, app="shop"
+        **INSTANCE_KEY,
+        new_values=(
+            ("weight", 1 / 3),
+            ("healthy", True),
+            ("enabled", False),
+            ("metadata", AWKWARD_METADATA),
+            ("app", "shop"),
+        ),
     ),
-    PatchInstance(**INSTANCE_KEY, metadata=()),
+    PatchInstance(**INSTANCE_KEY, new_values=(("metadata", ()),)),
     ChangeMetadata(**SERVICE_KEY, metadata=AWKWARD_METADATA, remove=False, instances=None),
     ChangeMetadata(**SERVICE_KEY, metadata=AWKWARD_METADATA, remove=True, instances=()),
     ChangeMetadata(
@@ -319,5 +326,5 @@ def test_large_metadata_is_forwarded_in_the_body() -> None:
         ChangeMetadata(**SERVICE_KEY, metadata=long, remove=remove, instances=None)
         for remove in (False, True)
     ]
-    for operation in (PatchInstance(**INSTANCE_KEY, metadata=long), *changes):
+    for operation in (PatchInstance(**INSTANCE_KEY, new_values=(("metadata", long),)), *changes):
         assert len(encode_request(Forward(operation), "127.0.0.1:1").target) < LINE_BYTES_MAX
