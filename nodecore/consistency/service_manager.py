@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from cutheal.nodecore.consistency import distro, service
-from cutheal.nodecore.consistency.protocol import CommandRequest, ReadRequest
-from cutheal.nodecore.core.model import answers, commands, events, operations
+from cutheal.nodecore.consistency.protocol import CommandRequest
+from cutheal.nodecore.core.model import answers, commands, events, operations, records
 from cutheal.nodecore.core.model.datum_keys import ephemeral_key
 from cutheal.nodecore.errors import NodeError, OutcomeUnknown
 from cutheal.nodecore.runtime.driver import Runtime, wait_for_reply
@@ -39,15 +39,15 @@ class ServiceManager:
             return answer
         request = answer.request
         if isinstance(request, commands.Query):
-            response = self.consistency.read(ReadRequest(group=request.group, key=request.key))
+            datum = self.consistency.get(request.key)
+            record = None if datum is None else datum.value
         else:
             response = self.consistency.write(request)
-        if not response.success:
-            return answers.RefusedAnswer(response.status, response.error_message)
+            if not response.success:
+                return answers.RefusedAnswer(response.status, response.error_message)
+            record = response.data if isinstance(response.data, records.Record) else None
         try:
-            return self._submit(
-                operations.CpCompleted(answer.operation, service.record_from_response(response))
-            )
+            return self._submit(operations.CpCompleted(answer.operation, record))
         except NodeError as error:
             message = f"CP accepted the request, but this node could not complete it: {error}"
             raise OutcomeUnknown(message) from error

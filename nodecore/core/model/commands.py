@@ -67,10 +67,9 @@ class LogCommand(Struct, frozen=True):
     """Whether the submitting node has an ephemeral list for the service, which proves that it exists."""
 
 
-class Query(Struct, frozen=True, kw_only=True):
+class Query(Struct, frozen=True):
     """A request to read the record under a key."""
 
-    group: str
     key: str
 
 

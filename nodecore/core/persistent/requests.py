@@ -111,7 +111,7 @@ class PersistentRequests(Struct):
             if operation.consistency is operations.Consistency.STALE:
                 return None
             key = metadata_key(operation.namespace, operation.service)
-            return answers.CpRequired(commands.Query(group=commands.METADATA_GROUP, key=key), operation)
+            return answers.CpRequired(commands.Query(key), operation)
         if operation.ephemeral or (operation.ephemeral is None and self._has_ephemeral_instance(operation)):
             return None
         key = persistent_key(operation.namespace, operation.service)
@@ -120,7 +120,7 @@ class PersistentRequests(Struct):
         if operation.consistency is operations.Consistency.STALE:
             applied = self._parts.services.persistent(operation.namespace, operation.service)
             return self._parts.instances.get_persistent(operation, applied)
-        return answers.CpRequired(commands.Query(group=commands.INSTANCES_GROUP, key=key), operation)
+        return answers.CpRequired(commands.Query(key), operation)
 
 
 def _prepare_switch_change(operation: operations.ChangeSwitches) -> answers.CpRequired:
