@@ -12,13 +12,13 @@ from tests.integration.model.stories import SINGLE_WRITES
 from tests.integration.peer_calls import wait_calls
 from tests.integration.profiles import CORRECTED, in_both_profiles
 from tests.integration.registrations import staying_apart
-from tests.integration.timing import FAULTS_GO_UNNOTICED
+from tests.integration.timing import FAULTS_GO_UNNOTICED, FORWARDS_TIME_OUT
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R10", "R20", "R24", "R28")]
 
 
 @in_both_profiles
-@model_cluster(FAULTS_GO_UNNOTICED)
+@model_cluster(FAULTS_GO_UNNOTICED | FORWARDS_TIME_OUT)
 def test_writes_before_the_nodes_notice_a_partition(cluster: Cluster, model: RegistryModel) -> None:
     """The isolated owner acknowledges writes that it cannot send, and forwarded writes fail."""
     s1, s2, s3 = cluster.nodes
@@ -31,7 +31,7 @@ def test_writes_before_the_nodes_notice_a_partition(cluster: Cluster, model: Reg
     model.check()
 
 
-@model_cluster(FAULTS_GO_UNNOTICED, profile=CORRECTED)
+@model_cluster(FAULTS_GO_UNNOTICED | FORWARDS_TIME_OUT, profile=CORRECTED)
 def test_forwarded_writes_whose_responses_are_lost(cluster: Cluster, model: RegistryModel) -> None:
     """The owner executes them, so the forwarding node must not report that they had no effect."""
     s1, s2, s3 = cluster.nodes
@@ -42,7 +42,7 @@ def test_forwarded_writes_whose_responses_are_lost(cluster: Cluster, model: Regi
     model.check()
 
 
-@model_cluster(FAULTS_GO_UNNOTICED, profile=CORRECTED)
+@model_cluster(FAULTS_GO_UNNOTICED | FORWARDS_TIME_OUT, profile=CORRECTED)
 def test_a_response_after_its_timeout_answers_no_later_call(cluster: Cluster, model: RegistryModel) -> None:
     """Calls time out after 0.3 s, so each response of s3 arrives while s1 waits for the next one."""
     s1, _, s3 = cluster.nodes
@@ -61,7 +61,7 @@ def test_a_response_after_its_timeout_answers_no_later_call(cluster: Cluster, mo
     model.check()
 
 
-@model_cluster(profile=CORRECTED)
+@model_cluster(FORWARDS_TIME_OUT, profile=CORRECTED)
 def test_writes_while_the_owners_change(cluster: Cluster, model: RegistryModel) -> None:
     """Clients retry from the start of the partition, and others write at the moment of the heal."""
     s1, s2, s3 = cluster.nodes

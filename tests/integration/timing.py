@@ -26,6 +26,14 @@ STEADY_LEADER = {"timings.raft_election_min_s": 6, "timings.raft_election_max_s"
 FAULTS_GO_UNNOTICED = {"timings.report_timeout_s": NEVER_S, "timings.raft_fallback_s": NEVER_S}
 """Holds open the moment after a silent cut, in which the old ring and the old leader are still in place."""
 
+STEADY_FORWARDS = {"timings.forward_timeout_s": 30}
+"""A forwarded write that a busy machine has delayed still gets its response."""
+
+FORWARDS_TIME_OUT = {"timings.forward_timeout_s": 2}
+"""nodecore's default, for a test of the model that forwards writes into a cut."""
+
+NO_EXPIRY = {"timings.unhealthy_after_s": NEVER_S, "timings.remove_after_s": NEVER_S}
+NO_HEALTH_CHECKS = {"timings.probe_first_s": NEVER_S}
 NO_SENDING = {"timings.sync_delay_s": NEVER_S}
 NO_VERIFICATION = {"timings.verify_s": NEVER_S}
 NO_REPORTS = {"timings.report_s": NEVER_S}

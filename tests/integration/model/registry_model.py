@@ -9,6 +9,7 @@ from threading import Event
 import pytest
 
 from cutheal import Cluster, ConditionNotMet, Node
+from cutheal.harness.nodecore_program.ownership import owner_of
 from tests.inconclusive import require_situation
 from tests.integration.model.case import Case, DocumentedCase
 from tests.integration.model.contents import Contents, parse_contents
@@ -16,7 +17,15 @@ from tests.integration.model.observers import Subscriber, Watcher
 from tests.integration.model.operations import Operation, Read, Register, service_query
 from tests.integration.model.stories import EPHEMERAL_STORIES, PERSISTENT_STORIES, Story
 from tests.integration.profiles import DOCUMENTED
-from tests.integration.timing import HEAL_WITHIN_S, NEVER_S, SETTLE_S, STEADY_RING
+from tests.integration.timing import (
+    HEAL_WITHIN_S,
+    NEVER_S,
+    NO_EXPIRY,
+    NO_HEALTH_CHECKS,
+    SETTLE_S,
+    STEADY_FORWARDS,
+    STEADY_RING,
+)
 
 __tracebackhide__ = True
 
@@ -25,11 +34,12 @@ CLIENTS = 8
 
 CASES_SHOWN = 3
 
-SETTINGS = STEADY_RING | {
-    # Only the stories change the data: nothing expires, and no health check runs.
-    "timings.unhealthy_after_s": NEVER_S,
-    "timings.remove_after_s": NEVER_S,
-    "timings.probe_first_s": NEVER_S,
+SETTINGS = {
+    **STEADY_RING,
+    **STEADY_FORWARDS,
+    # Only the stories change the data.
+    **NO_EXPIRY,
+    **NO_HEALTH_CHECKS,
     # The subscriber does not renew its subscriptions.
     "timings.push_cache_s": NEVER_S,
     # The stories fill several batches.
@@ -118,8 +128,10 @@ class RegistryModel:
         """Register the instances with which the stories begin, and wait until all nodes hold them."""
 
         def register(case: Case) -> None:
+            # A forward that times out may still be executed later, in the middle of the story.
+            node = self._owner_of(case) if self._is_ephemeral else case.through
             for entry in case.story.initial:
-                self._send_until_served(case, case.through, Register(entry))
+                self._send_until_served(case, node, Register(entry))
 
         _for_each(cases, register)
         self._wait_for_agreement(cases)
@@ -213,6 +225,12 @@ class RegistryModel:
         _fail_on(_wrong_lists(self._cases, nodes))
         _fail_on(self._steps_back())
         self._watcher.require_evidence()
+
+    def _owner_of(self, case: Case) -> Node:
+        """Return the owner of a case's service while the cluster is whole."""
+        nodes = {node.address: node for node in self._cluster.nodes}
+        _namespace, name = case.service.split("##")
+        return nodes[owner_of(name, list(nodes))]
 
     def _send_until_served(self, case: Case, node: Node, operation: Operation) -> None:
         def unavailability() -> list[str]:

@@ -18,7 +18,7 @@ from cutheal.nodecore.runtime.wire.json_codec import encode_json
 from cutheal.nodecore.runtime.wire.parameter_binding import PARAMETER_BY_FIELD
 from cutheal.nodecore.web.api_schemas import PARAMETER_SCHEMAS
 from tests.integration.registrations import key, retry
-from tests.integration.timing import HEAL_WITHIN_S, NEVER_S, STEADY_RING
+from tests.integration.timing import HEAL_WITHIN_S, NO_EXPIRY, NO_HEALTH_CHECKS, STEADY_RING
 from tests.nodecore.runtime.application import INSTANCE
 
 PLAIN = Instance(ip="127.0.0.1", port=1, service="DEFAULT_GROUP@@orders")
@@ -97,12 +97,8 @@ def test_a_field_has_a_documented_parameter(field: str) -> None:
     assert name in PARAMETER_SCHEMAS, f"add {name} to PARAMETER_SCHEMAS in nodecore/web/api_schemas.py"
 
 
-ONLY_WRITES = STEADY_RING | {
-    "timings.unhealthy_after_s": NEVER_S,
-    "timings.remove_after_s": NEVER_S,
-    "timings.probe_first_s": NEVER_S,
-}
-"""Nothing expires and no health check runs, so only writes change the data."""
+ONLY_WRITES = STEADY_RING | NO_EXPIRY | NO_HEALTH_CHECKS
+"""Nothing but the test's writes changes the data."""
 
 
 @pytest.mark.requirement("R3", "R10", "R11")
