@@ -1,15 +1,17 @@
-"""Verification by checksums, as Nacos does it, while the nodes disagree about the owners (R13, R14).
+"""Verification by checksums, as Nacos does it (R13, R14).
 
-A checksum has no version, so a node that trusts the wrong sender erases data. The heal would repair most of
-that damage, so these tests look during the cut.
+The first test shows the mechanism. In the others, the nodes disagree about the owners. A checksum has no
+version, so a node that trusts the wrong sender erases data. The heal would repair most of that damage, so
+these tests look during the cut.
 """
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from hashlib import md5
 
 import pytest
 
-from cutheal import Cluster, Node
+from cutheal import Cluster, Instance, Node
 from tests.inconclusive import require_situation
 from tests.integration.model import RegistryModel, model_cluster
 from tests.integration.peer_calls import wait_calls, wait_verified
@@ -21,15 +23,48 @@ from tests.integration.registrations import (
     owned_throughout,
     register,
     register_lasting,
+    wait_gone,
     wait_listed,
     wait_split,
 )
-from tests.integration.timing import CHECKSUMS, HEAL_WITHIN_S, NEVER_S
+from tests.integration.timing import CHECKSUMS, HEAL_WITHIN_S, NEVER_S, NO_EXPIRY, NO_SENDING
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R13"), pytest.mark.cluster(config=CHECKSUMS)]
 
 SERVICES = [f"orders{number}" for number in range(6)]
 """Their hashes are consecutive, so they have every combination of an owner among two and among three."""
+
+
+@pytest.mark.cluster(config=CHECKSUMS | NO_SENDING | NO_EXPIRY)
+def test_peers_pull_a_list_whose_checksum_differs_and_drop_one_without_a_checksum(cluster: Cluster) -> None:
+    """The owner s1 sends no changes, so its peers can learn of them only from its checksums."""
+    s1 = cluster["s1"]
+    orders = cluster.service_owned_by(s1, prefix="orders")
+    billing = cluster.service_owned_by(s1, prefix="billing")
+    instance = Instance("10.0.0.1", 8080)
+
+    def checksums_of_orders() -> list[str]:
+        lists = [
+            node.api.read("/nacos/v1/ns/instance/list", {"serviceName": orders}) for node in cluster.nodes
+        ]
+        return [listed["checksum"] for listed in lists]
+
+    # The peers lack these lists.
+    s1.api.register(orders, instance)
+    s1.api.register(billing, instance)
+    wait_listed(cluster, orders, [instance])
+    wait_listed(cluster, billing, [instance])
+    assert checksums_of_orders() == [md5(b"10.0.0.1:8080_1.0_true_true_DEFAULT_,").hexdigest()] * 3
+
+    # The peers have a list with another checksum.
+    s1.api.update(orders, instance, weight=2.5)
+    wait_listed(cluster, orders, [Instance("10.0.0.1", 8080, weight=2.5)])
+    assert checksums_of_orders() == [md5(b"10.0.0.1:8080_2.5_true_true_DEFAULT_,").hexdigest()] * 3
+
+    # The peers have a list for which the owner sends no checksum.
+    s1.api.delete_service(orders)
+    wait_gone(cluster, orders, cluster.nodes)
+    assert [node.api.instances(billing) for node in cluster.nodes] == [[instance]] * 3
 
 
 @contextmanager

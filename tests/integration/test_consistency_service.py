@@ -3,17 +3,21 @@
 The two protocols have different guarantees, so a fault shows which of them has stored an instance.
 """
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
 
 from cutheal import ApiError, Cluster, Instance, Node
+from cutheal.nodecore.config import Limits
+from tests.inconclusive import require_situation
+from tests.integration.cp.roles import by_role
 from tests.integration.registrations import lasting, register, retry, wait_listed, wait_split
-from tests.integration.timing import HEAL_WITHIN_S, NEVER_S, STEADY_LEADER, STEADY_RING
+from tests.integration.timing import HEAL_WITHIN_S, NEVER_S, NO_HEALTH_CHECKS, STEADY_LEADER, STEADY_RING
 
-NO_HEALTH_CHECKS = {"timings.probe_first_s": NEVER_S}
+SETTINGS = STEADY_LEADER | STEADY_RING | NO_HEALTH_CHECKS
 
-pytestmark = pytest.mark.cluster(cp=True, config=STEADY_LEADER | STEADY_RING | NO_HEALTH_CHECKS)
+pytestmark = pytest.mark.cluster(cp=True, config=SETTINGS)
 
 EPHEMERAL = lasting(1)
 PERSISTENT = Instance("127.0.0.1", 1)
@@ -44,6 +48,41 @@ def test_only_the_ap_protocol_accepts_writes_without_a_majority(cluster: Cluster
         s3.api.register("orders", EPHEMERAL)
         assert status_of(s3) == "UP"
     wait_listed(cluster, "orders", [EPHEMERAL])
+
+
+@pytest.mark.requirement("R4")
+@pytest.mark.cluster(
+    config=SETTINGS | {"timings.raft_request_timeout_s": NEVER_S, "timings.raft_fallback_s": NEVER_S}
+)
+def test_ephemeral_requests_are_served_while_the_waiting_slots_for_raft_are_full(cluster: Cluster) -> None:
+    """Persistent writes wait at a leader that has lost its majority. Each holds a slot and a thread."""
+    slots = Limits().cp_waiting_max
+    leader, *followers = by_role(cluster)
+    api = leader.api
+    with ThreadPoolExecutor(slots) as clients, cluster.isolate(leader, cut="refuse"):
+        wait_split(cluster, [leader], followers)
+        require_situation(leader.raft.state == "leader", "the isolated node is the leader")
+        last_index = api.raft()["last_index"]
+        for number in range(slots):
+            clients.submit(api.register, f"waiting{number}", PERSISTENT, ephemeral=False)
+        cluster.wait_until(lambda: api.raft()["last_index"], last_index + slots, within_s=60)
+
+        api.register("orders", EPHEMERAL)
+        api.update("orders", EPHEMERAL, weight=2.0)
+        assert api.beat("orders", EPHEMERAL)["code"] == 10200
+        assert api.instance("orders", EPHEMERAL).weight == 2.0
+        assert api.instances("orders") == [EPHEMERAL]
+        # Unlike the other requests, this one needs a free thread.
+        labels = {"serviceName": "orders", "consistencyType": "ephemeral", "metadata": "zone=a"}
+        api.ask("PUT", "/nacos/v1/ns/instance/metadata/batch", labels)
+        api.deregister("orders", EPHEMERAL)
+        assert api.instances("orders") == []
+
+        with pytest.raises(ApiError) as refusal:
+            api.register("orders", PERSISTENT, ephemeral=False)
+        assert (refusal.value.status, refusal.value.is_definite) == (503, True)
+    register(cluster, leader, "orders", PERSISTENT, ephemeral=False)  # The slots are free again.
+    wait_listed(cluster, "orders", [PERSISTENT])
 
 
 @pytest.mark.requirement("R4", "R6")
