@@ -16,6 +16,7 @@ from cutheal.harness.cluster.stalls import short_stall_hint
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.operation import MethodCall
+from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.remarks import Remark, RemarkKind, Remarks
 
@@ -149,6 +150,15 @@ class ClusterParts:
     def short_stall_since(self, since: float) -> str | None:
         """Describe a stall since a CLOCK_MONOTONIC time that is too short for `Cluster.stall_warning`."""
         return short_stall_hint(self.deployment, since)
+
+    def flaw_advice(self) -> list[str]:
+        """Return the advice for each known flaw of the program whose situation a node has logged."""
+        logs = [node.log.path for node in self.deployment.nodes]
+        return [
+            advice
+            for pattern, advice in self.deployment.spec.variant.known_flaws.items()
+            if any(LogFollower(log, None).find(pattern) for log in logs)
+        ]
 
     def was_recording(self, at: float) -> bool:
         """Return whether a history was being written at a CLOCK_MONOTONIC time."""

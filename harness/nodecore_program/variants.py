@@ -15,11 +15,19 @@ DEFAULT_PROFILE = PROFILES[0]
 
 WITHOUT_CP = "this cluster does not run the CP protocol; create it with cp=True"
 
+_TRY_CORRECTED = 'use profile="corrected" in the cluster mark, because the default profile'
+_FLAWS_OF_DOCUMENTED = {
+    "event=delete_not_replicated": f"{_TRY_CORRECTED} undoes a delete on a node other than the owner",
+    "event=changed_as_substitute": f"{_TRY_CORRECTED} can lose changes when a service has two owners",
+}
+
 
 @cache
 def nodecore_variant(profile: str, *, cp: bool) -> Variant:
     """Return the variant for the keywords `profile` and `cp` of a cluster."""
     variant = Variant(options={"cp": cp, "profile": profile}, system=_whole_system, store=key_store(cp=cp))
+    if profile == DEFAULT_PROFILE:
+        variant = replace(variant, known_flaws=_FLAWS_OF_DOCUMENTED)
     if not cp:
         return replace(variant, why_no_leader=WITHOUT_CP)
     return replace(

@@ -40,6 +40,7 @@ class Variant:
         why_no_reset: The reason why a reset would not restore the initial state, or "" if it would.
         system: Returns the description of the whole system that the nodes form, for its URL and clients.
         store: What a replication check uses if the test passes no store.
+        known_flaws: Advice for a failed test, by a regular expression for the log line that calls for it.
     """
 
     options: Mapping[str, Any] = field(default_factory=dict)
@@ -49,6 +50,7 @@ class Variant:
     why_no_reset: str = ""
     system: Callable[[], "DistributedSystem"] | None = None
     store: ReplicatedStore | None = None
+    known_flaws: Mapping[str, str] = field(default_factory=dict)
 
 
 PLAIN = Variant()

@@ -3,6 +3,7 @@
 nodecore peers receive versioned lists, and Nacos servers receive datums and deletes (R11, R12).
 """
 
+import math
 from collections.abc import Container
 from functools import partial
 
@@ -30,6 +31,7 @@ class SyncSender(Struct):
     _merges_owed: Container[str]
     """The members that must not be sent data or checksums until their snapshots are merged (R14)."""
     _outboxes: dict[str, Outbox] = field(default_factory=dict)
+    _substitution_logged_at: float = -math.inf
 
     def set_members(self, others: list[str]) -> None:
         """Give each other member an outbox, and discard the outboxes of former members."""
@@ -42,6 +44,15 @@ class SyncSender(Struct):
             return
         for outbox in self._outboxes.values():
             outbox.add(resource, key, change, now)
+        self._log_substitution(key, resource.service_of(key), now)
+
+    def _log_substitution(self, key: str, service: str, now: float) -> None:
+        """Log the first change in each ring that this node makes in place of a service's usual owner."""
+        if self._substitution_logged_at < self._members.ring_stable_since and self._members.substitutes(
+            service
+        ):
+            self._substitution_logged_at = now
+            self._effects.log("info", "changed_as_substitute", key=key)
 
     def may_send(self, member: str) -> bool:
         """Return whether a member may be sent data: its kind is known, and no merge is owed to it (R14)."""

@@ -133,6 +133,7 @@ class ServiceCatalog(Struct):
         else:
             # There is no tombstone, so verification restores the list.
             self._replica.store_list(key, EMPTY_LIST, now)
+            self._effects.log("info", "delete_not_replicated", key=key)
 
     def reset(self) -> None:
         """Remove all metadata."""
