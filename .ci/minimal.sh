@@ -8,7 +8,7 @@ step_minimal() {
     names=$(echo "${OPTIONAL_PROGRAMS[*]} chromium docker podman" | tr ' :' '|')
     # Select each test file that names such a program in a string, and each directory whose conftest.py does.
     mapfile -t test_paths < <(
-        grep -rlE "\"($names)\"" tests --include='test_*.py' --include=conftest.py --exclude-dir=examples --exclude-dir=systems |
+        grep -rlE "\"($names)\"" tests --include='test_*.py' --include=conftest.py --exclude-dir={examples,systems,drills} |
             sed 's:/conftest.py$::'
         grep -lwE "$names" examples/*.py
     )

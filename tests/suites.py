@@ -94,6 +94,7 @@ SUITES = {
     ),
     "containers": Suite(["tests/cluster/mixed", "tests/programs/containers"]),
     # These suites take what is left of whole packages.
+    "servers": Suite(["examples", "tests/cluster/drills", "tests/systems"]),
     "clusters": Suite(
         ["tests/cluster", "tests/link", "tests/machine", "tests/network", "tests/nodecore", "tests/programs"]
     ),
@@ -113,7 +114,6 @@ SUITES = {
             "tests/workload",
         ]
     ),
-    "servers": Suite(["examples", "tests/systems"]),
     "sweeps": Suite(["tests/sweep"]),
     "macos": Suite(["tests/macos"]),  # `python -m tests.macos` runs it, and repeats tests of other suites.
 }

@@ -1,7 +1,7 @@
 """Launchers that are forked from a process which has already imported their modules, to save time.
 
 This file is also their main program, which receives its channel as stdin. How a launcher starts and exits is
-tested with real interpreters in `tests/machine/processes/`.
+tested with real interpreters in `tests/machine/launcher/`.
 """
 
 import os

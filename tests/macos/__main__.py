@@ -31,9 +31,9 @@ CORE_TESTS = (
     # Faults, waits and the report
     "tests/integration/test_deletes.py",
     "tests/cluster/test_injecting_faults.py",
-    "tests/cluster/test_cp_clusters.py",
+    "tests/cluster/leaders/test_cp_clusters.py",
     # Processes and ports
-    "tests/machine/processes/test_launcher.py",
+    "tests/machine/launcher/test_launcher.py",
     "tests/machine/processes/test_worker_death.py",
     "tests/machine/sockets/test_ports.py",
     "tests/programs/test_process_trees.py",

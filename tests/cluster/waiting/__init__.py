@@ -1,1 +1,1 @@
-"""The waits of a cluster, on scripted nodes and in virtual time."""
+"""Tests of a cluster's waits and of its convergence check, on real nodes and on scripted ones."""

@@ -10,7 +10,7 @@ from cutheal.harness.cluster.waiting import observation, waits
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits import timeout_policy
 from cutheal.harness.programs.protocol import Capability, View
-from tests.machine.processes.virtual_clock import VirtualClock
+from tests.machine.waits.virtual_clock import VirtualClock
 
 NAMES = ("s1", "s2", "s3")
 HEALTHY = View(ready=True, sees=NAMES)

@@ -1,1 +1,1 @@
-"""Tests of the launcher, its processes, and the waits for them."""
+"""Tests of processes: how they start and end, and that none outlives its run."""

@@ -14,7 +14,7 @@ import pytest
 
 from cutheal.harness.faults.node_links import address_text, socket_address
 from cutheal.harness.network.proxies.verification import probe_rounds, prober, targets
-from tests.machine.processes.virtual_clock import VirtualClock
+from tests.machine.waits.virtual_clock import VirtualClock
 
 NEVER = math.inf
 CLOSE = b""

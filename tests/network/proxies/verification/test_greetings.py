@@ -6,7 +6,7 @@ import pytest
 
 from cutheal.harness.network.proxies.verification import probe_recorder
 from cutheal.harness.network.proxies.verification.probe_recorder import GREETING_TIMEOUT_S, sends_greeting
-from tests.machine.processes.virtual_clock import VirtualClock
+from tests.machine.waits.virtual_clock import VirtualClock
 
 GREETINGS = {
     "exact": ([b"hello"], True),

@@ -20,7 +20,7 @@ from cutheal.harness.network.proxies.verification.udp_prober import (
     REQUEST_LOST,
     UdpProber,
 )
-from tests.machine.processes.virtual_clock import VirtualClock
+from tests.machine.waits.virtual_clock import VirtualClock
 from tests.network.proxies.verification.network import NEVER, Selector
 
 LINK = Link(source="s1", target="C1", channel=Channel.PUSH, listen="127.0.0.1:1", upstream="127.0.0.1:2")

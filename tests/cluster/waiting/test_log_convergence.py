@@ -10,7 +10,7 @@ from cutheal.harness.cluster.waiting import log_convergence
 from cutheal.harness.cluster.waiting.convergence_poll import ConvergencePoll
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.programs.protocol import LogView, View
-from tests.machine.processes.virtual_clock import VirtualClock
+from tests.machine.waits.virtual_clock import VirtualClock
 
 NAMES = ("s1", "s2", "s3")
 FOLLOWER = LogView(members=NAMES, term=2, last_index=5, applied_index=5, data={"stock": ["a"]})

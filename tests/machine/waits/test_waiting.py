@@ -8,7 +8,7 @@ import time
 import pytest
 
 from cutheal.harness.machine.waits.waiting import WaitTimeout, poll_interval_after, wait_for
-from tests.machine.processes.alarms import Interrupted, alarms, call_with_alarm
+from tests.machine.waits.alarms import Interrupted, alarms, call_with_alarm
 from tests.messages import says
 
 

@@ -14,7 +14,7 @@ from cutheal.harness.machine.waits import interruption, watchdog
 from cutheal.harness.machine.waits.interruption import RETRY_REAL_S, CallBlocked, InterruptibleCalls
 from cutheal.harness.machine.waits.timeout_policy import GRACE_REAL_S, TimeoutPolicy
 from cutheal.harness.machine.waits.waiting import WaitTimeout, WithDifferences, wait_for
-from tests.machine.processes.virtual_clock import VirtualClock
+from tests.machine.waits.virtual_clock import VirtualClock
 
 
 @pytest.fixture

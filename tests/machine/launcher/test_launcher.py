@@ -25,14 +25,14 @@ from cutheal.harness.machine.processes import (
     ProcessesSurvived,
 )
 from cutheal.harness.machine.waits.waiting import wait_for
-from tests.machine.processes.alarms import Interrupted, alarms, call_with_alarm
+from tests.machine.waits.alarms import Interrupted, alarms, call_with_alarm
 
 TIMEOUT_REAL_S = 60.0
 
 
 @pytest.fixture(autouse=True)
 def programs(monkeypatch):
-    monkeypatch.syspath_prepend(str(Path(__file__).parent))
+    monkeypatch.syspath_prepend(str(Path(__file__).parents[1] / "processes"))  # It has node_programs.py.
 
 
 @pytest.fixture

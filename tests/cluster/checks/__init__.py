@@ -1,0 +1,1 @@
+"""Tests of `cluster.check`: its workload and its final read."""

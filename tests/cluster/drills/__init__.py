@@ -1,0 +1,1 @@
+"""Tests of drills. Only those of the verdict need no server."""

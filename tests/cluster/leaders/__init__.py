@@ -1,0 +1,1 @@
+"""Tests of how a cluster finds its leaders."""

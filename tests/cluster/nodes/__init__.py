@@ -1,0 +1,1 @@
+"""Tests of a single node: its crashes, its directory and its host."""

@@ -1,0 +1,1 @@
+"""Tests of the reuse of a cluster by a later test."""

@@ -1,0 +1,1 @@
+"""Tests of deadlines, of `wait_for` and of its watchdog."""
