@@ -2,12 +2,12 @@
 
     python -m tests.suites NAME [PYTEST OPTIONS]
 
-A test belongs to the first suite that takes it, so no test runs twice. Each suite has an environment in
-tox.ini, and `.ci/run` says at which level it runs.
+A test belongs to the first suite that takes it, so no test runs twice. A suite selects by paths and marks,
+so the name of a test does not matter. Each suite has an environment in tox.ini, and `.ci/run` says at which
+level it runs.
 """
 
 import os
-import re
 import sys
 import tomllib
 from collections.abc import Collection, Sequence
@@ -25,26 +25,22 @@ HEAVY_SERVERS = "-n 3 --dist loadscope --links embedded"
 WAITING_TESTS = "-n 4 --dist worksteal --links embedded"
 """Each test has a small cluster of its own, and mostly waits, so the workers share the tests of one file."""
 
-START_AND_FAILOVER = r"as_soon_as_it_starts|in_a_failover_by_a_partition"
-DRILLS_OF_REDIS_AND_POSTGRES = r"::Test(Redis|Postgres)::\w+_in_a_drill"
 USUAL_SCENARIO = "late_messages"
 """Each recipe has this one scenario in the suite `servers`."""
-FURTHER_SCENARIOS = rf"test_planted_bugs|_in_every_scenario|reach_every_node\[(?!{USUAL_SCENARIO})"
+FURTHER_SCENARIO = "further_scenario"
+"""Stands for a mark on a recipe's other scenarios. Users copy the recipes, so these have no marks of ours."""
 
 
 @dataclass(frozen=True)
 class Suite:
     paths: Sequence[str]
-    mark: str | None = None
-    """It takes only the tests with this mark."""
-    pattern: str = ""
-    """It takes only the tests in whose IDs this regular expression is found."""
+    marks: Sequence[set[str]] = (set(),)
+    """It takes only the tests that have all the marks in one of these sets."""
     options: str = "-n 4 --links toxiproxy"
 
-    def takes(self, test_id: str, marks: Collection[str]) -> bool:
-        file = test_id.partition("::")[0]
+    def takes(self, file: str, marks: Collection[str]) -> bool:
         is_below = any(file == path or file.startswith(f"{path}/") for path in self.paths)
-        return is_below and self.mark in (None, *marks) and re.search(self.pattern, test_id) is not None
+        return is_below and any(required.issubset(marks) for required in self.marks)
 
 
 SUITES = {
@@ -63,8 +59,7 @@ SUITES = {
     ),
     "failovers": Suite(
         ["tests/systems"],
-        mark="systems",
-        pattern=f"{START_AND_FAILOVER}|{DRILLS_OF_REDIS_AND_POSTGRES}",
+        marks=[{"essential"}, {"drill", "common_system"}],
         options=HEAVY_SERVERS,
     ),
     "queues": Suite(
@@ -72,23 +67,30 @@ SUITES = {
     ),
     "crashes": Suite(
         ["tests/systems/test_crash_scenarios.py", "tests/replication/test_crash_scenarios.py"],
-        mark="slow",
+        marks=[{"slow"}],
         options="-n 2 --dist worksteal --links embedded",  # More workers would leave time for fewer points.
     ),
-    "stores": Suite(["tests/systems/test_replication.py"], mark="slow", options=WAITING_TESTS),
-    "systems": Suite(["tests/systems"], mark="systems", options=HEAVY_SERVERS),
+    "stores": Suite(["tests/systems/test_replication.py"], marks=[{"slow"}], options=WAITING_TESTS),
+    "systems": Suite(["tests/systems"], marks=[{"systems"}], options=HEAVY_SERVERS),
     "frameworks": Suite(
-        ["tests/sweep/rules", "tests/sweep/in_process/test_sql_clients.py"], mark="frameworks"
+        ["tests/sweep/rules", "tests/sweep/in_process/test_sql_clients.py"], marks=[{"frameworks"}]
     ),
     "released": Suite(
         ["tests/released", "tests/fixtures/test_pages.py"], options="-n 4 --dist load --links toxiproxy"
     ),
     "replication": Suite(
-        ["tests/replication", *(f"examples/test_{name}.py" for name in ("alertmanager", "devpi", "pycrdt"))],
-        pattern=FURTHER_SCENARIOS,
+        [
+            "tests/replication/test_correct_stores.py",
+            "tests/replication/test_nodecore.py",
+            "tests/replication/test_planted_bugs.py",
+            "examples/test_alertmanager.py",
+            "examples/test_devpi.py",
+            "examples/test_pycrdt.py",
+        ],
+        marks=[{"slow"}, {FURTHER_SCENARIO}],
         options="-n 4 --dist worksteal --links toxiproxy --cutheal-strict",
     ),
-    "slow": Suite(["tests", "examples"], mark="slow"),
+    "slow": Suite(["tests", "examples"], marks=[{"slow"}]),
     "quick": Suite(
         [str(path.relative_to(ROOT)) for pattern in TESTPATHS for path in sorted(ROOT.glob(pattern))]
     ),
@@ -119,8 +121,17 @@ SUITES = {
 }
 
 
-def suite_of(test_id: str, marks: Collection[str] = ()) -> str | None:
-    return next((name for name, suite in SUITES.items() if suite.takes(test_id, marks)), None)
+def suite_of(file: str, marks: Collection[str] = ()) -> str | None:
+    return next((name for name, suite in SUITES.items() if suite.takes(file, marks)), None)
+
+
+def suite_of_item(item: pytest.Item) -> str | None:
+    file = item.nodeid.partition("::")[0]
+    marks = {mark.name for mark in item.iter_markers()}
+    parameters = item.callspec.params if hasattr(item, "callspec") else {}
+    if file.startswith("examples/") and parameters.get("scenario", USUAL_SCENARIO) != USUAL_SCENARIO:
+        marks.add(FURTHER_SCENARIO)
+    return suite_of(file, marks)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -130,8 +141,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     selected, deselected = [], []
     for item in items:
-        suite = suite_of(item.nodeid, [mark.name for mark in item.iter_markers()])
-        (selected if suite == config.getoption("suite") else deselected).append(item)
+        (selected if suite_of_item(item) == config.getoption("suite") else deselected).append(item)
     config.hook.pytest_deselected(items=deselected)
     items[:] = selected
 

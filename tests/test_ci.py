@@ -12,7 +12,7 @@ import pytest
 from cutheal.fixtures.configuration import requirement_ids
 from tests import skip_policy
 from tests.pages import ROOT
-from tests.suites import SUITES, TESTPATHS, suite_of
+from tests.suites import FURTHER_SCENARIO, SUITES, TESTPATHS, suite_of
 
 SCRIPT = ROOT / ".ci" / "run"
 
@@ -21,8 +21,13 @@ def steps(*options):
     return subprocess.check_output(["bash", SCRIPT, *options, "--list"], text=True).split()
 
 
+def files_with_tests(directory):
+    """Return the files that pytest collects by default."""
+    return [*directory.rglob("test_*.py"), *directory.rglob("*_test.py")]
+
+
 def suites_by_file():
-    files = [path for directory in ("tests", "examples") for path in (ROOT / directory).rglob("test_*.py")]
+    files = [path for directory in ("tests", "examples") for path in files_with_tests(ROOT / directory)]
     return {path: suite_of(str(path.relative_to(ROOT))) for path in files}
 
 
@@ -45,11 +50,11 @@ def test_the_full_run_contains_the_usual_one():
     assert steps("--all")[: len(usual)] == usual
 
 
-def test_every_test_belongs_to_a_level():
+def test_every_test_belongs_to_a_suite_that_ci_runs():
     """A mark only moves a test from its file's suite to another one. The step `test` runs the quick suite."""
     assert [path for path, suite in suites_by_file().items() if suite is None] == []
     assert SUITES.keys() - set(steps("--all")) == {"quick"}
-    assert suite_of("tests/new_package/test_it.py::test_it") is None
+    assert suite_of("tests/new_package/test_it.py") is None
 
 
 def test_every_path_of_a_suite_exists():
@@ -64,17 +69,23 @@ def test_the_usual_run_has_tests_of_every_package():
 
 
 def test_the_usual_run_has_the_start_and_a_failover_of_every_system_and_the_drills_of_two():
-    """The suite selects them by their names."""
-    contract = re.findall(r"def (test_\w+)", (ROOT / "tests" / "systems" / "contract.py").read_text())
-
-    def selected(system):
-        ids = {name: f"tests/systems/test_it.py::Test{system}::{name}" for name in contract}
-        return {name for name in contract if suite_of(ids[name], ["slow", "systems"]) == "failovers"}
-
+    file = "tests/systems/test_it.py"
     assert "failovers" in steps()
-    assert len(selected("Kafka")) == 2
-    drills = {name for name in contract if "drill" in name}
-    assert selected("Redis") == selected("Postgres") == selected("Kafka") | drills
+    assert suite_of(file, ["slow", "systems", "essential"]) == "failovers"
+    assert suite_of(file, ["slow", "systems", "drill", "common_system"]) == "failovers"
+    assert suite_of(file, ["slow", "systems", "drill"]) == "systems"
+
+
+@pytest.mark.parametrize("name", SUITES)
+def test_every_mark_by_which_a_suite_selects_is_in_use(name):
+    """Otherwise, the tests that the suite was meant to take would run in another one, at another level."""
+    suite = SUITES[name]
+    marks = set().union(*suite.marks) - {FURTHER_SCENARIO}
+    paths = [ROOT / path for path in suite.paths] if marks else []
+    files = [file for path in paths for file in (path.rglob("*.py") if path.is_dir() else [path])]
+    assert [
+        mark for mark in marks if not any(f"pytest.mark.{mark}" in file.read_text() for file in files)
+    ] == []
 
 
 def test_the_quick_suite_has_a_test_of_every_requirement():

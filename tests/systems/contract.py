@@ -140,6 +140,7 @@ class Contract:
             write_and_read_positions, lambda now: now[0] > before[-1], within_s=within_s(cluster)
         )
 
+    @pytest.mark.essential
     def test_an_application_can_write_as_soon_as_it_starts(self, cluster, client):
         assert all(node.name.startswith("db-") for node in cluster["db"].nodes)
         assert cluster["db"].url == cluster.url
@@ -154,6 +155,7 @@ class Contract:
                 call()
 
     @pytest.mark.usefixtures("users_variables")
+    @pytest.mark.essential
     def test_no_acknowledged_write_is_lost_in_a_failover_by_a_partition(self, cluster):
         with cluster.check("set", within_s=within_s(cluster)) as clients:
             wait_for_writes(cluster, clients)
@@ -216,6 +218,7 @@ class Contract:
                 cluster.check("register")
 
     @pytest.mark.parametrize("event", DRILLS)
+    @pytest.mark.drill
     def test_a_careful_client_recovers_in_a_drill(self, cluster, event):
         if self.is_drilled_at_one_address:
             servers = cluster.primary_url, [cluster.primary_address]
@@ -303,6 +306,7 @@ class OperatedContract(Contract):
     """Opens the usual client with its defaults at a URL."""
 
     @pytest.mark.parametrize("event", ["switchover", "silence"])
+    @pytest.mark.drill
     def test_a_careless_client_does_not_recover_in_a_drill(self, cluster, event):
         with type(self).careless(cluster.primary_url) as write, pytest.raises(NotRecovered) as caught:
             cluster.drill(event, write, within_real_s=2)
