@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from cutheal.excerpt import printable
 from cutheal.harness.cluster.crash_points.phases import Phases, Role
+from cutheal.harness.machine.disks.recording.mapped_files import is_rebuilt
 from cutheal.harness.machine.disks.recording.steps import Action, Step
 
 Period = tuple[float, float]
@@ -25,14 +26,6 @@ _NUMBER = re.compile(
     | \d+
     """,
     re.VERBOSE | re.IGNORECASE,
-)
-_REBUILT_AT_START = re.compile(
-    r"""
-      -shm$                   # SQLite's index of its write-ahead log
-    | (^|/)lock\.mdb$|-lock$  # LMDB's table of readers
-    | (^|/)pg_dynshmem/       # PostgreSQL's shared memory
-    """,
-    re.VERBOSE,
 )
 
 
@@ -131,7 +124,7 @@ class RecordedSteps:
 
     def _matters(self, step: Step) -> bool:
         if step.action is Action.WRITE_MAPPED:
-            return not _REBUILT_AT_START.search(step.paths[0])
+            return not is_rebuilt(step.paths[0])
         return self._power_loss or not step.is_sync
 
     def _index(self, node: str, time: float) -> int:

@@ -85,6 +85,8 @@ def test_a_position_names_the_steps_around_it_and_what_was_going_on():
 
 def test_a_mapping_is_a_doubt_from_the_creation_of_its_file_until_its_last_writeback():
     mapped = [Step(2.0, Action.CREATE, ("data.mdb",)), Step(4.0, Action.WRITE_MAPPED, ("data.mdb",))]
-    rebuilt = [Step(9.0, Action.WRITE_MAPPED, (path,)) for path in ("app.db-shm", "lock.mdb")]
+    rebuilt = [
+        Step(9.0, Action.WRITE_MAPPED, (path,)) for path in ("app.db-shm", "lock.mdb", "data/galera.cache")
+    ]
     steps = recorded({"s1": mapped + rebuilt})
     assert [time for time in (1, 2, 3, 4, 5) if steps.mapped_file(time)] == [3, 4]

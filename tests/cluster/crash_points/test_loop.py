@@ -176,6 +176,17 @@ def test_a_shared_mapping_makes_only_the_points_of_a_kill_doubtful(cluster_facto
     assert point.mapped_file == (None if power_loss else f"`{FILE}` of s1")
 
 
+@pytest.mark.parametrize("power_loss", [False, True])
+def test_only_the_points_of_a_kill_lack_a_cache_that_would_be_outdated(cluster_factory, power_loss):
+    cluster = start_shop(cluster_factory, "synced")
+    cache = cluster["s1"].data_dir / "galera.cache"
+    cache.write_text("recent changes")
+    with cluster.crash_points(power_loss=power_loss, budget_real_s=0) as points:
+        place_orders(cluster["s1"])
+    assert [cache.exists() for _ in turns(cluster, points)] == [power_loss]
+    assert cache.read_text() == "recent changes"
+
+
 @pytest.mark.parametrize("fault", ["wipe", "lose_power"])
 def test_a_loss_of_data_during_the_block_is_part_of_the_later_points(cluster_factory, fault):
     cluster = start_shop(cluster_factory, "renamed")

@@ -8,6 +8,7 @@ from typing import Any
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint, take_checkpoint
 from cutheal.harness.machine.disks.recording.control import RecordingLimits, Spacing
 from cutheal.harness.machine.disks.recording.file_trees import copy_tree, remove_contents
+from cutheal.harness.machine.disks.recording.mapped_files import outdated_caches
 from cutheal.harness.machine.disks.recording.recorder import Occasion, Recorder
 from cutheal.harness.machine.disks.recording.verified import VerifiedRecording
 from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
@@ -84,7 +85,12 @@ class RecordingCommands:
     def _restore(self, command: Mapping[str, Any], target: Path) -> dict[int, tuple[int, int]]:
         time = command["time"]
         power_loss_at = time * self._speed if command["power_loss"] else None
-        return self._recordings[Path(command["directory"])].restore(target, time, power_loss_at)
+        owners = self._recordings[Path(command["directory"])].restore(target, time, power_loss_at)
+        if power_loss_at is None:  # A real power loss leaves such a cache outdated too.
+            for cache in outdated_caches(target):
+                owners.pop(cache.lstat().st_ino, None)
+                cache.unlink()
+        return owners
 
     def _export(self, command: Mapping[str, Any], scratch: Path, target: Path) -> None:
         scratch.mkdir()  # The target may be on a file system that lacks what a replay needs.
