@@ -155,12 +155,18 @@ class Galera(MySqlServer):
             state, size = status.get("wsrep_local_state_comment"), status.get("wsrep_cluster_size")
             if (state, size) != ("Synced", str(len(nodes))):
                 return f"{node.name} is {state} in a cluster of {size}"
-        with self._giving_up_on("so it cannot execute this statement|does not satisfy the current policy"):
-            login = "" if self._accounts() else "IDENTIFIED VIA mysql_native_password"
-            nodes[0].api.query(f"GRANT ALL ON *.* TO root@'%' {login} WITH GRANT OPTION")
+        self._cutheal_admit_root(nodes[0])
         for node in nodes:
             node.api.query("SET wsrep_sync_wait = 1; SELECT count(*) FROM mysql.user")
         return None
+
+    def _cutheal_admit_root(self, node: Node) -> None:
+        """Let root connect from any host. This happens only once, as a crash during a GRANT can damage it."""
+        if node.api.query("SELECT 1 FROM mysql.user WHERE User = 'root' AND Host = '%' AND Grant_priv = 'Y'"):
+            return
+        with self._giving_up_on("so it cannot execute this statement|does not satisfy the current policy"):
+            login = "" if self._accounts() else "IDENTIFIED VIA mysql_native_password"
+            node.api.query(f"GRANT ALL ON *.* TO root@'%' {login} WITH GRANT OPTION")
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
         for node in (leader, *others):  # Each replicates this statement to all members of its majority.

@@ -1,6 +1,6 @@
 from cutheal.systems import Galera
 from tests.systems import applications
-from tests.systems.contract import Contract
+from tests.systems.contract import Contract, within_s
 from tests.systems.sql_contract import MySqlSchema
 
 
@@ -14,3 +14,11 @@ class TestGalera(MySqlSchema, Contract):
 
     def read_setting(node):
         return node.api.value("SELECT @@max_connections")
+
+    def test_a_wait_for_a_formed_cluster_does_not_rewrite_the_accounts(self, cluster):
+        def count_grants():
+            return [node.api.query("SHOW GLOBAL STATUS LIKE 'Com_grant'") for node in cluster["db"].nodes]
+
+        before = count_grants()
+        cluster.wait_ready(within_s=within_s(cluster))
+        assert count_grants() == before
