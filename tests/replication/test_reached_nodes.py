@@ -7,7 +7,8 @@ from itertools import count
 
 import pytest
 
-from cutheal import HttpClient
+from cutheal import HttpClient, read_history
+from cutheal.harness.checkers.model_registry import check_history
 from tests.replication.subjects import KEYS, on_store
 
 pytestmark = pytest.mark.takes_long
@@ -50,6 +51,12 @@ def test_functions_that_all_reach_one_node_test_nothing_unless_there_is_data(clu
         "partition", KEYS, connect=first_node_of(cluster), stories=["update"], for_s=0.5
     )
     assert result.verdict == verdict
+
+
+@on_store(data=None)
+def test_the_history_of_a_check_without_data_has_the_same_verdict(cluster):
+    assert cluster.check_replication("no_fault", KEYS, **ONE_STORY).verdict == "passed"
+    assert check_history("eventual", read_history(cluster.histories[-1])).verdict == "yes"
 
 
 @on_store(data=None)

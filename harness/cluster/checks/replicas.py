@@ -226,7 +226,8 @@ class Replicas:
 
     def _sources_of_reads(self, node: str, key: str) -> set[str]:
         """Return the nodes that answer one client. Any but its own must do so several times in a row."""
-        client, read = self.clients[node], partial(self.read, [key], [node])
+        # These reads follow the final ones. A history has a verdict only if each node's last read is final.
+        client, read = self.clients[node], partial(self.read, [key], [node], is_final=True)
         answering = client.nodes_answering(read)
         for _ in range(CONFIRMING_READS):
             if answering - {node}:
