@@ -3,7 +3,7 @@
 from typing import Any
 
 
-def has_overridden_store(clients: Any, *, has_own_functions: bool) -> bool:
+def has_overridden_store(clients: Any, *, functions_need_its_connection: bool) -> bool:
     """Return whether a subclass of a ready-made system has replaced what a check used before 0.14.
 
     Such a subclass ends its `clients()` with `replace(super().clients(), ...)`. Its store for "eventual", and
@@ -13,7 +13,7 @@ def has_overridden_store(clients: Any, *, has_own_functions: bool) -> bool:
     stated = clients.replicated
     if not _is_ours(stated.functions["read"]):
         return False
-    had_functions = has_own_functions or "eventual" in clients.store
+    had_functions = functions_need_its_connection or "eventual" in clients.store
     if had_functions and _is_ours(stated.connect) and not _is_ours(clients.connect):
         return True
     return bool(clients.store.get("eventual", stated.functions) != stated.functions)

@@ -10,7 +10,8 @@
 | 4    | A store, or functions for a model that `Clients` lack | The test's               | The system's  |
 | 5    | The system's `Clients` have the model                 | Those, then the test's   | The system's  |
 
-Where there are two sets of functions, the test's replace those of the same name. These calls are examples:
+Where there are two sets of functions, the test's replace those of the same name. If they replace all of
+`write`, `delete` and `read` under rule 1, the store's `setup` is left out too. These calls are examples:
 
 1. `check_replication("partition")` and `check("eventual")` on `Etcd`
 2. `check_replication("partition")` on the default cluster
@@ -199,7 +200,7 @@ def _system_of(roster: Roster, nodes: Sequence[Node], *, has_test_functions: boo
 
 
 def _clients_of(part: Part, arguments: StoreArguments) -> Clients | None:
-    """Return a system's clients. A test with a client of its own need not have the system's library."""
+    """Return a system's clients, or None under the second exception to rule 1."""
     has_own_client = arguments.connect and arguments.all_functions
     if has_own_client and not arguments.is_replication:
         return None
@@ -213,17 +214,26 @@ def _clients_of(part: Part, arguments: StoreArguments) -> Clients | None:
 
 def _uses_declared_store(part: Part, clients: Clients, arguments: StoreArguments) -> bool:
     """Return whether rule 1 applies."""
-    given = arguments.all_functions
     if not isinstance(clients.replicated, ReplicatedStore):  # An older subclass may have such a field.
         return False
-    if not arguments.is_replication:
-        later_rule_applies = arguments.store or EVENTUAL in clients.store or given.keys() - {"setup"}
-        return arguments.model == EVENTUAL and not later_rule_applies
+    if arguments.is_replication:
+        return not _has_subclass_replaced_store(part, clients, arguments)
+    return arguments.model == EVENTUAL and not _do_later_rules_find_functions(clients, arguments)
+
+
+def _do_later_rules_find_functions(clients: Clients, arguments: StoreArguments) -> bool:
+    """Return whether the first exception to rule 1 applies. A `setup` alone does not make a store."""
+    test_operations = arguments.all_functions.keys() - {"setup"}
+    return bool(arguments.store or test_operations or EVENTUAL in clients.store)
+
+
+def _has_subclass_replaced_store(part: Part, clients: Clients, arguments: StoreArguments) -> bool:
+    """Return whether the third exception to rule 1 applies."""
     # With `connect=`, the test's functions do not depend on the connection that a subclass has replaced.
-    has_own_functions = bool(given) and not arguments.connect
-    if is_ready_made(part.system):
-        return not has_overridden_store(clients, has_own_functions=has_own_functions)
-    return True
+    functions_need_its_connection = bool(arguments.all_functions) and not arguments.connect
+    return is_ready_made(part.system) and has_overridden_store(
+        clients, functions_need_its_connection=functions_need_its_connection
+    )
 
 
 def _declared_choice(

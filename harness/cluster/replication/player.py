@@ -16,7 +16,7 @@ node. If that node is unavailable (see `writer_health.py`), another one plays it
 may be electing a leader, so the player probes them for as long as a fault lasts.
 
 In a store with shards, an error may instead be due to the key, whose shard is out of reach. The player infers
-that from the responses, in `_replay_failed_stories`. Once `_errors_depend_on_key` is set, five rules change:
+that from the responses, and sets `_errors_depend_on_key`. Five rules then change:
 
 | Method                    | Usually                             | If errors depend on the key              |
 | ------------------------- | ----------------------------------- | ---------------------------------------- |
@@ -127,7 +127,7 @@ class Player:
                 return
             store.progress.report_step()
             if self._await_writer(here):  # Its probe may find that a node which has failed accepts again.
-                self._replay_failed_stories(there)
+                self._find_out_if_errors_depend_on_key(there)
             self._play_story(key, here, there)
 
     def play_waiting_stories(self) -> bool:
@@ -162,7 +162,8 @@ class Player:
         for node in recovered:
             self.phase.health[node].on_acknowledged()
         for node in recovered:
-            self._replay_failed_stories(self.phase.partners[node])
+            self._find_out_if_errors_depend_on_key(self.phase.partners[node])
+            # That has taken at most one of the node's failed keys. The others are played once more here.
             failed = [] if self._errors_depend_on_key else self.phase.failed_keys.pop(node, [])
             self.play([*failed, *map(self._keys.new, stories)], node, self.phase.partners[node])
         for node in list(self.phase.unplayed_keys) if recovered else ():
@@ -197,19 +198,28 @@ class Player:
             if node is None:
                 self._keys.skipped[key] = "The story's second part was skipped, because no node took writes."
 
-    def _replay_failed_stories(self, there: str) -> None:
-        """Replay one failed story on each node that has since accepted a change of another key.
+    def _find_out_if_errors_depend_on_key(self, there: str) -> None:
+        """Set `_errors_depend_on_key` if a node fails one key twice, and accepts another in between.
 
-        If a request of that story fails again, the node is fine and the key is not, so this sets
-        `_errors_depend_on_key`. A refused delete is no failure here, because the key may simply be absent.
+        Two transient errors can set it for a store without shards. That changes which requests are sent, but
+        not how their results are judged, so it cannot cause a finding.
         """
-        for node, keys in list(self.phase.failed_keys.items()):
-            is_accepting = self.phase.health[node].state is WriterState.ACCEPTING and self._is_running(node)
-            if keys and is_accepting and not self._errors_depend_on_key:
-                self._play_story(keys.pop(0), node, self.phase.partners.get(node, there))
-                if self.phase.health[node].state is not WriterState.ACCEPTING:
-                    self._errors_depend_on_key = True
-                    self.phase.health.clear()  # The errors so far say nothing about the nodes.
+        if self._errors_depend_on_key:
+            return
+        if any(self._fails_a_key_again(node, there) for node in list(self.phase.failed_keys)):
+            self._errors_depend_on_key = True
+            self.phase.health.clear()  # The errors so far say nothing about the nodes.
+
+    def _fails_a_key_again(self, node: str, there: str) -> bool:
+        """If a node accepts changes again, replay its oldest failed story, and return whether that fails.
+
+        A refused delete is no failure here, because the key may simply be absent.
+        """
+        failed_keys, health = self.phase.failed_keys[node], self.phase.health[node]
+        if not (failed_keys and health.is_accepting and self._is_running(node)):
+            return False
+        self._play_story(failed_keys.pop(0), node, self.phase.partners.get(node, there))
+        return not health.is_accepting  # `_perform` has recorded the outcome of each request there.
 
     def _play_in_parallel(self, keys: Sequence[str], here: str, there: str) -> None:
         """Divide some keys among threads, so that the timeouts of those in an unreachable shard overlap."""

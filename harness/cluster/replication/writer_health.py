@@ -47,6 +47,11 @@ class WriterHealth:
     state: WriterState = WriterState.UNTRIED
     errors_in_a_row: int = 0
 
+    @property
+    def is_accepting(self) -> bool:
+        """Whether the node has acknowledged a change, and has failed nothing since."""
+        return self.state is WriterState.ACCEPTING
+
     def on_acknowledged(self) -> None:
         """Record that the node has acknowledged a change."""
         self.state, self.errors_in_a_row = WriterState.ACCEPTING, 0
