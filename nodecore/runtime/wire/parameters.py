@@ -85,9 +85,14 @@ def parse_boolean(text: str) -> bool:
 
 def parse_port(name: str, text: str) -> int:
     """Parse a port number."""
-    if not (text.isascii() and text.isdigit() and len(text) <= 9):
-        raise BadRequest(f"{name}: expected 0 to {MAX_PORT}, got {_truncate(text)}")
-    return validate_port(int(text))
+    return parse_integer(name, text, MAX_PORT)
+
+
+def parse_integer(name: str, text: str, maximum: int) -> int:
+    """Parse an integer from 0 to `maximum`, which has at most nine digits."""
+    if not (text.isascii() and text.isdigit() and len(text) <= 9 and int(text) <= maximum):
+        raise BadRequest(f"{name}: expected 0 to {maximum}, got {_truncate(text)}")
+    return int(text)
 
 
 def parse_number(name: str, text: str, maximum: int) -> float:

@@ -149,7 +149,7 @@ def test_client_without_push_support_gets_the_polling_interval(
     ("given", "named"),
     [
         ({"udpPort": "many"}, "udpPort 0 65535 many"),
-        ({"udpPort": "65536"}, "port 0 65535 65536"),
+        ({"udpPort": "65536"}, "udpPort 0 65535 65536"),
         ({"clientIP": "my-laptop"}, "clientIP IP my-laptop"),
         ({"clusters": "c" * 600}, "clusters 512 600"),
     ],
