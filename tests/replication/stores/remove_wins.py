@@ -3,7 +3,7 @@
 The nodes compare digests of buckets of keys, and pull the buckets that differ.
 """
 
-import uuid
+import secrets
 import zlib
 from collections import defaultdict
 
@@ -28,8 +28,12 @@ class RemoveWins(Replica):
         self.digests[bucket_of(change["key"])] ^= int(change["id"], 16)
 
     def change(self, key, value):
+        """Name only the deletes and the unreplaced writes as seen, or a busy key's changes would be huge."""
         with self.lock:
-            self.commit({"id": uuid.uuid4().hex, "key": key, "value": value, "seen": list(self.changes[key])})
+            known = self.changes[key].values()
+            replaced = {seen for change in known for seen in change["seen"]}
+            seen = [each["id"] for each in known if each["value"] is None or each["id"] not in replaced]
+            self.commit({"id": secrets.token_hex(8), "key": key, "value": value, "seen": seen})
 
     def value(self, key):
         changes = self.changes.get(key, {}).values()
