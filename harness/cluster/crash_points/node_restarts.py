@@ -9,6 +9,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import step_timeout_s
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cause import maintenance
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.programs.protocol import Capability, Program, Unsupported, require
@@ -67,20 +68,37 @@ def start_all(cluster: ClusterParts, programs: Mapping[str, Program]) -> None:
             continue
         for other in awaited[node]:
             if other.is_running:
-                cluster.waits.wait_back(other, within_s)
+                _wait_for(cluster, other, node, within_s)
         while unformed and node.state.part is None:
             cluster.waits.wait_started(unformed.pop(), within_s)
         node.lifecycle.start(programs[node.name])
 
 
+def _wait_for(cluster: ClusterParts, awaited: Node, waiting: Node, within_s: float) -> None:
+    try:
+        cluster.waits.wait_back(awaited, within_s)
+    except ConditionNotMet as error:
+        error.add_note(
+            f"{waiting.name} has not been started, because it waits for {awaited.name}; if {awaited.name} "
+            "needs it for a quorum, give both one program with argv_of=, or change ready="
+        )
+        raise
+
+
 def _awaited_nodes(cluster: ClusterParts) -> dict[Node, list[Node]]:
-    """Return what each node waits for. Those of a system may need each other to get ready."""
+    """Return what each node waits for.
+
+    The nodes of one system or one program may need each other to get ready. Even a node that has founded its
+    cluster alone needs a quorum when it starts again.
+    """
     needs = {step.names[0]: step.needs_ready for step in cluster.deployment.start_plan if not step.is_forming}
     return {
         node: [
             other
             for other in cluster.nodes
-            if other.name in needs.get(node.name, ()) and node.state.part is None
+            if other.name in needs.get(node.name, ())
+            and node.state.part is None
+            and other.state.group != node.state.group
         ]
         for node in cluster.nodes
     }

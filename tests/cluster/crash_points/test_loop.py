@@ -1,14 +1,18 @@
 """`cluster.crash_points()` on real nodes: what its loop restores, and what it refuses."""
 
+import os
 import time
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from cutheal import (
+    ConditionNotMet,
     CrashPoint,
     ExternalProgram,
     FaultNotApplied,
+    HttpOk,
     Instance,
     NodeDied,
     Unreachable,
@@ -25,6 +29,7 @@ from tests.cluster.crash_points.shop import (
     SQLITE_SHOP,
     lost_orders,
     make_app,
+    make_sqlite_app,
     orders_of,
     place_orders,
     start_shop,
@@ -130,6 +135,48 @@ def test_a_node_starts_after_those_that_it_waits_for(cluster_factory):
     for _ in points:
         assert cluster["db"].lifecycle.ready_at > points.run.restored_at
         assert cluster["db"].lifecycle.ready_at < cluster["app"].conditions[-1][0]
+
+
+def make_member(node):
+    """The first start needs no peer. After a later one, a node serves only once s2 has started again."""
+    started = Path(os.environ["STARTED"])
+    needs_quorum = Path(node.data_dir, "shop.db").exists()
+    if needs_quorum:
+        (started / node.name).touch()
+    shop = make_sqlite_app(node)
+
+    def app(environ, start_response):
+        if needs_quorum and not (started / "s2").exists():
+            start_response("503 Service Unavailable", [])
+            return []
+        return shop(environ, start_response)
+
+    return app
+
+
+def member(started, after=()):
+    return ExternalProgram(Wsgi(make_member, env={"STARTED": str(started)}), ready=HttpOk("/"), after=after)
+
+
+def test_a_founder_that_needs_a_quorum_starts_together_with_its_peers(cluster_factory, tmp_path):
+    cluster = cluster_factory(program=member(tmp_path, after=["s1"]), nodes=2, disk=True)
+    with cluster.crash_points(budget_real_s=0) as points:
+        place_orders(cluster["s1"])
+    assert sum(1 for _ in turns(cluster, points)) == 1
+
+
+def test_a_founder_with_its_own_program_is_reported_with_the_node_that_waits(
+    cluster_factory, tmp_path, monkeypatch
+):
+    cluster = cluster_factory(nodes={"s1": member(tmp_path), "s2": member(tmp_path, after=["s1"])}, disk=True)
+    with cluster.crash_points() as points:
+        place_orders(cluster["s1"])
+    with monkeypatch.context() as patch:
+        patch.setattr(node_restarts, "step_timeout_s", lambda _: 0.1)
+        with pytest.raises(ConditionNotMet) as failure:
+            next(points)
+    assert "s2 has not been started, because it waits for s1" in failure.value.__notes__[0]
+    (tmp_path / "s2").touch()  # The teardown restarts the nodes.
 
 
 def test_the_budget_ends_the_loop_and_the_summary_counts_the_kinds(cluster_factory):
