@@ -22,6 +22,7 @@ _NUMBER = re.compile(
     r"""
       [0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}  # a UUID
     | (?<=tmp)[._-]?\w{6,}                       # the random part of a temporary name
+    | (?<![^/])(?!db)[0-9a-f]{2}(?![^/])         # a directory for one byte of a hash, as in `ae/4f/...`
     | [0-9a-f]{6,}
     | \d+
     """,

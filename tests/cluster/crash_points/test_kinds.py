@@ -34,11 +34,16 @@ def times(steps, **options):
         ["wal/1.log", "wal/22.log", "wal/333.log", "wal/4.log"],
         ["00af3c.sst", "00AF4D.sst", "ffffff.sst", "123456.sst"],
         ["tmpab_cdefg", "tmpzyxwvuts", "tmp12345678", "tmpqqqqqqqq"],
+        ["65/ea/20d09ff2.val", "b8/9a/342ee54d.val", "ae/43/d673d3ac.val", "cd/0f/f1e2366b.val"],
         [f"{digit * 8}-a{digit}bc-4def-8abc-{digit * 12}" for digit in "1a2b"],
     ],
 )
 def test_paths_that_differ_only_in_numbers_are_tried_once(paths):
     assert times({"s1": writes(*paths)}) == [1, END, 3]
+
+
+def test_a_short_name_is_not_taken_for_a_number():
+    assert times({"s1": writes("1", "1", "1", "db", "db", "dbs", "feed", "1")}) == [1, 4, 5, 6, 7, 8, END, 3]
 
 
 def test_rare_kinds_come_first():
