@@ -17,6 +17,12 @@ def in_place(path, text):
     path.write_text(text)
 
 
+def overwritten(path, text):
+    with path.open("r+") as file:
+        file.write(text)
+        file.truncate()
+
+
 def renamed(path, text):
     path.with_suffix(".new").write_text(text)
     path.with_suffix(".new").replace(path)
@@ -52,6 +58,9 @@ def make_app(node):
             os._exit(3)
         if environ["REQUEST_METHOD"] == "POST":
             orders.append(environ["PATH_INFO"])
+            save(path, json.dumps(orders))
+        if environ["REQUEST_METHOD"] == "DELETE":
+            orders.remove(environ["PATH_INFO"])
             save(path, json.dumps(orders))
         start_response("200 OK", [("Content-Type", "application/json")])
         return [json.dumps(orders).encode()]

@@ -88,6 +88,16 @@ def test_a_file_that_is_rewritten_in_place_breaks_the_start(cluster_factory):
     assert (cluster["s1"].data_dir / FILE).read_bytes() == b""
 
 
+def test_a_truncation_is_tried_although_most_such_calls_change_nothing(cluster_factory):
+    cluster = start_shop(cluster_factory, "overwritten")
+    (order,) = place_orders(cluster["s1"], count=1)
+    with cluster.crash_points() as points:
+        cluster["s1"].api.delete(order)
+        place_orders(cluster["s1"], count=4)
+    with pytest.raises(NodeDied, match="Extra data"):
+        list(turns(cluster, points))
+
+
 @pytest.mark.parametrize("netns", [False, True])
 def test_all_nodes_go_back_to_one_instant_and_return_afterward(cluster_factory, netns):
     program = ExternalProgram(Wsgi(make_app, netns=netns))

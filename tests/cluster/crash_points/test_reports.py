@@ -58,7 +58,7 @@ def test_a_node_that_does_not_start_is_named_with_its_steps_and_last_words(inner
     result = run_shop(inner, "in_place")
     result.assert_outcomes(failed=1)
     headline, bundle = headline_of(result), bundle_of(inner)
-    assert headline.startswith("s2 does not start after a crash between resizing `orders.json` and writing")
+    assert headline.startswith("s2 does not start after a crash between truncating `orders.json` and writing")
     assert "JSONDecodeError" in headline
     assert "s2 does not start after a crash" in (bundle / "report.html").read_text()
     assert (bundle / "crash-point/s2" / shop.FILE).read_bytes() == b""

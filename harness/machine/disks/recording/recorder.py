@@ -102,6 +102,7 @@ class Recorder:
         """Execute a request and log it. Return the body of the reply. Raises the handler's OSError."""
         if request.opcode not in _LOGGED_OPCODES and request.opcode != SYNC_ALL:
             return handler(request) or b""
+        truncates = self._names.will_truncate(request)
         try:
             reply = handler(request) or b""
         except OSError as error:
@@ -109,7 +110,7 @@ class Recorder:
                 self._log(request, mount_owner, has_failed_sync=True)
             raise
         if request.opcode not in ENTRY_OPCODES:
-            self._log(request, mount_owner)
+            self._log(request, mount_owner, has_truncated=truncates)
         elif entry_id := fuse.ENTRY_ID.unpack_from(reply)[0]:
             self._log(request, mount_owner, entry_id=entry_id)
         return reply
@@ -131,7 +132,13 @@ class Recorder:
             pass
 
     def _log(
-        self, request: Request, mount_owner: tuple[int, int], entry_id: int = 0, has_failed_sync: bool = False
+        self,
+        request: Request,
+        mount_owner: tuple[int, int],
+        *,
+        entry_id: int = 0,
+        has_failed_sync: bool = False,
+        has_truncated: bool = False,
     ) -> None:
         if self.problem:
             return
@@ -145,7 +152,7 @@ class Recorder:
             if request.opcode == SYNC_ALL:
                 self._add_step(Step(now, Action.SYNC_ALL, ()))
             elif request.opcode in STEP_OPCODES:
-                self._add_step(Step(now, *self._names.step_of(request)))
+                self._add_step(Step(now, *self._names.step_of(request, has_truncated=has_truncated)))
             if entry_id:
                 self._names.note_entry(entry_id)
             self._check_limits()

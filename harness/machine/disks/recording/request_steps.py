@@ -56,9 +56,18 @@ class StepNames:
         self._last_paths.pop(node_id, None)
         self.path_of(node_id)
 
-    def step_of(self, request: Request) -> tuple[Action, tuple[str, ...]]:
+    def will_truncate(self, request: Request) -> bool:
+        """Return whether a request that has not been executed yet makes a file shorter. Raises OSError."""
+        if request.opcode != Opcode.SETATTR:
+            return False
+        new = SetattrIn(*fuse.SETATTR_IN.unpack_from(request.body))
+        return bool(new.valid & Fattr.SIZE) and new.size < self._inodes.content(request.node_id).model.size
+
+    def step_of(self, request: Request, *, has_truncated: bool) -> tuple[Action, tuple[str, ...]]:
         """Return the action and the paths of a request that has one of `STEP_OPCODES`."""
         path = self.path_of(request.node_id)
+        if has_truncated:
+            return Action.TRUNCATE, (path,)
         if request.opcode in _FILE_ACTIONS:
             return _file_action(request), (path,)
         action, offset = _NAME_ACTIONS[request.opcode]

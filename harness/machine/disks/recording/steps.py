@@ -15,6 +15,8 @@ class Action(StrEnum):
     WRITE = "writing `{}`"
     WRITE_MAPPED = "writing `{}` through a mapping"
     """The kernel writes back pages that a process has changed at some earlier time."""
+    TRUNCATE = "truncating `{}`"
+    """The file gets shorter. Some programs make that call after every write, and mostly without an effect."""
     RESIZE = "resizing `{}`"
     ALLOCATE = "allocating space in `{}`"
     SET_ATTRIBUTES = "changing the attributes of `{}`"
