@@ -167,3 +167,10 @@ def test_a_correct_store_passes_in_every_scenario_with_crashes(cluster_factory, 
 def test_a_store_that_syncs_passes_in_every_scenario_with_crashes(cluster_factory, store, scenario):
     cluster = durable_cluster(cluster_factory, store)
     assert cluster.check_replication(scenario, KEYS, conflicts="latest").verdict == "passed"
+
+
+@pytest.mark.slow
+@pytest.mark.cluster(cp=True, disk=True)
+@pytest.mark.parametrize("scenario", ["crash_points", "power_loss"])
+def test_nodecore_with_raft_passes_in_every_scenario_with_crashes(cluster, scenario):
+    assert cluster.check_replication(scenario).verdict == "passed"

@@ -41,11 +41,12 @@ def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario,
 @pytest.mark.parametrize(
     ("system", "scenario"),
     [
+        (Postgres(nodes=3, settings=SYNCHRONOUS), "crash_points"),
         (Postgres(nodes=3, settings=SYNCHRONOUS), "power_loss"),
         (Redis(nodes=3, settings={"appendonly": True, "appendfsync": "always"}), "power_loss"),
         (Galera(), "crash_points"),
     ],
-    ids=["postgres", "redis", "galera"],
+    ids=["postgres-crash", "postgres-power", "redis", "galera"],
 )
 def test_the_safe_setting_passes(cluster_factory, system, scenario):
     assert check(cluster_factory, system, scenario).verdict == "passed"
