@@ -43,11 +43,18 @@ def test_paths_that_differ_only_in_numbers_are_tried_once(paths):
 
 
 def test_a_short_name_is_not_taken_for_a_number():
-    assert times({"s1": writes("1", "1", "1", "db", "db", "dbs", "feed", "1")}) == [1, 4, 5, 6, 7, 8, END, 3]
+    steps = {"s1": writes("1", "1", "1", "db", "db", "dbs", "feed", "1")}
+    assert sorted(times(steps)) == [1, 3, 4, 5, 6, 7, 8, END]
 
 
 def test_rare_kinds_come_first():
     assert times({"s1": writes(*"aaaaab", *"aaaaa")}) == [1, 6, 7, END, 8]
+
+
+def test_each_step_gets_a_point_after_it_before_any_gets_a_second():
+    paths = "xyxzxwvvvv"
+    steps_before = [paths[min(int(time) - 2, len(paths) - 1)] for time in times({"s1": writes(*paths)})[1:]]
+    assert sorted(steps_before[:5]) == sorted(set(paths))
 
 
 def test_a_sync_is_a_point_only_with_power_loss():
@@ -66,7 +73,7 @@ def test_a_fault_begins_two_phases_whose_repeated_steps_come_last():
     fault = ActiveFault("isolate s1", facts=FaultFacts(FaultKind.ISOLATION, nodes=("s1",)))
     fault.requested_at, fault.active_since, fault.ended = 3.5, 3.6, 4.5
     steps = recorded({"s1": writes(*"aaaaaaab", *"bbbbb")}, faults=[fault])
-    assert [instant.time for instant in steps.one_of_each_kind()] == [1, 4, 8, END, 11, 3, 6]
+    assert [instant.time for instant in steps.one_of_each_kind()] == [1, 4, END, 8, 11, 3, 6]
     assert [fault.description in steps.position("s1", time) for time in (3, 4, 5)] == [False, True, True]
 
 
@@ -76,7 +83,7 @@ def test_no_point_lies_where_the_files_of_any_node_are_unknown():
 
 def test_the_end_is_tried_once_for_all_nodes():
     instants = recorded({"s1": writes("a"), "s2": writes("b", since=2)}).one_of_each_kind()
-    assert instants == [Instant(1, "s1"), Instant(2, "s2"), Instant(END, "s1")]
+    assert sorted(instants) == [Instant(1, "s1"), Instant(2, "s2"), Instant(END, "s1")]
 
 
 def test_a_position_names_the_steps_around_it_and_what_was_going_on():
