@@ -10,6 +10,7 @@ from cutheal import (
     DistributedSystem,
     HttpClient,
     NodeDied,
+    Refused,
     ReplicatedStore,
     Unsupported,
     read_history,
@@ -120,6 +121,22 @@ def test_a_failure_that_a_shared_mapping_may_have_caused_is_not_tested(cluster_f
     result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
     assert result.verdict == "not tested"
     assert any("`count` of s" in note for note in result.notes)
+
+
+@pytest.mark.usefixtures("small_run")
+def test_a_pass_has_notes_for_a_refused_load_and_for_untried_points(cluster_factory, monkeypatch):
+    def write(api, key, value):
+        if key.startswith("many-changes") and any(fault.ended is None for fault in cluster.faults):
+            raise Refused("too busy")
+        KEYS["eventual"]["write"](api, key, value)
+
+    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
+    monkeypatch.setattr(crash_rounds, "LOAD_MIN_CHANGES", 50)
+    cluster = cluster_of(cluster_factory, quirks.LastWriterWins)
+    result = cluster.check_replication("crash_points", KEYS, write=write, **BRIEFLY)
+    assert result.verdict == "passed"
+    assert any("snapshot" in note and "too busy" in note for note in result.notes)
+    assert any("fewer than half" in note for note in result.notes)
 
 
 @dataclass(frozen=True)

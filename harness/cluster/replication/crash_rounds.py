@@ -4,9 +4,12 @@ It records the nodes' disks during a short run, in which the store goes through 
 dangerous. `crash_trial.py` then checks the store at one instant of that recording after another.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import cycle, islice
 
+from cutheal.excerpt import LINE_CHARS_MAX, excerpt
+from cutheal.harness.checkers.operation import Operation, Outcome
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.client_threads import ClientThreads
@@ -16,6 +19,7 @@ from cutheal.harness.cluster.replication.failover_rounds import restart_after_re
 from cutheal.harness.cluster.replication.keys import Change
 from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Stage
+from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import MANY_CHANGES
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 
@@ -118,13 +122,26 @@ def _large_catch_up(stage: Stage, run: CrashPointRun, a: Node, c: Node, keys: Lo
     with stage.short_round(Event.CUT_OFF_WITH_BACKLOG.of(c)), stage.separate(c):
         run.label("while {node} was cut off, under load", c)
         writer = stage.await_write([stage.accepting(a)]) or a  # It may have to notice the cut first.
-        if (count := _send_load(stage, writer, keys, LOAD_CHANGES)) < LOAD_MIN_CHANGES:
-            store.verdict.note(
-                "the large catch-up may have been too small for a snapshot; raise within_s=",
-                f"{writer.name} took {count:,} of {LOAD_CHANGES:,} changes",
-            )
+        _note_if_load_is_small(store, writer, _send_load(stage, writer, keys, LOAD_CHANGES))
         run.label("while {node} was catching up on a backlog", c)
     stage.settle()
+
+
+def _note_if_load_is_small(store: CheckedStore, writer: Node, changes: Sequence[Operation]) -> None:
+    """Say so if too few changes were acknowledged, and whether errors or a lack of time were the cause."""
+    errors = Counter(change.error for change in changes if change.outcome is not Outcome.OK)
+    acknowledged_count, unsent_count = len(changes) - errors.total(), LOAD_CHANGES - len(changes)
+    if acknowledged_count >= LOAD_MIN_CHANGES:
+        return
+    problem = "the large catch-up may have been too small for a snapshot"
+    evidence = f"{writer.name} took {acknowledged_count:,} of {LOAD_CHANGES:,} changes"
+    if errors.total() > unsent_count:
+        [(error, _)] = errors.most_common(1)
+        store.verdict.note(
+            problem, f"{evidence}, and mostly failed with {excerpt(str(error), LINE_CHARS_MAX)}"
+        )
+    else:
+        store.verdict.note(f"{problem}; raise within_s=", evidence)
 
 
 def _last_burst(stage: Stage, run: CrashPointRun, a: Node, keys: LoadKeys) -> None:
@@ -139,8 +156,8 @@ def _new_load_keys(stage: Stage) -> LoadKeys:
     return [[keys.new(MANY_CHANGES) for _ in range(LOAD_KEYS_PER_CLIENT)] for _ in range(LOAD_CLIENTS)]
 
 
-def _send_load(stage: Stage, writer: Node, keys: LoadKeys, change_count: int) -> int:
-    """Send a node so many changes from several clients, and return how many it has acknowledged in time."""
+def _send_load(stage: Stage, writer: Node, keys: LoadKeys, change_count: int) -> Sequence[Operation]:
+    """Send a node so many changes from several clients, and return those for which there was time."""
     store = stage.store
 
     def changes_of(own_keys: Sequence[str]) -> Iterator[Change]:
@@ -153,7 +170,7 @@ def _send_load(stage: Stage, writer: Node, keys: LoadKeys, change_count: int) ->
         for own_keys in keys:
             start_client(threads, changes_of(own_keys))
         threads.await_end(LOAD_TIME_FACTOR * store.within_real_s)
-    return sum(change.returned is not None for change in store.history.operations_since(earlier_count))
+    return store.history.operations_since(earlier_count)
 
 
 def _fail_over(stage: Stage, run: CrashPointRun, b: Node, c: Node) -> None:

@@ -68,6 +68,8 @@ def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
         raise StateElsewhere
     if not run.tried:
         store.verdict.note_not_tested("no crash point could be tried", run.summary())
+    elif 2 * run.tried < run.kinds:
+        store.verdict.note("fewer than half of the kinds of crash points were tried")
 
 
 def _try_point(
