@@ -68,7 +68,9 @@ _NO_VALUE = re.compile(r"|none|null|nil|true|false|yes|no|on|off|\.*", re.IGNORE
 _PLACEHOLDER = re.compile(r"\*+|\$\{?[A-Z_][A-Z\d_]*\}?|\{[a-z_][\w.\[\]()']*\}|%s|\$\d", re.ASCII)
 _CODE = re.compile(r"str|bytes|int|[A-Z]+(?:_[A-Z]+)+|self\.\w+|[A-Za-z_][\w.]*[(\[](?:[a-z_.\d]*|\).*)")
 """Tracebacks quote source code, in which the value of `password=` is usually an expression."""
-_WORDS = re.compile(r"[a-z]+|[A-Z]+|[a-z]*+(?>(?:[A-Z][a-z]{2,}+)+)")
+_SHORT_WORD = "A[nst]|B[ey]|I[dfnst]|O[fnr]|[DNT]o|Up"
+"""Any other capital with a single small letter is more likely a part of a random token."""
+_WORDS = re.compile(rf"[a-z]+|[A-Z]+|[a-z]*+(?>(?:[A-Z][a-z]{{2,}}+|{_SHORT_WORD})+)")
 _FURTHER_WORD = re.compile(r",? [A-Za-z]")
 _LONG_RUN = re.compile(r"[A-Za-z\d]{12,}")
 _PERCENT_ESCAPE = re.compile(r"%[\dA-F]{2}")

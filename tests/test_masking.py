@@ -12,6 +12,7 @@ import pytest
 from cutheal import masking
 from cutheal.excerpt import excerpt
 from cutheal.masking import masked
+from cutheal.secret_forms import looks_like_token
 
 FORMS = r"""
 postgresql://app:§@db/shop
@@ -169,3 +170,11 @@ def test_the_time_is_linear_in_the_text(unit: str) -> None:
         return time.process_time() - began
 
     assert cpu_s(80_000) < 30 * cpu_s(10_000) + 0.05
+
+
+@pytest.mark.parametrize(
+    ("text", "is_token"),
+    [("LogIsResetBeforeItIsSaved", False), ("maxBytesInFlight", False), ("XkQzRtWpLmNvBcDf", True)],
+)
+def test_a_name_with_short_words_is_no_token(text, is_token):
+    assert looks_like_token(text) is is_token
