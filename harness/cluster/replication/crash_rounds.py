@@ -64,6 +64,7 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     2. Cut `c` off during a few changes, and let it catch up.
     3. Cut `c` off during thousands of changes, and let it catch up, which usually takes a snapshot.
     4. If the store elects its leader and promises to lose nothing, cut the leader off until it is replaced.
+       Restart it in any case, because no other node repairs what a primary loses in its recovery.
     5. Restart `c`, send a burst of changes, and end the recording right after their acknowledgments.
 
     This finds two steps on disk that are in the wrong order, or that have to be one. With `power_loss`, it
@@ -80,11 +81,9 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
             _small_catch_up(stage, points.run, a, b, c)
             load_keys = _new_load_keys(stage)
             _large_catch_up(stage, points.run, a, c, load_keys)
-            _fail_over(stage, points.run, b, c)
-            points.run.label("while {node} was restarting", c)
-            stage.restart(c)
-            store.moment = Event.RESTARTED.of(c)
-            stage.settle()
+            if not _fail_over(stage, points.run, b, c):  # That ends with a restart of the old leader.
+                _restart(stage, points.run, a)
+            _restart(stage, points.run, c)
             _last_burst(stage, points.run, a, load_keys)
             is_recorded = True
     except FaultNotApplied:
@@ -144,6 +143,13 @@ def _note_if_load_is_small(store: CheckedStore, writer: Node, changes: Sequence[
         store.verdict.note(f"{problem}; raise within_s=", evidence)
 
 
+def _restart(stage: Stage, run: CrashPointRun, node: Node) -> None:
+    run.label("while {node} was restarting", node)
+    stage.restart(node)
+    stage.store.moment = Event.RESTARTED.of(node)
+    stage.settle()
+
+
 def _last_burst(stage: Stage, run: CrashPointRun, a: Node, keys: LoadKeys) -> None:
     stage.await_writers()
     run.label("while clients were writing")
@@ -173,18 +179,23 @@ def _send_load(stage: Stage, writer: Node, keys: LoadKeys, change_count: int) ->
     return store.history.operations_since(earlier_count)
 
 
-def _fail_over(stage: Stage, run: CrashPointRun, b: Node, c: Node) -> None:
-    """Replace the leader, unless that needs an operator, or would lose changes by the store's design."""
+def _fail_over(stage: Stage, run: CrashPointRun, b: Node, c: Node) -> bool:
+    """Replace the leader, and return whether that was done.
+
+    It is left out if it needs an operator, or if it would lose changes by the store's design.
+    """
     store, leadership = stage.store, stage.leadership
     declared = store.choice.declared
     may_lose = declared and ("failover" in declared.known_losses or "failover" in declared.ruled_out)
     if may_lose or leadership.has_operator or len(store.writers) == 1:
-        return
+        return False
     stage.await_writers()
     leader = leadership.leader(stage.nodes)
-    if leader and not leadership.why_no_failover():
-        run.label(None)  # The faults of the round describe its phases.
-        stage.deposed = leader
-        restart_after_repair(stage, leader, b, c)
-        stage.deposed = None
-        stage.settle()
+    if not leader or leadership.why_no_failover():
+        return False
+    run.label(None)  # The faults of the round describe its phases.
+    stage.deposed = leader
+    restart_after_repair(stage, leader, b, c)
+    stage.deposed = None
+    stage.settle()
+    return True
