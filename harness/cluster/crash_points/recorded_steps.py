@@ -77,9 +77,9 @@ class RecordedSteps:
     def one_of_each_kind(self) -> list[Instant]:
         """Return an instant of each kind, rare kinds first.
 
-        The threads of a server mix their steps by chance, which makes many rare pairs. So each step gets one
-        point after it, before any gets a second. Likewise, a pair of steps comes up in another phase or role
-        only after every other pair has had its turn.
+        The threads of a server mix their steps by chance, which makes many rare pairs. So the pairs come
+        first that put a point before or after a step which has had none there. Likewise, a pair comes up in
+        another phase or role only after every other pair has had its turn.
         """
         kinds: dict[_Kind, list[Instant]] = defaultdict(list)
         for node in self._steps:
@@ -87,13 +87,16 @@ class RecordedSteps:
                 phase, role = self._phases.at(instant.time), self._phases.role(node, instant.time)
                 kinds[_Kind(_shape(before), _shape(after), phase.since, role)].append(instant)
         turns: dict[tuple[Shape, Shape], int] = defaultdict(int)
-        steps_with_point: set[Shape] = set()
+        seen_before: set[Shape] = set()
+        seen_after: set[Shape] = set()
         ranked = []
         for kind, instants in sorted(kinds.items(), key=lambda item: (len(item[1]), min(item[1]))):
-            rank = turns[kind.before, kind.after], kind.before in steps_with_point
+            has_no_new_step = kind.before in seen_before and kind.after in seen_after
+            rank = turns[kind.before, kind.after], has_no_new_step
             ranked.append((rank, sorted(instants)[len(instants) // 2]))
             turns[kind.before, kind.after] += 1
-            steps_with_point.add(kind.before)
+            seen_before.add(kind.before)
+            seen_after.add(kind.after)
         by_time: dict[float, Instant] = {}  # The end of the recording is one instant for all nodes.
         for _, instant in sorted(ranked, key=lambda pair: pair[0]):
             by_time.setdefault(instant.time, instant)

@@ -51,10 +51,9 @@ def test_rare_kinds_come_first():
     assert times({"s1": writes(*"aaaaab", *"aaaaa")}) == [1, 6, 7, END, 8]
 
 
-def test_each_step_gets_a_point_after_it_before_any_gets_a_second():
-    paths = "xyxzxwvvvv"
-    steps_before = [paths[min(int(time) - 2, len(paths) - 1)] for time in times({"s1": writes(*paths)})[1:]]
-    assert sorted(steps_before[:5]) == sorted(set(paths))
+def test_a_rare_pair_waits_if_both_of_its_steps_have_had_a_point():
+    """The pairs at 5 and 6 are "xz" and "zy"."""
+    assert times({"s1": writes(*"xyzxzyvvv")}) == [1, 2, 3, 4, 7, END, 5, 6, 9]
 
 
 def test_a_sync_is_a_point_only_with_power_loss():
@@ -73,7 +72,7 @@ def test_a_fault_begins_two_phases_whose_repeated_steps_come_last():
     fault = ActiveFault("isolate s1", facts=FaultFacts(FaultKind.ISOLATION, nodes=("s1",)))
     fault.requested_at, fault.active_since, fault.ended = 3.5, 3.6, 4.5
     steps = recorded({"s1": writes(*"aaaaaaab", *"bbbbb")}, faults=[fault])
-    assert [instant.time for instant in steps.one_of_each_kind()] == [1, 4, END, 8, 11, 3, 6]
+    assert [instant.time for instant in steps.one_of_each_kind()] == [1, 4, 8, END, 11, 3, 6]
     assert [fault.description in steps.position("s1", time) for time in (3, 4, 5)] == [False, True, True]
 
 
