@@ -548,7 +548,8 @@ class AcknowledgesBeforeItStores(LastWriterWins):
             self.flush()
             self.unwritten = json.dumps(record).encode() + b"\n"
             self.apply(record)
-            if self.name != "s1":  # The recording kills s3, which must not show the bug.
+            # The recording itself kills s3, and s1 right after a probe. Only a crash point may show the bug.
+            if self.name != "s1" or record["key"].startswith("first-"):
                 self.flush()
 
     def flush(self):
