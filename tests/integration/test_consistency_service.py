@@ -59,9 +59,11 @@ def test_ephemeral_requests_are_served_while_the_waiting_slots_for_raft_are_full
     slots = Limits().cp_waiting_max
     leader, *followers = by_role(cluster)
     api = leader.api
-    with ThreadPoolExecutor(slots) as clients, cluster.isolate(leader, cut="refuse"):
-        wait_split(cluster, [leader], followers)
-        require_situation(leader.raft.state == "leader", "the isolated node is the leader")
+    with ThreadPoolExecutor(slots) as clients:
+        for follower in followers:
+            follower.kill()
+        wait_split(cluster, [leader])
+        require_situation(leader.raft.state == "leader", "the remaining node is the leader")
         last_index = api.raft()["last_index"]
         for number in range(slots):
             clients.submit(api.register, f"waiting{number}", PERSISTENT, ephemeral=False)
@@ -81,8 +83,12 @@ def test_ephemeral_requests_are_served_while_the_waiting_slots_for_raft_are_full
         with pytest.raises(ApiError) as refusal:
             api.register("orders", PERSISTENT, ephemeral=False)
         assert (refusal.value.status, refusal.value.is_definite) == (503, True)
+
+        # Two followers could elect another leader. A write that is lost on its way there would keep its slot
+        # until its timeout, which never comes in this test.
+        followers[0].restart()
     register(cluster, leader, "orders", PERSISTENT, ephemeral=False)  # The slots are free again.
-    wait_listed(cluster, "orders", [PERSISTENT])
+    wait_listed(cluster, "orders", [PERSISTENT], [leader, followers[0]])
 
 
 @pytest.mark.requirement("R4", "R6")
