@@ -157,9 +157,10 @@ class OrderedStart:
             return f"{blocker.name}: {status}"
 
         on_progress = self._blocker.state.on_progress
-        is_due = with_progress(lambda _: bool(due), f"nodes before {steps[0]}", progress, on_progress)
+        logs = self._waits.watch_logs(steps[0].needs_ready)
+        is_due = with_progress(lambda _: bool(due), f"nodes before {steps[0]}", progress, on_progress, logs)
         goal = f"{', '.join(steps[0].needs_ready)} to be ready, before {steps[0]}"
-        self._waits.wait(goal, observe, is_due, self._within_s, describe, BOOT_POLL_REAL_S)
+        self._waits.wait(goal, observe, is_due, self._within_s, describe, BOOT_POLL_REAL_S, logs=logs)
         return due[0]
 
     def _first_unready(self, step: Step) -> View | str | None:

@@ -36,6 +36,7 @@ from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.logs.log_tail import last_lines
 from cutheal.harness.machine.logs.logs import Mark
+from cutheal.harness.machine.logs.watched_logs import WatchedLogs
 from cutheal.harness.machine.processes import Exit, Launch, Process, ProcessDied
 from cutheal.harness.machine.processes.launch_spec import ContainerRef, NamespaceSpec
 from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
@@ -402,6 +403,7 @@ class NodeLifecycle:
         timeouts = node.log.timeouts
         program = node.program
         within_s = boot_timeout_s(program, timeouts.time_scale)
+        logs = WatchedLogs({node.name: node.log}, [node.name])
 
         def is_ready(view: View | str) -> bool:
             return isinstance(view, View) and view.ready
@@ -418,9 +420,9 @@ class NodeLifecycle:
         wait_for(
             f"{node.name} {program.ready_when}",
             self.outline_or_reason,
-            with_progress(is_ready, node.name, describe, node.on_progress),
+            with_progress(is_ready, node.name, describe, node.on_progress, logs),
             timeouts.real_s(within_s),
-            describe=lambda view: describe(view) + boot_timeout_hint(node, view, within_s),
+            describe=lambda view: describe(view) + boot_timeout_hint(node, view, within_s) + logs.summary(),
             interrupt=raise_if_dead,
             stalled_s_since=timeouts.stalled_s_since,
         )

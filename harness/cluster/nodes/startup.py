@@ -11,6 +11,7 @@ from cutheal.excerpt import LINE_CHARS_MAX, excerpt, excerpt_of_lines
 from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.machine.logs.node_log import NodeLog
+from cutheal.harness.machine.logs.watched_logs import WatchedLogs
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.forms import Command, Function, Wsgi
 from cutheal.harness.programs.protocol import Program, Rejection, View
@@ -37,6 +38,7 @@ def with_progress(
     goal: str,
     describe: Callable[[T], str],
     on_progress: Callable[[str], None],
+    logs: WatchedLogs,
 ) -> Callable[[T], bool]:
     """Wrap a readiness predicate, so that it also reports progress while the node is slow to start."""
     start = monotonic()
@@ -48,7 +50,7 @@ def with_progress(
             return True
         if monotonic() - start > next_report_real_s:
             line = f"still waiting for {goal}, after {next_report_real_s:g} s: {describe(view)}"
-            on_progress(excerpt(line, LINE_CHARS_MAX))
+            on_progress(logs.with_most_repeated(excerpt(line, LINE_CHARS_MAX)))
             next_report_real_s *= 2
         return False
 

@@ -1,5 +1,6 @@
 """Nodes that report what a test tells them to, at the times that it chooses."""
 
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -7,6 +8,7 @@ import pytest
 
 from cutheal.harness.cluster.nodes import startup
 from cutheal.harness.cluster.waiting import observation, waits
+from cutheal.harness.machine.logs.logs import LogFile
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.waits import timeout_policy
 from cutheal.harness.programs.protocol import Capability, View
@@ -29,7 +31,8 @@ class ScriptedNode:
         self.disturbed = False
         self.program = roster.spec.program
         self.plan = SimpleNamespace(members=NAMES, stage_path="/nonexistent/stage")
-        self.log = SimpleNamespace(last_lines=lambda _: [f"{name}-log"])
+        self.log = LogFile(Path("/nonexistent/log"))
+        self.log.last_lines = lambda _: [f"{name}-log"]
         self.state = Mock(working_directory="/srv/shop", program=self.program, part=None)
         crashes = Mock(take=lambda: None, doubt=lambda: None)
         self.lifecycle = SimpleNamespace(
