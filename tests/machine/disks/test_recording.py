@@ -129,6 +129,17 @@ def test_each_instant_has_the_files_of_a_copy_made_then(each_machine, before, du
             assert files_at(each_machine, recording, time) == copy
 
 
+def test_a_cache_that_was_created_and_moved_during_the_recording_is_left_out(machine):
+    with new_recording(machine) as recording:
+        with prepared(machine, []) as execute:
+            recording.start(RecordingLimits())
+            times = [execute("open", 0, "d/galera.cache", os.O_CREAT), execute("rename", "d", "e")]
+            execute("unlink", "e/galera.cache")
+            recording.finish(is_down=False)
+        trees = [set(files_at(machine, recording, time)) for time in times]
+        assert trees == [{".", "a", "b", "d"}, {".", "a", "b", "e"}]
+
+
 @SHARED_DISK
 @given(BEFORE, DURING, SPACINGS)
 @example([("allocate", 0, 0, 0, 9000)], [WRITE, ("rename", "a", "b"), ("sync_directory",)], DENSE)

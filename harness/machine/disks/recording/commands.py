@@ -8,7 +8,6 @@ from typing import Any
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint, take_checkpoint
 from cutheal.harness.machine.disks.recording.control import RecordingLimits, Spacing
 from cutheal.harness.machine.disks.recording.file_trees import copy_tree, remove_contents
-from cutheal.harness.machine.disks.recording.mapped_files import outdated_caches
 from cutheal.harness.machine.disks.recording.recorder import Occasion, Recorder
 from cutheal.harness.machine.disks.recording.verified import VerifiedRecording
 from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
@@ -78,16 +77,17 @@ class RecordingCommands:
         if recorder.problem:
             raise ValueError(recorder.problem)
         self._recordings[directory] = VerifiedRecording(
-            directory, recorder.marks, spacing, self._replay_open_max
+            directory, recorder.marks, recorder.caches, spacing, self._replay_open_max
         )
         return self._recordings[directory]
 
     def _restore(self, command: Mapping[str, Any], target: Path) -> dict[int, tuple[int, int]]:
         time = command["time"]
         power_loss_at = time * self._speed if command["power_loss"] else None
-        owners = self._recordings[Path(command["directory"])].restore(target, time, power_loss_at)
+        recording = self._recordings[Path(command["directory"])]
+        owners = recording.restore(target, time, power_loss_at)
         if power_loss_at is None:  # A real power loss leaves such a cache outdated too.
-            for cache in outdated_caches(target):
+            for cache in recording.caches.outdated_in(target):
                 owners.pop(cache.lstat().st_ino, None)
                 cache.unlink()
         return owners

@@ -15,6 +15,7 @@ from cutheal.harness.machine.disks.inodes import ROOT
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint, take_checkpoint
 from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE, STEPS_FILE, RecordingLimits
 from cutheal.harness.machine.disks.recording.file_trees import stored_bytes
+from cutheal.harness.machine.disks.recording.mapped_files import CachePaths
 from cutheal.harness.machine.disks.recording.request_log import SYNC_ALL, LoggedRequest
 from cutheal.harness.machine.disks.recording.request_steps import STEP_OPCODES, StepNames
 from cutheal.harness.machine.disks.recording.steps import Action, Step
@@ -80,6 +81,7 @@ class Recorder:
         self._quiet_since = monotonic()
         self.marks: list[Mark] = []
         """The checkpoints so far, oldest first."""
+        self.caches = CachePaths()
         self.problem: str | None = None
         """Why the recording is incomplete. Nothing more is logged once this is set."""
         self.add_checkpoint(Occasion.REPLACED)
@@ -92,6 +94,7 @@ class Recorder:
             self._copied_bytes += stored_bytes(self._backing)
             self._check_limits()
             checkpoint = take_checkpoint(self._disk, self._backing, self.directory / str(len(self.marks)))
+            self.caches.note_files(checkpoint.files)
             now = monotonic()
             self.marks.append(Mark(checkpoint, occasion, now, self._log_bytes, self._quiet_since))
             self._quiet_since = now
@@ -159,6 +162,7 @@ class Recorder:
 
     def _add_step(self, step: Step) -> None:
         self._steps.write(step.to_line())
+        self.caches.note_step(step)
         self._step_count += 1
         self._quiet_since = step.time
 

@@ -15,6 +15,7 @@ from cutheal.excerpt import printable
 from cutheal.harness.machine.disks.recording.checkpoint import Checkpoint
 from cutheal.harness.machine.disks.recording.control import REQUESTS_FILE, Spacing
 from cutheal.harness.machine.disks.recording.file_trees import differing_paths, stored_bytes
+from cutheal.harness.machine.disks.recording.mapped_files import CachePaths
 from cutheal.harness.machine.disks.recording.recorder import Mark, Occasion
 from cutheal.harness.machine.disks.recording.replay import MissingFile, Replay
 from cutheal.harness.machine.disks.recording.request_log import LoggedRequest, read_requests
@@ -45,6 +46,7 @@ class VerifiedRecording:
     Args:
         directory: The directory of the recording.
         marks: Its checkpoints, of which the last one ends it.
+        caches: Where it has had files that a crash point has to do without.
         spacing: How often the verification adds a checkpoint of its own.
         open_max: Returns how many inodes a replay may keep open.
 
@@ -53,10 +55,16 @@ class VerifiedRecording:
     """
 
     def __init__(
-        self, directory: Path, marks: Sequence[Mark], spacing: Spacing, open_max: Callable[[], int]
+        self,
+        directory: Path,
+        marks: Sequence[Mark],
+        caches: CachePaths,
+        spacing: Spacing,
+        open_max: Callable[[], int],
     ) -> None:
         self._directory = directory
         self._scratch = directory / "scratch"
+        self.caches = caches
         self._spacing = spacing
         self._open_max = open_max
         self._end_offset = marks[-1].offset
