@@ -3,8 +3,7 @@
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from functools import lru_cache
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from cutheal.excerpt import printable
@@ -22,12 +21,16 @@ _NUMBER = re.compile(
     r"""
       [0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}  # a UUID
     | (?<=tmp)[._-]?\w{6,}                       # the random part of a temporary name
-    | (?<![^/])(?!db)[0-9a-f]{2}(?![^/])         # a directory for one byte of a hash, as in `ae/4f/...`
     | [0-9a-f]{6,}
     | \d+
     """,
     re.VERBOSE | re.IGNORECASE,
 )
+_BYTE = re.compile(r"(?<![^/])[0-9a-f]{2}(?![^/])", re.IGNORECASE)
+"""A name that may be one byte of a hash, as in `ae/4f/...`. It may also be a word, such as `db` or `ca`."""
+
+HASH_NAMES_MIN = 3
+"""Such names count as numbers only where a directory has this many of them, because a hash scatters."""
 
 
 class Instant(NamedTuple):
@@ -81,11 +84,14 @@ class RecordedSteps:
         first that put a point before or after a step which has had none there. Likewise, a pair comes up in
         another phase or role only after every other pair has had its turn.
         """
+        paths = _without_numbers(
+            {path for steps in self._steps.values() for step in steps for path in step.paths}
+        )
         kinds: dict[_Kind, list[Instant]] = defaultdict(list)
         for node in self._steps:
             for instant, before, after in self._instants(node):
                 phase, role = self._phases.at(instant.time), self._phases.role(node, instant.time)
-                kinds[_Kind(_shape(before), _shape(after), phase.since, role)].append(instant)
+                kinds[_Kind(_shape(before, paths), _shape(after, paths), phase.since, role)].append(instant)
         turns: dict[tuple[Shape, Shape], int] = defaultdict(int)
         seen_before: set[Shape] = set()
         seen_after: set[Shape] = set()
@@ -151,10 +157,22 @@ class RecordedSteps:
                 yield Instant(time, node), steps[index - 1] if index else None, after
 
 
-def _shape(step: Step | None) -> Shape:
-    return None if step is None else (step.action, tuple(map(_without_numbers, step.paths)))
+def _shape(step: Step | None, paths: Mapping[str, str]) -> Shape:
+    return None if step is None else (step.action, tuple(paths[path] for path in step.paths))
 
 
-@lru_cache(maxsize=1024)
-def _without_numbers(path: str) -> str:
-    return _NUMBER.sub("N", path)
+def _without_numbers(paths: Collection[str]) -> dict[str, str]:
+    """Map each path of a recording to one in which every number is replaced with the same letter."""
+
+    def directory_of(name: re.Match[str]) -> str:
+        return _NUMBER.sub("N", _BYTE.sub("N", name.string[: name.start()]))
+
+    names: dict[str, set[str]] = defaultdict(set)
+    for path in paths:
+        for name in _BYTE.finditer(path):
+            names[directory_of(name)].add(name[0])
+
+    def number_or_word(name: re.Match[str]) -> str:
+        return "N" if len(names[directory_of(name)]) >= HASH_NAMES_MIN else name[0]
+
+    return {path: _NUMBER.sub("N", _BYTE.sub(number_or_word, path)) for path in paths}

@@ -10,6 +10,7 @@ from cutheal.harness.cluster.leaders.leader_finder import Sighting
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.machine.disks.recording.steps import Action, Step
+from cutheal.harness.machine.processes.process import ProcessState
 
 END = 1000.0
 
@@ -35,6 +36,7 @@ def times(steps, **options):
         ["00af3c.sst", "00AF4D.sst", "ffffff.sst", "123456.sst"],
         ["tmpab_cdefg", "tmpzyxwvuts", "tmp12345678", "tmpqqqqqqqq"],
         ["65/ea/20d09ff2.val", "b8/9a/342ee54d.val", "ae/43/d673d3ac.val", "cd/0f/f1e2366b.val"],
+        ["db/ea/20d09ff2.val", "b8/db/342ee54d.val", "ae/43/d673d3ac.val", "cd/0f/f1e2366b.val"],
         [f"{digit * 8}-a{digit}bc-4def-8abc-{digit * 12}" for digit in "1a2b"],
     ],
 )
@@ -42,9 +44,15 @@ def test_paths_that_differ_only_in_numbers_are_tried_once(paths):
     assert times({"s1": writes(*paths)}) == [1, END, 3]
 
 
-def test_a_short_name_is_not_taken_for_a_number():
-    steps = {"s1": writes("1", "1", "1", "db", "db", "dbs", "feed", "1")}
+@pytest.mark.parametrize("word", ["db", "ca"])
+def test_a_short_name_is_not_taken_for_a_number(word):
+    steps = {"s1": writes("1", "1", "1", word, word, "dbs", "feed", "1")}
     assert sorted(times(steps)) == [1, 3, 4, 5, 6, 7, 8, END]
+
+
+def test_the_bytes_of_a_hash_in_one_directory_leave_the_words_in_another_alone():
+    steps = {"s1": writes("git/ae", "git/4f", "git/db", "git/0c", "db", "ca", "db", "ca", "ca")}
+    assert sorted(times(steps)) == [1, 3, 5, 7, 8, 9, END]
 
 
 def test_rare_kinds_come_first():
@@ -74,6 +82,16 @@ def test_a_fault_begins_two_phases_whose_repeated_steps_come_last():
     steps = recorded({"s1": writes(*"aaaaaaab", *"bbbbb")}, faults=[fault])
     assert [instant.time for instant in steps.one_of_each_kind()] == [1, 4, 8, END, 11, 3, 6]
     assert [fault.description in steps.position("s1", time) for time in (3, 4, 5)] == [False, True, True]
+
+
+def test_each_label_gives_one_phase_whatever_faults_begin_or_end_during_it():
+    fault = ActiveFault("isolate s1", facts=FaultFacts(FaultKind.ISOLATION, nodes=("s1",)))
+    fault.requested_at, fault.active_since, fault.ended = 2.0, 2.1, 3.0
+    conditions = [(5.0, ProcessState.KILLED), (6.0, ProcessState.RUNNING), (9.0, ProcessState.PAUSED)]
+    node = SimpleNamespace(name="s1", group="", conditions=conditions)
+    labels = [Phase(1.0, "while busy"), Phase(4.0, "while idle"), Phase(7.0, "while busy"), Phase(8.0)]
+    phases = Phases(0.0, labels, [fault], [node], ())
+    assert [phases.at(second + 0.5).since for second in range(10)] == [0, 1, 1, 1, 4, 4, 4, 7, 8, 9]
 
 
 def test_no_point_lies_where_the_files_of_any_node_are_unknown():
