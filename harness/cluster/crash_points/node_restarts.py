@@ -72,6 +72,7 @@ def start_all(cluster: ClusterParts, programs: Mapping[str, Program]) -> None:
         while unformed and node.state.part is None:
             cluster.waits.wait_started(unformed.pop(), within_s)
         node.lifecycle.start(programs[node.name])
+        node.lifecycle.crashes.restored_process = node.process
 
 
 def _wait_for(cluster: ClusterParts, awaited: Node, waiting: Node, within_s: float) -> None:

@@ -54,6 +54,8 @@ class NodeCrashes:
         self._accounted_for: Process | None = None
         """The last process whose exit has been examined."""
         self._watch: ServerWatch | None = None
+        self.restored_process: Process | None = None
+        """The last process that was started on the files of a crash point."""
 
     def follow(self, command: str | None) -> None:
         """Begin to watch the server of a new process, if it can die apart from that process."""

@@ -83,8 +83,9 @@ def test_a_file_that_is_rewritten_in_place_breaks_the_start(cluster_factory):
     cluster = start_shop(cluster_factory, "in_place")
     with cluster.crash_points() as points:
         place_orders(cluster["s1"])
-    with pytest.raises(NodeDied, match="JSONDecodeError"):
+    with pytest.raises(NodeDied, match="JSONDecodeError") as caught:
         list(turns(cluster, points))
+    assert "restart=" not in str(caught.value)
     assert (cluster["s1"].data_dir / FILE).read_bytes() == b""
 
 

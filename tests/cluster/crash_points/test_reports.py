@@ -54,12 +54,18 @@ def start_from_files(inner, result):
     return inner(*shlex.split(line.partition(" pytest ")[2]), "--bundles=bundles")
 
 
+def assert_one_traceback_and_no_supervisor(result):
+    output = result.stdout.str().partition("short test summary")[0]
+    assert (output.count("in raw_decode"), output.count("restart=")) == (1, 0)
+
+
 def test_a_node_that_does_not_start_is_named_with_its_steps_and_last_words(inner):
     result = run_shop(inner, "in_place")
     result.assert_outcomes(failed=1)
     headline, bundle = headline_of(result), bundle_of(inner)
     assert headline.startswith("s2 does not start after a crash between truncating `orders.json` and writing")
     assert "JSONDecodeError" in headline
+    assert_one_traceback_and_no_supervisor(result)
     assert "s2 does not start after a crash" in (bundle / "report.html").read_text()
     assert (bundle / "crash-point/s2" / shop.FILE).read_bytes() == b""
     assert json.loads((bundle / "crash-point/s1" / shop.FILE).read_text()) == []
@@ -69,6 +75,7 @@ def test_a_node_that_does_not_start_is_named_with_its_steps_and_last_words(inner
     again.assert_outcomes(failed=1)
     assert headline_of(again).startswith("s2 exited")
     assert "JSONDecodeError" in headline_of(again)
+    assert_one_traceback_and_no_supervisor(again)
     assert bundle_of(inner) == bundle
 
 
