@@ -44,7 +44,8 @@ class SyncSender(Struct):
             return
         for outbox in self._outboxes.values():
             outbox.add(resource, key, change, now)
-        self._log_substitution(key, resource.service_of(key), now)
+        if not self._members.is_ring_complete:
+            self._log_substitution(key, resource.service_of(key), now)
 
     def _log_substitution(self, key: str, service: str, now: float) -> None:
         """Log the first change in each ring that this node makes in place of a service's usual owner."""

@@ -3,6 +3,7 @@
 import pytest
 
 from cutheal.nodecore.config import Limits
+from cutheal.nodecore.core.members import MemberTable
 from cutheal.nodecore.core.model.answers import Done, RefusedAnswer
 from cutheal.nodecore.core.model.events import KeyChange, Lane
 from cutheal.nodecore.core.model.messages import (
@@ -56,6 +57,20 @@ def test_put_is_stored_at_once_and_sent_to_all_members_after_1_s() -> None:
     assert {call.lane for call, _ in sent} == {Lane.DATA}
     assert {call.timeout_s for call, _ in sent} == {3.0}
     assert sent[0][1].data == (make_datum(A0, "10.0.0.1"),)
+
+
+def test_a_change_is_checked_for_a_substitute_only_in_an_incomplete_ring(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    checked: list[str] = []
+    monkeypatch.setattr(MemberTable, "substitutes", lambda _, service: checked.append(service))
+    driver = steady_node()
+    put(driver, A0, "10.0.0.1")
+    assert checked == []
+    driver.run_to(5.0)
+    driver.fail(driver.take_calls(Report, S3)[0][0], CallFailure.REFUSED)
+    put(driver, A0, "10.0.0.2")
+    assert checked == [A0]
 
 
 def test_changes_to_one_key_are_coalesced_without_postponing_the_first() -> None:
