@@ -3,6 +3,7 @@
 import socket
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from fcntl import F_DUPFD_CLOEXEC, fcntl
 
@@ -13,13 +14,13 @@ from waitress.trigger import trigger
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.nodecore.config import Limits
 from cutheal.nodecore.core.model.answers import Done
-from cutheal.nodecore.core.model.events import ClientRequest, NodeEffect, NodeEvent, Reply, Tick
+from cutheal.nodecore.core.model.events import ClientRequest, NodeEffect, NodeEvent, Reply
 from cutheal.nodecore.runtime.wire.nacos_constants import NAMING_PREFIX
 from cutheal.nodecore.web import waitress_servers
 from cutheal.nodecore.web.socket_map import SocketMap
 from cutheal.nodecore.web.waitress_servers import Servers, bind
 from tests.doubles.descriptors import HIGH_DESCRIPTOR, high_descriptors
-from tests.nodecore.runtime.application import wsgi_client
+from tests.nodecore.runtime.application import A1, wsgi_client
 from tests.nodecore.runtime.scripted import ScriptedCore, looping, served
 
 BEAT = f"{NAMING_PREFIX}/instance/beat"
@@ -58,7 +59,8 @@ def test_probe_is_served_while_the_core_is_busy() -> None:
     busy, release = threading.Event(), threading.Event()
 
     def script(event: NodeEvent) -> list[NodeEffect]:
-        if isinstance(event, Tick):
+        # The first tick must not be the one to block, because the setup may still need the core.
+        if isinstance(event, ClientRequest) and not busy.is_set():
             busy.set()
             assert release.wait(3 * TIMEOUT_REAL_S)  # The clients time out sooner.
         return [Reply(event.request_id, Done())] if isinstance(event, ClientRequest) else []
@@ -68,13 +70,16 @@ def test_probe_is_served_while_the_core_is_busy() -> None:
         served(client.application) as (_, address, _),
         ExitStack() as stack,
     ):
+        pool = stack.enter_context(ThreadPoolExecutor(1))
+        stack.callback(release.set)
+        blocking = pool.submit(client, "PUT", BEAT, A1)
         assert busy.wait(TIMEOUT_REAL_S)
         beat = f"PUT {BEAT}?serviceName=a&ip=10.0.0.1&port=1".encode()
         waiting = [stack.enter_context(_connected(address, beat)) for _ in range(3)]
-        stack.callback(release.set)
         for _ in range(3):
             assert _request_status(address, b"POST /cutheal/probe?id=p1") == b"HTTP/1.1 200 OK"
         release.set()
+        assert blocking.result(TIMEOUT_REAL_S).status == 200
         assert [_status(connection) for connection in waiting] == [b"HTTP/1.1 200 OK"] * 3
 
 
