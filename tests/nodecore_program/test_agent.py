@@ -18,7 +18,7 @@ from cutheal.harness.nodecore_program.agent_plan import AgentPlan
 from cutheal.harness.nodecore_program.agent_process import Registration, connections_of
 from tests.doubles.peer import serving
 
-pytestmark = pytest.mark.requirement("R21")
+pytestmark = [pytest.mark.requirement("R21"), pytest.mark.takes_long]
 
 WITHIN_REAL_S = 60.0
 BEAT_REAL_S = 0.02

@@ -19,6 +19,8 @@ from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from cutheal.harness.workload.clients import FunctionClient
 from cutheal.remarks import RemarkKind
 
+pytestmark = pytest.mark.takes_long
+
 CLOSED = "closed on Sundays"
 
 

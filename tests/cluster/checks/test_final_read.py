@@ -8,6 +8,8 @@ import pytest
 
 from cutheal import Inconclusive, Indeterminate, NodeDied, Refused, WorkloadPlan
 
+pytestmark = pytest.mark.takes_long
+
 KEYS = ["first", "middle", "last"]
 
 

@@ -4,13 +4,17 @@ import json
 from dataclasses import dataclass, field, replace
 from functools import partial
 from time import monotonic
+from unittest.mock import patch
 
 import pytest
 import requests
 
 from cutheal import ConditionNotMet, ExternalProgram, HttpOk, Instance, ProgramError, Unsupported, Wsgi
+from cutheal.harness.machine.waits import timeout_policy
 from cutheal.harness.programs.external import http_client
 from tests.remarks import take_unchecked
+
+pytestmark = pytest.mark.takes_long
 
 
 def make_app(_node):
@@ -52,7 +56,8 @@ READERS = {
 
 
 def failure_of(cluster, **keywords):
-    with pytest.raises(ConditionNotMet) as failure:
+    """The nodes' data does not change, so a few polls show as much as a whole second of them."""
+    with patch.object(timeout_policy, "GRACE_REAL_S", 0.1), pytest.raises(ConditionNotMet) as failure:
         cluster.wait_converged(within_s=0, **keywords)
     return str(failure.value)
 

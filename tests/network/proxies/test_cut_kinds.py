@@ -14,6 +14,8 @@ from cutheal.harness.network.proxies.verification.matrix import Evidence
 from tests.doubles.peer import SILENCE_REAL_S, Caller
 from tests.doubles.world import EMBEDDED, REAL, LinkWorld, world_fixture
 
+pytestmark = pytest.mark.takes_long
+
 WORKING = "ooo"
 
 ROWS = [
