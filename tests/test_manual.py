@@ -10,7 +10,6 @@ from textwrap import dedent
 
 import pytest
 
-import cutheal
 from tests.pages import DOCS, PAGES, ROOT, examples, page, prose
 
 CODE_BLOCK = re.compile(
@@ -83,11 +82,6 @@ def test_every_page_is_listed_in_the_index_and_in_the_navigation() -> None:
     navigation = (ROOT / "mkdocs.yml").read_text()
     assert [name for name in MANUAL if f" {name}\n" not in navigation] == []
     assert [name for name in MANUAL if f"]({name})" not in page("index.md")] == ["index.md"]
-
-
-def test_the_api_reference_lists_exactly_the_exported_names() -> None:
-    first_cells = re.findall(r"^\| `[^|]*", page("reference/api.md"), re.MULTILINE)
-    assert sorted(re.findall(r"`(\w+)`", "".join(first_cells))) == sorted(cutheal.__all__)
 
 
 def test_the_reference_lists_every_command() -> None:

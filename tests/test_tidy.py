@@ -155,7 +155,7 @@ def test_cited_pages_exist_in_the_repository() -> None:
 
 @pytest.mark.parametrize("page", ["ARCHITECTURE.md", "CONTRIBUTING.md"])
 def test_files_that_the_pages_for_contributors_name_exist(page: str) -> None:
-    files = [str(path) for path in SOURCES + TESTS]
+    files = [str(path) for path in (*SOURCES, *TESTS, *ROOT.glob("docs/_hooks/*.py"))]
     named = re.findall(r"`([\w/]+\.py)`", (ROOT / page).read_text())
     assert [name for name in named if not any(f"/{name}" in file for file in files)] == []
 

@@ -236,7 +236,12 @@ def record_instant_fault(
 
 @with_released_members
 class ClockFault(ActiveFault):
-    """An active clock skew, as in `with node.clock("+30s"): ...`."""
+    """An active clock skew. It lasts until its block ends, you call `heal()`, or the node exits.
+
+    Example:
+        with s1.clock("+30s"):
+            cluster.run_for(10)
+    """
 
     def __init__(self, node: str, text: str, heal: Callable[[ActiveFault], None]) -> None:
         value = SetClock(node=node, wrong=str(text))

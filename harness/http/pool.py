@@ -26,7 +26,17 @@ class NotConnected(CuthealError, OSError):
 
 @dataclass(frozen=True, slots=True)
 class HttpReply:
-    """A complete HTTP response. The names of its headers are in lowercase."""
+    """A complete HTTP response.
+
+    Example:
+        reply = node.api.ask("GET", "/health", {})
+        assert (reply.status, reply.text) == (200, "ok")
+
+    Args:
+        status: The status code.
+        headers: The headers, with their names in lowercase.
+        body: The body.
+    """
 
     status: int
     headers: Mapping[str, str]

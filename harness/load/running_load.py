@@ -118,6 +118,9 @@ class RunningLoad:
     def go_on(self, *, lasting_s: float, since: float | None = None) -> None:
         """Let the load run for a while.
 
+        Example:
+            running.go_on(lasting_s=10)
+
         Args:
             lasting_s: The duration, in the cluster's seconds.
             since: The CLOCK_MONOTONIC time from which it counts. The default is now.
@@ -128,6 +131,9 @@ class RunningLoad:
 
     def wait_done(self, count: int, *, within_s: float) -> None:
         """Wait until `count` more calls of this process's clients have succeeded.
+
+        Example:
+            running.wait_done(100, within_s=60)
 
         Args:
             count: How many calls, from now on.
@@ -141,7 +147,12 @@ class RunningLoad:
         self._wait(lambda: self.done, lambda done: done >= goal, within_s)
 
     def wait_failed(self, count: int, *, within_s: float) -> None:
-        """Wait until `count` more calls have failed. It is otherwise like `wait_done`."""
+        """Wait until `count` more calls have failed. It is otherwise like `wait_done`.
+
+        Example:
+            s1.kill()
+            running.wait_failed(1, within_s=60)
+        """
         goal = self.failed + count
         self._wait(lambda: self.failed, lambda failed: failed >= goal, within_s)
 

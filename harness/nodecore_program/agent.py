@@ -22,6 +22,10 @@ _LOG_START = Mark(0)
 class Sight:
     """An instance list that a subscriber has received.
 
+    Example:
+        sight = cluster.wait_until(lambda: agent.sees("orders"), bool, within_s=60)
+        print(sight.instances, sight.how)
+
     Args:
         instances: The complete list, sorted by address.
         how: `push` or `poll`.

@@ -16,8 +16,8 @@ class CheckedInstance:
         cluster.cut(node, checked)
 
     Args:
-        name: its name as an endpoint of cuts.
-        address: the address on which it listens, "127.0.0.1:PORT".
+        name: Its name as an endpoint of cuts.
+        address: The address on which it listens, "127.0.0.1:PORT".
     """
 
     name: str

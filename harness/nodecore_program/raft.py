@@ -21,6 +21,9 @@ LEADER = "leader"
 class RaftView:
     """One node's Raft state. Nodes appear under their names, or their addresses if not in the cluster.
 
+    Example:
+        cluster.wait_until(lambda: s1.raft.leader, "s2", within_s=60)
+
     Args:
         state: `leader`, `follower` or `candidate`.
         leader: The leader that it knows of, which may be itself, or None.

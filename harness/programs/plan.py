@@ -12,7 +12,11 @@ from cutheal._compat.plan import PlanAliases, accepts_released_fields
 
 
 class Address(str):
-    """A string of the form `ip:port`, with attributes for both parts."""
+    """A string of the form `ip:port`, with attributes for both parts.
+
+    Example:
+        redis.Redis(node.plan.address.host, node.plan.address.port)
+    """
 
     __slots__ = ()
 

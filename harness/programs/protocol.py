@@ -150,7 +150,11 @@ class File:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """Instructions for starting one process."""
+    """Instructions for starting one process, which the `start` method of a `Program` returns.
+
+    Example:
+        Start(argv=("redis-server", "--port", str(plan.port)), cwd=plan.data_dir)
+    """
 
     argv: tuple[str, ...]
     """The command to execute, or the arguments for `entry`."""
@@ -191,7 +195,11 @@ class LogView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class View:
-    """A snapshot of the state that one node reports."""
+    """A snapshot of the state that one node reports.
+
+    Example:
+        assert s1.view().digest == s2.view().digest
+    """
 
     ready: bool
     """Whether it can serve requests."""

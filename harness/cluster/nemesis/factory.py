@@ -28,7 +28,14 @@ __tracebackhide__ = True  # pytest shows an error at the test's own line, unless
 
 
 class NemesisFactory:
-    """The object behind `cluster.nemesis`. Calling it creates a block in which random faults are injected."""
+    """The object behind `cluster.nemesis`. Calling it creates a block in which random faults are injected.
+
+    `__call__` has the arguments of `cluster.nemesis()`.
+
+    Example:
+        with cluster.nemesis(faults=["partition", "kill"], for_s=60):
+            pass  # The block lasts until the faults are over.
+    """
 
     def __init__(self, cluster: ClusterParts, seed: int, cluster_started: float) -> None:
         self._cluster = cluster

@@ -81,7 +81,18 @@ class Launch(Struct, frozen=True, kw_only=True):
 
 
 class Exit(Struct, frozen=True, kw_only=True):
-    """How a process ended: `status` when it exited, `signal` when a signal killed it."""
+    """How a process ended.
+
+    Example:
+        assert s1.terminate().status == 0
+
+    Args:
+        name: The name of its node.
+        pid: Its process ID.
+        status: Its exit status, or None if a signal killed it.
+        signal: The number of the signal that killed it, or None.
+        last_lines: The end of its log.
+    """
 
     name: str
     pid: int

@@ -64,12 +64,12 @@ class ProcessOwner(Protocol):
 
 
 class Process:
-    """A process that the launcher has started.
+    """A process that cutheal has started, such as that of a node. Its descendants form its *tree*.
+
+    To stop a node, use the node's own methods. An exit that you cause through this object counts as a crash.
 
     Example:
-        process.pause()
-        process.kill()
-        assert process.wait(5).signal == signal.SIGKILL
+        worker.process.signal(signal.SIGHUP)
     """
 
     def __init__(self, owner: ProcessOwner, spawned: Spawned, launch: Launch) -> None:

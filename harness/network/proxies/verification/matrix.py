@@ -102,11 +102,15 @@ DELIVERED = RoundTrip(StepOutcome.OK, StepOutcome.OK, StepOutcome.OK)
 class Reading(Struct, frozen=True, kw_only=True):
     """What was observed on one link.
 
+    Example:
+        with cluster.isolate("s1"):
+            assert cluster.links.matrix().reading("s1", "s2").code == "oss"
+
     Args:
-        new: the trip over a new connection, or None if none was tried.
-        existing: the trip over a connection that was already open, or None if none was tried.
-        configured: the trip that the backend is configured for, if the link is cut and nothing was sent.
-        evidence: the kind of evidence.
+        new: The outcome of a test request over a new connection, or None if none was sent.
+        existing: The same for a connection that was already open.
+        configured: The outcome that the proxy is configured for, if the link is cut and nothing was sent.
+        evidence: How the link was observed, such as "probe" for a test request.
     """
 
     new: RoundTrip | None = None
@@ -116,7 +120,10 @@ class Reading(Struct, frozen=True, kw_only=True):
 
     @property
     def code(self) -> str:
-        """The trip's code, or `new/existing` if they differ. Parentheses enclose what was not probed."""
+        """Three letters for the outcomes of connecting, sending a request, and receiving the reply.
+
+        It has the form `new/existing` if the connections differ. Parentheses enclose what was not probed.
+        """
         codes = dict.fromkeys(trip.code for trip in (self.new, self.existing) if trip)
         text = "/".join(codes) or "-"
         if self.configured:
@@ -144,7 +151,17 @@ def _describe_mismatch(seen: RoundTrip | None, expected: RoundTrip | None) -> st
 
 
 class Cell(Struct, frozen=True):
-    """The reading of one link. For a link to a named port, `channel` includes the name of the port."""
+    """One link of a `Matrix`, and what was observed on it.
+
+    Example:
+        cut = [(cell.source, cell.target) for cell in cluster.links.matrix() if cell.reading.code != "ooo"]
+
+    Args:
+        source: The name of the endpoint that connects.
+        target: The name of the endpoint that it connects to.
+        channel: The kind of traffic, such as "peer" or "client". It includes the name of a named port.
+        reading: What was observed.
+    """
 
     source: str
     target: str
@@ -169,7 +186,11 @@ class Matrix(Struct, frozen=True):
         return iter(self.cells)
 
     def reading(self, source: str, target: str, channel: str = Channel.PEER) -> Reading:
-        """Return the reading of the link from `source` to `target`."""
+        """Return the reading of the link from `source` to `target`.
+
+        Example:
+            assert cluster.links.matrix().reading("s1", "s2").code == "ooo"
+        """
         for cell in self.cells:
             if (cell.source, cell.target, cell.channel) == (source, target, channel):
                 return cell.reading
