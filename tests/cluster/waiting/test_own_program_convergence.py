@@ -12,24 +12,10 @@ import requests
 from cutheal import ConditionNotMet, ExternalProgram, HttpOk, Instance, ProgramError, Unsupported, Wsgi
 from cutheal.harness.machine.waits import timeout_policy
 from cutheal.harness.programs.external import http_client
+from tests.cluster.waiting.pages_app import make_app
 from tests.remarks import take_unchecked
 
 pytestmark = pytest.mark.takes_long
-
-
-def make_app(_node):
-    """Respond to a GET with the status, the body and the location that were last PUT to its path."""
-    pages = {"/data": [200, "{}", ""], "/health": [200, "<html>ok</html>", ""]}
-
-    def app(environ, start_response):
-        path = environ["PATH_INFO"]
-        status, body, location = pages.get(path, [404, '{"detail": "unknown"}', ""])
-        if environ["REQUEST_METHOD"] == "PUT":
-            pages[path], status = json.load(environ["wsgi.input"]), 200
-        start_response(f"{status} Status", [("Location", location)])
-        return [body.encode()]
-
-    return app
 
 
 def serve(node, body, path="/data", status=200, location=""):
