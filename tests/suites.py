@@ -70,6 +70,11 @@ SUITES = {
         marks=[{"slow"}],
         options="-n 2 --dist worksteal --links embedded",  # More workers would leave time for fewer points.
     ),
+    "long": Suite(
+        ["tests/systems/test_long_scenarios.py", "tests/replication/test_long_scenarios.py"],
+        marks=[{"slow"}],
+        options="-n 3 --dist worksteal --links embedded",
+    ),
     "stores": Suite(["tests/systems/test_replication.py"], marks=[{"slow"}], options=WAITING_TESTS),
     "systems": Suite(["tests/systems"], marks=[{"systems"}], options=HEAVY_SERVERS),
     "frameworks": Suite(

@@ -199,6 +199,7 @@ class PostgresServer(WithAccount):
                 connect=partial(libpq.connect_with_timeout, psycopg, **account),
                 conflicts="latest",
                 known_losses=self._cutheal_known_losses(),
+                housekeeping=lambda node: node.api.query(OWN_RULES + "CHECKPOINT"),
             ),
         )
 

@@ -904,7 +904,7 @@ class Cluster(NodecoreClusterMembers, ClusterAliases):
             cluster.check_replication("partition", http_route("/keys/{key}"), conflicts="latest")
 
         Args:
-            scenario: One of `SCENARIOS`, "clock_skew", "crash_points" or "power_loss".
+            scenario: One of `SCENARIOS` or `LONG_SCENARIOS`, or "clock_skew".
             store: `http_route(path)`, `REDIS` or `SQL`. nodecore and ready-made stores need none.
             conflicts: Of two writes that did not see each other, "any" may win, or the "latest" has to. With
                 "avoid", no key is changed on two nodes at once. The default is a system's own, or "any".

@@ -111,12 +111,18 @@ class ClusterParts:
 
         return Recording(self)
 
-    def crash_points(self, *, power_loss: bool, budget_real_s: float) -> "CrashPoints":
-        """Implement `Cluster.crash_points`."""
+    def crash_points(
+        self, *, power_loss: bool, budget_real_s: float, budget_argument: str = "budget_real_s"
+    ) -> "CrashPoints":
+        """Implement `Cluster.crash_points`. The summary advises raising the budget with `budget_argument`."""
         from cutheal.harness.cluster.crash_points.points import CrashPoints
         from cutheal.harness.cluster.crash_points.run import CrashPointRun
 
-        return CrashPoints(CrashPointRun(self, power_loss=power_loss, budget_real_s=budget_real_s))
+        return CrashPoints(
+            CrashPointRun(
+                self, power_loss=power_loss, budget_real_s=budget_real_s, budget_argument=budget_argument
+            )
+        )
 
     def crash_point_since(self, since: float) -> "CrashPointRun | None":
         """Return the run from whose crash point the nodes were last started, after a CLOCK_MONOTONIC time."""

@@ -9,7 +9,7 @@ from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import ProgramError
 
 FUNCTIONS = ("write", "delete", "read")
-LOSS_EVENTS = ("failover", "restart", "wipe", "power_loss")
+LOSS_EVENTS = ("failover", "restart", "wipe", "power_loss", "partition", "backlog")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,11 +29,15 @@ class ReplicatedStore:
         conflicts: As in `check_replication`. It applies only to these functions.
         durable: Whether a node keeps its data when it is killed.
         ruled_out: For each scenario that the system's design does not allow, the reason.
-        known_losses: For "failover", "restart", "wipe" or "power_loss", how the design loses acknowledged
-            changes in that event, and what prevents it. A check that finds a loss after the event still
-            fails, and says this.
+        known_losses: For "failover", "restart", "wipe", "power_loss", "partition" or "backlog", how the
+            design loses changes or a replica in that event, and what prevents it. A check that finds a loss
+            after the event still fails, and says this.
         crash_problem: Given the nodes just after their start from a crash point, it returns why they need an
             operator by design, or None. Such a point is skipped and counted.
+        housekeeping: Given a node, it does at once what the server does after some time anyway, such as a
+            checkpoint that recycles its log. "far_behind" calls it before its absent node returns.
+        left_out: What no check tests with the system's present settings or client, and how a test can change
+            that. The summary of a run has each text once.
 
     Raises:
         ProgramError: A function is missing, or `known_losses` names another event.
@@ -47,6 +51,8 @@ class ReplicatedStore:
     ruled_out: Mapping[str, str] = field(default_factory=dict)
     known_losses: Mapping[str, str] = field(default_factory=dict)
     crash_problem: Callable[[Sequence[Any]], str | None] | None = None
+    housekeeping: Callable[[Any], object] | None = None
+    left_out: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if missing := [name for name in FUNCTIONS if name not in self.functions]:

@@ -16,7 +16,7 @@ from cutheal import (
     read_history,
 )
 from cutheal.harness.checkers.model_registry import check_history
-from cutheal.harness.cluster.replication import crash_rounds
+from cutheal.harness.cluster.replication import crash_rounds, load
 from tests.replication.stores import durable, quirks
 from tests.replication.subjects import CONFLICTS, FACTORIES, KEYS, on_store, program, program_of
 
@@ -29,10 +29,10 @@ DURABLE = [durable.DurableElections, durable.DurablePrimary, durable.DurableQuor
 @pytest.fixture
 def small_run(monkeypatch):
     """A small load, and time for all points, so that a busy machine finds the same bugs."""
-    monkeypatch.setattr(crash_rounds, "LOAD_CHANGES", 60)
+    monkeypatch.setattr(load, "BACKLOG_CHANGES", 60)
     monkeypatch.setattr(crash_rounds, "BURST_CHANGES", 9)
     monkeypatch.setattr(crash_rounds, "LOAD_KEYS_PER_CLIENT", 3)
-    monkeypatch.setattr(crash_rounds, "LOAD_MIN_CHANGES", 0)
+    monkeypatch.setattr(load, "ENOUGH_FRACTION", 0)
     monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 800)
 
 
@@ -131,7 +131,7 @@ def test_a_pass_has_notes_for_a_refused_load_and_for_untried_points(cluster_fact
         KEYS["eventual"]["write"](api, key, value)
 
     monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
-    monkeypatch.setattr(crash_rounds, "LOAD_MIN_CHANGES", 50)
+    monkeypatch.setattr(load, "ENOUGH_FRACTION", 0.9)
     cluster = cluster_of(cluster_factory, quirks.LastWriterWins)
     result = cluster.check_replication("crash_points", KEYS, write=write, **BRIEFLY)
     assert result.verdict == "passed"

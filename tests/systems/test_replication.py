@@ -34,10 +34,10 @@ from tests.systems.contract import require
 
 pytestmark = pytest.mark.timeout(900)
 
-APPEND_ONLY = {"appendonly": True}
+APPEND_ONLY = {"appendonly": True, "appendfsync": "always"}
 SYNCHRONOUS = {"synchronous_standby_names": "ANY 1 (*)"}
 SEMISYNCHRONOUS = {
-    "rpl_semi_sync_master_timeout": 3_600_000,
+    "rpl_semi_sync_master_timeout": 4_294_967_295,
     "rpl_semi_sync_master_enabled": True,
     "rpl_semi_sync_slave_enabled": True,
 }
@@ -52,7 +52,7 @@ STORES = {
     "sentinel": replace(PATIENT_SENTINEL, settings=PATIENT_SENTINEL.settings | APPEND_ONLY),
     "redis_cluster": RedisCluster(settings=APPEND_ONLY),
     "postgres": Postgres(nodes=3, settings=SYNCHRONOUS),
-    "patroni": Patroni(nodes=3, settings={"synchronous_mode": True}),
+    "patroni": Patroni(nodes=3, settings={"synchronous_mode": True, "synchronous_mode_strict": True}),
     "mysql": MySQL(nodes=3, settings=SEMISYNCHRONOUS),
     "galera": Galera(),
     "mongodb": MongoReplicaSet(),

@@ -125,7 +125,10 @@ class StoreChoice:
         )
 
     def factory(
-        self, cluster: ClusterParts, no_answer: Sequence[type[Exception]]
+        self,
+        cluster: ClusterParts,
+        no_answer: Sequence[type[Exception]],
+        client_type: type[FunctionClient] = FunctionClient,
     ) -> Callable[[Node], FunctionClient]:
         """Return a function that creates a client for a node."""
         errors = (*cluster.deployment.spec.program.no_answer, *no_answer)
@@ -134,7 +137,7 @@ class StoreChoice:
             for node in cluster.nodes
             for address in (node.address, node.plan.address, *node.plan.ports.values())
         }
-        return lambda node: FunctionClient(
+        return lambda node: client_type(
             self.functions,
             node.plan,
             self.connect,

@@ -56,14 +56,16 @@ class CrashPointRun:
         Unsupported: The nodes' files cannot be restored.
     """
 
-    def __init__(self, cluster: ClusterParts, *, power_loss: bool, budget_real_s: float) -> None:
+    def __init__(
+        self, cluster: ClusterParts, *, power_loss: bool, budget_real_s: float, budget_argument: str
+    ) -> None:
         _check_arguments(power_loss, budget_real_s)
         require_own_disks(cluster, CALL)
         self._cluster = cluster
         self._power_loss = power_loss
         self.budget_real_s = budget_real_s
         """The loop begins no further point after this time. It may be changed until then."""
-        self.budget_argument = "budget_real_s"
+        self._budget_argument = budget_argument
         """The argument with which the user can raise that time."""
         self.stage = Stage.NEW
         self.current: CrashPoint | None = None
@@ -275,7 +277,7 @@ class CrashPointRun:
         clauses = [f"tried {self.tried} of {pluralize(self.kinds, 'kind')} of {points}, from {steps}"]
         clauses += [f"skipped {count}, because {reason}" for reason, count in self.skipped.items()]
         if self._pending and self.stage is Stage.OVER:
-            clauses.append(f"raise {self.budget_argument}= for the others")
+            clauses.append(f"raise {self._budget_argument}= for the others")
         if self._mapped_file:
             clauses.append(
                 f"the changes of {self._mapped_file} through a shared mapping were not seen in order"

@@ -56,12 +56,16 @@ class ClientThreads:
         self._tasks.append(latest[number])
         return latest[number]
 
-    def await_end(self, within_real_s: float) -> bool:
+    def await_end(self, within_real_s: float, *, is_long_as_a_rule: bool = False) -> bool:
         """Wait until all tasks so far have returned, and return whether they have in time."""
 
         def have_returned() -> bool:
             return all(task.done() for task in self._tasks)
 
         return self.store.poll(
-            "the clients to finish", have_returned, within_real_s, every_real_s=POLL_REAL_S
+            "the clients to finish",
+            have_returned,
+            within_real_s,
+            every_real_s=POLL_REAL_S,
+            is_long_as_a_rule=is_long_as_a_rule,
         )

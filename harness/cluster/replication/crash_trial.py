@@ -19,11 +19,12 @@ from cutheal.harness.checkers.model_registry import EVENTUAL
 from cutheal.harness.cluster.checks.recording import Recording
 from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
-from cutheal.harness.cluster.replication.agreement import await_all_keys, await_changes, await_return
+from cutheal.harness.cluster.replication.agreement import await_all_keys, await_changes
 from cutheal.harness.cluster.replication.changes import await_writers, make_changes
-from cutheal.harness.cluster.replication.failure import explain_crash
+from cutheal.harness.cluster.replication.failure import explain_moment
 from cutheal.harness.cluster.replication.keys import Change
 from cutheal.harness.cluster.replication.moments import Event
+from cutheal.harness.cluster.replication.rejoin import await_return
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.workload.workload import Indeterminate, Refused
@@ -59,7 +60,7 @@ def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
         client.close()  # Otherwise its next request would fail on the connection to a killed process.
     store.restarted += store.nodes
     store.moment = Event.RESTARTED.of("all nodes")
-    store.verdict.result.notes.append(run.summary())  # The summary of the run has this line already.
+    store.verdict.add_figures(run.summary())  # The summary of the run has this line already.
     await_return(store, store.nodes)
     if not evidence and trial_keys:
         evidence = _leftover(store, trial_keys[-1])
@@ -105,7 +106,7 @@ def _explain(trial: CheckedStore, error: Exception) -> None:
     """Complete the error of a node that does not start. Other failures already have these texts."""
     if trial.verdict.result.verdict != "failed":
         trial.verdict.fail(f"A node does not work {trial.moment}")
-        for text in explain_crash(trial):
+        for text in explain_moment(trial):
             error.add_note(text)
 
 

@@ -24,7 +24,7 @@ anew in each wait, and the check gets a note, because its own keys are then not 
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Hashable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from cutheal.clock import monotonic
@@ -44,14 +44,14 @@ class _Wait:
         look_count: How often all nodes have been observed.
         difference_counts: At how many of those looks each entry differed. It is at most `look_count`.
         unrelated: The unrelated entries among those that differed at the last look.
-        values_seen: For each foreign entry that has differed, the values that each node has shown since.
+        values_seen: For each foreign entry that has differed, the hashes of each node's values since then.
     """
 
     began: float = field(default_factory=monotonic)
     look_count: int = 0
     difference_counts: Counter[str] = field(default_factory=Counter)
     unrelated: set[str] = field(default_factory=set)
-    values_seen: dict[str, defaultdict[str, set[Hashable]]] = field(default_factory=dict)
+    values_seen: dict[str, defaultdict[str, set[int]]] = field(default_factory=dict)
 
 
 class EntryFilter:
@@ -117,7 +117,7 @@ class EntryFilter:
             wait.values_seen.setdefault(entry, defaultdict(set))
         for entry, values_by_node in wait.values_seen.items():
             for name, view in views.items():
-                values_by_node[name].add(tuple(view.data.get(entry, ())) if view.data else view.digest)
+                values_by_node[name].add(hash(tuple(view.data.get(entry, ())) if view.data else view.digest))
         for entry in filter(self._is_restless, foreign):
             if entry in wait.unrelated:
                 self._left_out_for_good.add(entry)

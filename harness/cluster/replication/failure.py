@@ -7,7 +7,7 @@ from textwrap import wrap
 from cutheal.excerpt import LINE_CHARS_MAX, WRAP_COLUMNS, excerpt, pluralize
 from cutheal.failure_facts import with_facts
 from cutheal.harness.checkers import Anomaly, Finding, Operation, Value
-from cutheal.harness.checkers.eventual.checker import describe_ending, describe_problems
+from cutheal.harness.checkers.eventual.checker import describe_ending, describe_problems, describe_value
 from cutheal.harness.checkers.eventual.excuses import excuses_for, exits_of
 from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
@@ -16,14 +16,23 @@ from cutheal.harness.checkers.grouping import final_reads, group_map_operations,
 from cutheal.harness.checkers.history import History
 from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
-from cutheal.harness.cluster.replication.stories import PROBE
-from cutheal.harness.cluster.replication.suspects import NO_SUSPECTS, Suspects, find_stuck, quote_logs
+from cutheal.harness.cluster.replication.stories import LOAD_STORIES, PROBE
+from cutheal.harness.cluster.replication.suspects import NO_SUSPECTS, Suspects, quote_logs
 
 STORIES_TOLD = 3
 """For each kind of finding, so many stories are told in full. The others are named."""
 
 PHRASES_MAX = 30
 _COLUMNS = WRAP_COLUMNS - len("E       ")
+
+_LOSS_EVENTS = {
+    Event.CRASHED: ("restart",),
+    Event.POWER_LOST: ("restart", "power_loss"),
+    Event.CUT_OFF: ("partition",),
+    Event.SPLIT_EVENLY: ("partition",),
+    Event.FAR_BEHIND: ("backlog",),
+}
+"""After these events, the entries of a system's `known_losses` explain any failure, and not only a loss."""
 
 
 def failure_with_lines(
@@ -35,14 +44,18 @@ def failure_with_lines(
     suspects: Suspects = NO_SUSPECTS,
 ) -> AssertionError:
     """Return a failure that the model has no finding for. `key` names the key that it concerns, if any."""
-    lines = [*explain_first(list(details), lambda line: excerpt(line, LINE_CHARS_MAX)), *remarks]
     headline = f"{suspects.preamble}{problem} {store.moment}"
-    body = [*(f"  {line}" for line in lines), *quote_logs(store, suspects)]
+    body = [*indented_details(details), *(f"  {remark}" for remark in remarks), *quote_logs(store, suspects)]
     return _failure(store, headline, [headline, *body], [key] if key else [])
 
 
 def failure_with_stories(
-    store: CheckedStore, history: History, findings: Sequence[Finding], *, do_contents_differ: bool
+    store: CheckedStore,
+    history: History,
+    findings: Sequence[Finding],
+    suspects: Suspects,
+    *,
+    do_contents_differ: bool,
 ) -> AssertionError:
     """Return a failure with one paragraph for each kind of finding. The findings must be sorted by kind.
 
@@ -50,7 +63,6 @@ def failure_with_stories(
     names the arguments that would excuse its findings, and advice on `nodes=` follows.
     """
     subhistories = group_map_operations(history.operations)
-    suspects = find_stuck(store, history)
     problems = describe_problems(findings, history)
     headline = f"{suspects.preamble}{problems[findings[0].kind].capitalize()} {store.moment}"
     known_losses = _known_losses(store, history, findings)
@@ -76,11 +88,29 @@ def failure_with_stories(
     return _failure(store, headline, lines, [str(finding.key) for finding in findings])
 
 
-def explain_crash(store: CheckedStore) -> list[str]:
-    """At a crash point, return the system's own explanations for any failure, such as an unsafe setting."""
-    events = {Event.CRASHED: ["restart"], Event.POWER_LOST: ["restart", "power_loss"]}
+def indented_details(details: Iterable[str]) -> list[str]:
+    """Return the first few of some lines, shortened and indented, and a count of the others."""
+    return [f"  {line}" for line in explain_first(list(details), lambda line: excerpt(line, LINE_CHARS_MAX))]
+
+
+def describe_shown(shown_by_key: Mapping[str, Mapping[str, Value]]) -> list[str]:
+    """Return a line for each key, with what each node has shown."""
+    lines = []
+    for key, shown in shown_by_key.items():
+        clauses = [f"{node} has {describe_value(value)}" for node, value in shown.items()]
+        lines.append(f"{key}: {'; '.join(clauses) or 'no node responds'}")
+    return lines
+
+
+def explain_moment(store: CheckedStore) -> list[str]:
+    """Return the system's own explanations for any failure at this moment, such as an unsafe setting."""
     losses = store.choice.declared.known_losses if store.choice.declared else {}
-    return [losses[event] for event in events.get(store.moment.event, ()) if event in losses]
+    return [losses[event] for event in _LOSS_EVENTS.get(store.moment.event, ()) if event in losses]
+
+
+def explanation_lines(store: CheckedStore) -> list[str]:
+    """Return the texts of `explain_moment` as paragraphs of a failure."""
+    return [line for explanation in explain_moment(store) for line in _paragraph(explanation)]
 
 
 def _known_losses(store: CheckedStore, history: History, findings: Sequence[Finding]) -> list[str]:
@@ -93,24 +123,23 @@ def _known_losses(store: CheckedStore, history: History, findings: Sequence[Find
         "failover": store.parts.leaders.has_changed_since(store.began),
         "restart": any(time_ns not in wipe_times_ns for time_ns, _ in exits_of(history)),
         "wipe": bool(wipe_times_ns),
-        "power_loss": False,  # `explain_crash` gives that text.
     }
-    texts = (text for event, text in store.choice.declared.known_losses.items() if has_happened[event])
-    return [text for text in dict.fromkeys(texts) if text not in explain_crash(store)]
+    texts = (text for event, text in store.choice.declared.known_losses.items() if has_happened.get(event))
+    return [text for text in dict.fromkeys(texts) if text not in explain_moment(store)]
 
 
 def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence[str]) -> AssertionError:
     """Record a failure in the verdict, and return its error, which ends with a call that repeats it."""
     scenario = store.verdict.result.scenario
     store.verdict.fail(problem)
-    for explanation in explain_crash(store):
-        lines += _paragraph(explanation)
+    lines += explanation_lines(store)
     if store.verdict.has_scenario_passed:
         lines += _paragraph(
             f'The scenario "{scenario}" itself had passed. This is {store.progress.step}, '
             "which follows every scenario."
         )
-    if stories := store.keys.select(store.keys.stories[key] for key in keys):
+    failing = (store.keys.stories[key] for key in keys)
+    if stories := store.keys.select(story for story in failing if story not in LOAD_STORIES):
         arguments = ", ".join([f'"{scenario}"', "...", *store.arguments, f'stories=["{stories[0].name}"]'])
         lines += ["  To play only one failing story:", f"    cluster.{CALL}({arguments})"]
     return with_facts(AssertionError("\n".join(lines)), headline=lines[0], key=next(iter(keys), None))

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
     DELETE,
-    MANY_CHANGES,
+    LOAD_STORIES,
     ONE_NODE_RACES,
     RESTORE,
     STREAM_STORIES,
@@ -114,7 +114,7 @@ class Keys:
 
     def without_bulk(self) -> list[str]:
         """Return all keys but the many of a backlog, a stream or a race."""
-        bulk = {MANY_CHANGES, *BULK_STORIES, *STREAM_STORIES, *TWO_NODE_RACES, *ONE_NODE_RACES}
+        bulk = {*LOAD_STORIES, *BULK_STORIES, *STREAM_STORIES, *TWO_NODE_RACES, *ONE_NODE_RACES}
         return [key for key, story in self.stories.items() if story not in bulk]
 
     def named_in(self, text: str) -> str | None:

@@ -56,6 +56,11 @@ class Event(Enum):
     SKEW_OVERWRITTEN = "after keys had been overwritten that {} had written with its clock a minute ahead"
     SKEW_RESTARTED = "after {} had restarted in a partition, and changed keys from the fast clock of {}"
 
+    # The rounds of `long_partition` and `far_behind`
+    SPLIT_EVENLY = "after {} had been separated from {}"
+    LARGE_VALUES_CUT = "after short cuts had hit {} while large values were on their way"
+    FAR_BEHIND = "after {} had missed {}"
+
     # A crash point, which describes itself
     CRASHED = "after a crash {}"
     POWER_LOST = "after a power loss {}"

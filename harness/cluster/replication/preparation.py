@@ -19,25 +19,22 @@ from cutheal.harness.cluster.replication.check import run_check
 from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.crash_trial import StateElsewhere
 from cutheal.harness.cluster.replication.keys import Keys
+from cutheal.harness.cluster.replication.large_values import LargeValueClient
 from cutheal.harness.cluster.replication.preflight import set_up
 from cutheal.harness.cluster.replication.progress import Progress
 from cutheal.harness.cluster.replication.results import ReplicationResult, ResultBuilder
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
-from cutheal.harness.cluster.replication.store import CALL, CheckedStore
-from cutheal.harness.cluster.replication.stories import LAST_DELETE
+from cutheal.harness.cluster.replication.store import CALL, FOR_NODE_S, WITHIN_NODE_S, CheckedStore
+from cutheal.harness.cluster.replication.stories import LARGE_VALUES, LAST_DELETE
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.programs.replicated_store import FUNCTIONS
-from cutheal.harness.workload.clients import Functions, Store
+from cutheal.harness.workload.clients import FunctionClient, Functions, Store
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
-
-FOR_NODE_S = 3.0
-WITHIN_NODE_S = 30.0
-"""The defaults of `for_s` and `within_s`, in seconds on the nodes' own clocks."""
 
 MIN_NODES = 3
 
@@ -112,11 +109,11 @@ def _why_not_applicable(stage: Stage, name: str) -> str | None:
         return declared.ruled_out[name]
     if scenario.records_disks and not stage.is_durable:
         return "the store is not durable, so it promises nothing after a crash of all nodes"
-    if scenario.deposes and len(store.writers) == 1:
+    if scenario.needs_successor and len(store.writers) == 1:
         return f"{store.writers[0]} can have no successor, because no other node takes writes"
     if not store.keys.select((*scenario.stories, LAST_DELETE)):
         return "stories= selects no story that this scenario plays under the store's promises"
-    return stage.leadership.why_no_failover() if scenario.deposes else None
+    return stage.leadership.why_no_failover() if scenario.needs_successor else None
 
 
 @contextmanager
@@ -137,7 +134,8 @@ def _open(
     parts.keys.replication_checks += 1
     keys = Keys(parts.keys.replication_checks, selected)
     recording = Recording(parts, EVENTUAL, promises, writer_type=LiveHistory)
-    client_for = choice.factory(parts, plan.no_answer)
+    client_type = LargeValueClient if LARGE_VALUES in BY_NAME[plan.scenario].stories else FunctionClient
+    client_for = choice.factory(parts, plan.no_answer, client_type)
     replicas = Replicas(nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, choice, nodes))
     try:
         with recording, closing(replicas):

@@ -1,6 +1,6 @@
 """Tells the user what a slow replication check is doing, so that it is not taken for a hang."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from threading import get_ident
 
 from cutheal.clock import monotonic
@@ -41,9 +41,14 @@ class Progress:
         else:
             self.report_step()
 
-    def _print(self, activity: str) -> None:
+    def report_details(self, description: str, lines: Sequence[str]) -> None:
+        """Print what is being awaited, and further lines about it."""
+        self._print(f"{self.step}, {description}", lines)
+
+    def _print(self, activity: str, details: Sequence[str] = ()) -> None:
         if get_ident() != self._test_thread:  # No other thread may suspend pytest's capture.
             return
         self._printed_at = monotonic()
         line = f"still checking {self._scenario}, after {self._printed_at - self._began:.0f} s: in {activity}"
-        self._on_progress(excerpt(line, LINE_CHARS_MAX))
+        for text in (line, *details):
+            self._on_progress(excerpt(text, LINE_CHARS_MAX))

@@ -20,7 +20,8 @@ class ReplicationResult:
         keys: The number of keys that were checked.
         sent: The number of writes and deletes during the faults.
         acknowledged: How many of those were acknowledged.
-        notes: What could not be staged or compared, and the reason for a verdict other than "passed".
+        notes: What could not be staged or compared, and the reason for a verdict other than "passed". The
+            scenarios with a large backlog or with crash points add what they have measured.
     """
 
     scenario: str
@@ -49,10 +50,13 @@ class ResultBuilder:
         """Like `note`, for a fact that follows from the arguments. The summary says it once for a run."""
         self._add(RemarkKind.CHECK_LIMIT, text)
 
-    def note_untested_timers(self) -> None:
-        """Tell the summary alone what holds for every check, and so is no note about this one."""
-        text = "timers of the store that are longer than the longest fault; see for_s="
+    def note_limit_of_system(self, text: str) -> None:
+        """Tell the summary alone what holds for every check of a system, and so is no note about this one."""
         self._remarks[text] = Remark(RemarkKind.CHECK_LIMIT, text)
+
+    def add_figures(self, text: str) -> None:
+        """Tell the test alone what the check has measured."""
+        self.result.notes.append(text)
 
     def note_not_tested(self, text: str, evidence: str | None = None) -> None:
         """Give a reason why the check cannot pass, although it has found nothing wrong."""

@@ -10,7 +10,14 @@ from functools import partial
 from typing import NamedTuple
 
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.replication import catch_up_rounds, clock_rounds, failover_rounds, race_rounds
+from cutheal.harness.cluster.replication import (
+    catch_up_rounds,
+    clock_rounds,
+    failover_rounds,
+    far_behind_rounds,
+    long_partition_rounds,
+    race_rounds,
+)
 from cutheal.harness.cluster.replication.concurrent_writes import streaming
 from cutheal.harness.cluster.replication.crash_rounds import crash_points
 from cutheal.harness.cluster.replication.moments import Event, Moment
@@ -19,6 +26,8 @@ from cutheal.harness.cluster.replication.stories import (
     BULK_STORIES,
     FAILOVER_STORIES,
     LEADER_DELETE,
+    LOAD_STORIES,
+    LONG_CUT_STORIES,
     MANY_CHANGES,
     ONE_NODE_RACES,
     SKEW_STORIES,
@@ -278,9 +287,10 @@ class Scenario(NamedTuple):
         stories: The stories that it plays.
         wipes: Whether it always empties `a`.
         kills: Whether it kills `a`, which empties a node that is not durable.
-        deposes: Whether it is about a successor of `a`. If no leader is known, each node is `a` in turn.
+        deposes: Whether it has to hit the leader. If no leader is known, each node is `a` in turn.
+        needs_successor: Whether it is pointless unless another node can replace `a`.
         skews: Whether a clock is wrong, so that no store can tell which of two changes is the later.
-        records_disks: Whether it restarts the nodes from crash points, which takes `disk=True` and minutes.
+        records_disks: Whether it restarts the nodes from crash points, which takes `disk=True`.
     """
 
     run: Round | tuple[Round, ...]
@@ -289,6 +299,7 @@ class Scenario(NamedTuple):
     wipes: bool = False
     kills: bool = False
     deposes: bool = False
+    needs_successor: bool = False
     skews: bool = False
     records_disks: bool = False
 
@@ -297,7 +308,7 @@ _CUTS = (Capability.DIAL_MAP,)
 RESTARTS = (Capability.KILL, Capability.RESTART)
 _CRASH_STORIES = (*BULK_STORIES, MANY_CHANGES, LEADER_DELETE)
 
-BY_NAME = {
+_SHORT_BY_NAME = {
     "no_fault": Scenario(_no_fault, ()),
     "node_down": Scenario(_node_down, RESTARTS, kills=True),
     "node_paused": Scenario(_node_paused, (Capability.PAUSE,)),
@@ -316,7 +327,9 @@ BY_NAME = {
     "backlog": Scenario(_backlog, _CUTS, STORIES + BULK_STORIES),
     "everything_deleted": Scenario(_everything_deleted, _CUTS),
     "unusual_data": Scenario(_unusual_data, _CUTS, UNUSUAL_STORIES),
-    "failover": Scenario(failover_rounds.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True),
+    "failover": Scenario(
+        failover_rounds.ROUNDS, _CUTS + RESTARTS, FAILOVER_STORIES, deposes=True, needs_successor=True
+    ),
     "concurrent_clients": Scenario(
         race_rounds.ROUNDS, _CUTS + RESTARTS, TWO_NODE_RACES + ONE_NODE_RACES + STREAM_STORIES
     ),
@@ -324,22 +337,41 @@ BY_NAME = {
     "clock_skew": Scenario(
         clock_rounds.ROUNDS, (*_CUTS, *RESTARTS, Capability.PAUSE), SKEW_STORIES, skews=True
     ),
+}
+
+_LONG_BY_NAME = {
+    "long_partition": Scenario(
+        long_partition_rounds.ROUNDS, _CUTS + RESTARTS, LONG_CUT_STORIES, deposes=True
+    ),
+    "far_behind": Scenario(far_behind_rounds.ROUNDS, _CUTS + RESTARTS, BULK_STORIES + LOAD_STORIES),
     "crash_points": Scenario((crash_points,), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True),
     "power_loss": Scenario(
         (partial(crash_points, power_loss=True),), _CUTS + RESTARTS, _CRASH_STORIES, records_disks=True
     ),
 }
 
-SCENARIOS = tuple(
-    name for name, scenario in BY_NAME.items() if not (scenario.skews or scenario.records_disks)
-)
+BY_NAME = _SHORT_BY_NAME | _LONG_BY_NAME
+
+SCENARIOS = tuple(name for name, scenario in _SHORT_BY_NAME.items() if not scenario.skews)
 """The names of the scenarios of `cluster.check_replication`. They are experimental.
 
 "clock_skew" is not among them, because a store that orders changes by the wall clock fails it by design.
-Neither are "crash_points" and "power_loss", which need `disk=True`.
+A pass says nothing about long faults, large backlogs or power losses, which `LONG_SCENARIOS` tries.
 
 Example:
     @pytest.mark.parametrize("scenario", SCENARIOS)
     def test_writes_and_deletes_reach_every_node(cluster, scenario):
         cluster.check_replication(scenario, http_route("/keys/{key}"))
+"""
+
+LONG_SCENARIOS = tuple(_LONG_BY_NAME)
+"""The names of the scenarios that take minutes: a long partition, a large backlog, crashes and power losses.
+
+They are experimental. "crash_points" and "power_loss" need a cluster with `disk=True`.
+
+Example:
+    @pytest.mark.cluster(program=Etcd(), disk=True)
+    @pytest.mark.parametrize("scenario", LONG_SCENARIOS)
+    def test_etcd_survives_harsh_faults(cluster, scenario):
+        cluster.check_replication(scenario)
 """

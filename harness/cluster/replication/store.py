@@ -22,6 +22,10 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 
 CALL = REPLICATION_CALL
 
+FOR_NODE_S = 3.0
+WITHIN_NODE_S = 30.0
+"""The defaults of `for_s` and `within_s`, in seconds on the nodes' own clocks."""
+
 POLL_REAL_S = 0.1
 """The usual time between two polls. It is long, because a poll reads all data or adds to the history."""
 
@@ -95,17 +99,20 @@ class CheckedStore:
         last_seen: Sequence[str] = (),
         *,
         every_real_s: float = POLL_REAL_S,
+        is_long_as_a_rule: bool = False,
     ) -> bool:
         """Call a condition until it is true, at least once. Return False on a timeout. Raises NodeDied.
 
         `name` completes "waiting for ...". The condition may keep what it has found in `last_seen`, whose
-        first line a long wait shows to the user.
+        first line a long wait shows to the user. With `is_long_as_a_rule`, only the step is shown.
         """
         began = monotonic()
 
         def check_and_report() -> object:
             result = condition()
-            if not result:
+            if is_long_as_a_rule:
+                self.progress.report_step()
+            elif not result:
                 self.progress.report_wait(": ".join([name, *last_seen[:1]]), began)
             return result
 
@@ -115,7 +122,7 @@ class CheckedStore:
         """Let the nodes run for some time, unless that is negative. Raises NodeDied."""
         if real_s > 0:
             name = f"{self.format_duration(real_s)} to pass"
-            poll_until(self.parts, name, self.progress.report_step, real_s, POLL_REAL_S)  # It is never true.
+            self.poll(name, lambda: False, real_s, is_long_as_a_rule=True)
 
     def format_duration(self, real_s: float) -> str:
         """Format a duration in the unit of `for_s` and `within_s`."""

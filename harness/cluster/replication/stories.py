@@ -115,8 +115,21 @@ SKEW_REWRITES = Story("skew-many-updates", (WRITE,) * 300)
 SKEW_STORIES = (SKEW_UPDATE, SKEW_DELETE, SKEW_REWRITES)
 """A node whose clock is ahead has written the first values of these."""
 
+LONG_CUT_STORIES = (
+    Story("long-cut-delete", (DELETE,)),
+    Story("long-cut-update", (WRITE,)),
+    Story("long-cut-create", (WRITE,), is_new=True),
+)
+"""Each node is sent these in turn, throughout a long cut."""
+
 MANY_CHANGES = Story("many-changes", is_new=True)
 """A load changes each of these keys many times, with a delete now and then."""
+
+LARGE_VALUES = Story("large-values", is_new=True)
+"""A load gives each of these keys many large values."""
+
+LOAD_STORIES = (MANY_CHANGES, LARGE_VALUES)
+"""A scenario sends its load whatever `stories=` selects."""
 
 LAST_DELETE = Story("last-delete", is_new=True)
 """Its key is written and deleted just before the nodes restart."""

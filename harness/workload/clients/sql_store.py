@@ -23,7 +23,7 @@ _LIST_TABLES = ("cutheal_lists_0", "cutheal_lists_1", "cutheal_lists_2")
 """Transactions use several tables. In a single small table, all of them would lock the same index page, and
 that alone would let the database detect their conflicts."""
 
-_TEXT_COLUMNS = "k VARCHAR(99) PRIMARY KEY, v TEXT"
+_TEXT_COLUMNS = "k VARCHAR(99) PRIMARY KEY, v {text}"
 
 _COLUMNS_BY_TABLE = {
     "cutheal_texts": _TEXT_COLUMNS,
@@ -38,9 +38,15 @@ _INCREMENT = "UPDATE cutheal_numbers SET v = v + ? WHERE k = ?"
 
 
 def _create_tables(connection: Connection, _keys: Sequence[str]) -> None:
+    text_type = "MEDIUMTEXT" if _is_mysql(connection) else "TEXT"  # MySQL's TEXT ends at 64 KB.
     with transaction(connection) as execute:
         for table, columns in _COLUMNS_BY_TABLE.items():
-            execute(f"CREATE TABLE IF NOT EXISTS {table} ({columns})")
+            execute(f"CREATE TABLE IF NOT EXISTS {table} ({columns.format(text=text_type)})")
+
+
+def _is_mysql(connection: Connection) -> bool:
+    driver = type(connection).__module__.lower()
+    return "mysql" in driver or "mariadb" in driver
 
 
 def _create_rows(connection: Connection, keys: Sequence[str]) -> None:
@@ -114,9 +120,7 @@ def _read_accounts(connection: Connection, _key: str) -> Json:
 
 def sql_transaction(connection: Connection, _key: str, steps: Sequence[Any]) -> Json:
     """Run the steps of a transaction. A list is stored as text, with a space after each element."""
-    driver = type(connection).__module__
-    is_mysql = "mysql" in driver.lower() or "mariadb" in driver
-    concatenation = "CONCAT(COALESCE(v, ''), ?)" if is_mysql else "COALESCE(v, '') || ?"
+    concatenation = "CONCAT(COALESCE(v, ''), ?)" if _is_mysql(connection) else "COALESCE(v, '') || ?"
     results: list[Json] = []
     with transaction(connection) as execute:
         for (f, table), group in groupby(steps, lambda step: (step[0], _table_for(step[1]))):

@@ -5,7 +5,7 @@ Each node pushes the operations that a peer's version vector lacks. It refuses t
 
 from collections import defaultdict
 
-from tests.replication.stores.replica import NoSuchKey, Replica
+from tests.replication.stores.replica import NoSuchKey, Replica, first_batch
 
 BATCH_SIZE = 100
 
@@ -58,7 +58,7 @@ class AddWins(Replica):
             missing = [
                 operation for origin, log in self.logs.items() for operation in log[vector.get(origin, 0) :]
             ]
-        self.peer_vectors[peer] = self.call(peer, "push", operations=missing[:BATCH_SIZE])
+        self.peer_vectors[peer] = self.call(peer, "push", operations=first_batch(missing[:BATCH_SIZE]))
 
 
 def make_app(node):

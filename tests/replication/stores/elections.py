@@ -11,7 +11,7 @@ import time
 import uuid
 from contextlib import contextmanager, suppress
 
-from tests.replication.stores.replica import SYNC_INTERVAL_S, Replica, Unavailable
+from tests.replication.stores.replica import SYNC_INTERVAL_S, Replica, Unavailable, first_batch
 
 FOLLOWER, PRECANDIDATE, CANDIDATE, LEADER = "follower", "precandidate", "candidate", "leader"
 ELECTION_TIMEOUT_S = 0.6
@@ -271,7 +271,7 @@ class Elections(Replica):
         start = previous - self.base
         return "append", {
             "previous": [previous, self.term_at(previous)],
-            "entries": self.log[start : start + BATCH_SIZE],
+            "entries": first_batch(self.log[start : start + BATCH_SIZE]),
             "committed": self.applied,
         }
 

@@ -2,7 +2,7 @@
 
 import time
 
-from tests.replication.stores.replica import Replica
+from tests.replication.stores.replica import Replica, first_batch
 
 PAGE_SIZE = 50
 
@@ -52,7 +52,7 @@ class LastWriterWins(Timestamped):
 
     def on_feed(self, identity, position):
         start = position if identity == self.identity else 0
-        entries = self.feed[start : start + PAGE_SIZE]
+        entries = first_batch(self.feed[start : start + PAGE_SIZE])
         return {"entries": entries, "cursor": {"identity": self.identity, "position": start + len(entries)}}
 
     def sync(self, peer):
@@ -61,7 +61,7 @@ class LastWriterWins(Timestamped):
             for entry in page["entries"]:
                 self.merge(entry)
             self.cursors[peer] = page["cursor"]
-            if len(page["entries"]) < PAGE_SIZE:
+            if not page["entries"]:
                 return
 
 

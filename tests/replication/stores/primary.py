@@ -5,7 +5,7 @@ A primary without data first asks every replica, takes the most advanced copy, a
 
 from collections import deque
 
-from tests.replication.stores.replica import Replica, Unavailable
+from tests.replication.stores.replica import Replica, Unavailable, first_batch
 
 PRIMARY = "s1"
 LOG_LENGTH = 100
@@ -62,7 +62,7 @@ class PrimaryAndReplicas(Replica):
             behind = self.position - position
             if epoch != self.epoch or behind > len(self.log):
                 return [self.on_snapshot()]
-            return list(self.log)[len(self.log) - behind :]
+            return first_batch(list(self.log)[len(self.log) - behind :])
 
     def sync(self, peer):
         if peer == PRIMARY:

@@ -1,13 +1,13 @@
 """A write counts only if it has seen every delete of its key.
 
-The nodes compare digests of buckets of keys, and pull the buckets that differ.
+The nodes compare digests of buckets of keys, and pull the changes that they lack in those that differ.
 """
 
 import secrets
 import zlib
 from collections import defaultdict
 
-from tests.replication.stores.replica import Replica
+from tests.replication.stores.replica import Replica, first_batch
 
 BUCKETS = 16
 
@@ -51,14 +51,26 @@ class RemoveWins(Replica):
         with self.lock:
             differing = {number for number in range(BUCKETS) if digests[number] != self.digests[number]}
             keys = [key for key in self.changes if bucket_of(key) in differing]
-            return [change for key in keys for change in self.changes[key].values()]
+            return [(key, change_id) for key in keys for change_id in self.changes[key]]
+
+    def on_fetch(self, listed):
+        with self.lock:
+            known = ((self.changes.get(key, {}), change_id) for key, change_id in listed)
+            return first_batch(changes[change_id] for changes, change_id in known if change_id in changes)
 
     def sync(self, peer):
-        changes = self.call(peer, "compare", digests=self.digests)
+        listed = self.call(peer, "compare", digests=self.digests)
+        while (listed := self.unknown(listed)) and (changes := self.call(peer, "fetch", listed=listed)):
+            with self.lock:
+                for change in changes:
+                    if change["id"] not in self.changes[change["key"]]:
+                        self.commit(change)
+
+    def unknown(self, listed):
         with self.lock:
-            for change in changes:
-                if change["id"] not in self.changes[change["key"]]:
-                    self.commit(change)
+            return [
+                (key, change_id) for key, change_id in listed if change_id not in self.changes.get(key, ())
+            ]
 
 
 def make_app(node):

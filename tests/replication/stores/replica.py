@@ -14,6 +14,7 @@ from pathlib import Path
 
 CALL_TIMEOUT_S = 0.5
 SYNC_INTERVAL_S = 0.1
+BATCH_CHARS = 1 << 20
 
 
 class Unavailable(Exception):
@@ -22,6 +23,17 @@ class Unavailable(Exception):
 
 class NoSuchKey(Exception):
     """The request had no effect."""
+
+
+def first_batch(records):
+    """Return the first records, with at most one value beyond what a call can carry before its timeout."""
+    batch, chars = [], 0
+    for record in records:
+        if chars >= BATCH_CHARS:
+            break
+        batch.append(record)
+        chars += len(str(record.get("value")))
+    return batch
 
 
 class Replica:

@@ -1,0 +1,104 @@
+"""Waits until restarted nodes are ready, and until each whole system has formed again.
+
+A healthy server may need minutes for that, so `within_s` does not end these waits. But a cluster with a split
+brain never forms, and would look like a hang. So once `within_s` has passed, the check prints what the nodes
+keep logging, and how their data differs. If the wait fails later, its error has the comparison too.
+"""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from cutheal.clock import monotonic
+from cutheal.excerpt import join_words, pluralize
+from cutheal.failure_facts import with_facts
+from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.replication.failure import describe_shown, explanation_lines, indented_details
+from cutheal.harness.cluster.replication.store import CheckedStore
+from cutheal.harness.cluster.replication.suspects import Suspects, quote_logs
+from cutheal.harness.cluster.systems.failover import step_timeout_s
+from cutheal.harness.cluster.systems.formation import Formation, NotYet
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet
+from cutheal.harness.programs.protocol import View
+
+__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
+
+
+def await_return(store: CheckedStore, restarted: Sequence[Node]) -> None:
+    """Wait until some nodes that have been started are ready, and each whole system has formed again."""
+    await_started(store, restarted)
+    parts = store.parts
+    for part in parts.deployment.systems.values():
+        name, formation = f"{part} to form", Formation(parts.deployment, parts.leaders, part)
+        if left_s := _try_within_limit(store, name, formation.advance):
+            _wait(store, partial(parts.waits.wait_formed, part, left_s))
+
+
+def await_started(store: CheckedStore, restarted: Sequence[Node]) -> None:
+    """Wait until some nodes that have been started are ready."""
+    for node in restarted:
+        left_s = _try_within_limit(store, f"{node.name} to be ready", partial(_require_ready, node))
+        _wait(store, partial(store.parts.waits.wait_back, node, left_s or step_timeout_s(store.parts)))
+
+
+def _require_ready(node: Node) -> None:
+    view = node.lifecycle.outline_or_reason()
+    if not (isinstance(view, View) and view.ready):
+        raise NotYet(view if isinstance(view, str) else "it is not ready")
+
+
+def _try_within_limit(store: CheckedStore, name: str, step: Callable[[], object]) -> float | None:
+    """Repeat a step that raises `NotYet`, and return None if it succeeds within `within_s`.
+
+    Otherwise print what is wrong, and return the scaled seconds that are left for the step.
+    """
+    timeout_s = step_timeout_s(store.parts)
+    patience_s = min(store.within_real_s / store.parts.time_scale, timeout_s / 2)
+    began = monotonic()
+
+    def has_succeeded() -> bool:
+        try:
+            step()
+        except NotYet:
+            if monotonic() - began < patience_s * store.parts.time_scale:
+                raise
+            return False
+        return True
+
+    if store.parts.waits.repeat_step(name, has_succeeded, timeout_s):
+        return None
+    left_s = timeout_s - patience_s
+    waited, left = store.format_duration(monotonic() - began), f"{left_s:.0f} s"
+    logs = quote_logs(store, Suspects([node.name for node in store.nodes]))
+    _, comparison = _compare_data(store)
+    store.progress.report_details(
+        f"waiting for {name} after {waited}; a slow server gets another {left}", [*logs, *comparison]
+    )
+    return left_s
+
+
+def _wait(store: CheckedStore, wait: Callable[[], object]) -> None:
+    """Call a wait of the cluster. Its error quotes the logs, and gets the comparison of the data on top."""
+    try:
+        wait()
+    except ConditionNotMet as error:
+        do_differ, comparison = _compare_data(store)
+        headline = (
+            f"The cluster does not recover{', and its nodes differ,' if do_differ else ''} {store.moment}"
+        )
+        error.args = ("\n".join([headline, *comparison, *explanation_lines(store), str(error)]),)
+        store.verdict.fail(headline)
+        raise with_facts(error, headline=headline) from None
+
+
+def _compare_data(store: CheckedStore) -> tuple[bool, list[str]]:
+    """Read all keys. Return whether the nodes that respond differ, and lines that say so."""
+    shown = store.replicas.read(list(store.keys.stories))
+    names = [node.name for node in store.nodes if any(node.name in values for values in shown.values())]
+    lines = [f"  {name} serves no read: {error}" for name, error in store.replicas.errors.items()]
+    differing = {key: values for key, values in shown.items() if len(set(values.values())) > 1}
+    if differing:
+        lines.append(f"  {join_words(names)} differ in {len(differing)} of {pluralize(len(shown), 'key')}:")
+        lines += [f"  {line}" for line in indented_details(describe_shown(differing))]
+    elif len(names) > 1:
+        lines.append(f"  {join_words(names)} show the same data.")
+    return bool(differing), lines

@@ -1,0 +1,49 @@
+"""Long faults and large backlogs fail a ready-made system with an unsafe setting, and pass the safe one."""
+
+import pytest
+
+from cutheal.systems import Etcd, Galera, MySQL, Postgres
+from tests.systems.contract import require
+from tests.systems.test_replication import STORES, SYNCHRONOUS, findings_of, words_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+
+SEMISYNCHRONOUS_FOR_10_S = {"rpl_semi_sync_master_enabled": True, "rpl_semi_sync_slave_enabled": True}
+
+LOSE_WRITES_IN_A_FAILOVER = ("redis", "sentinel", "redis_cluster")
+
+
+@pytest.mark.parametrize(
+    ("system", "scenario", "setting"),
+    [
+        (MySQL(nodes=3, settings=SEMISYNCHRONOUS_FOR_10_S), "long_partition", "rpl_semi_sync_master_timeout"),
+        (Galera(settings={"wsrep_provider_options": "pc.ignore_sb=true"}), "long_partition", "pc.ignore_sb"),
+        (Postgres(nodes=3, settings=SYNCHRONOUS | {"wal_keep_size": 0}), "far_behind", "wal_keep_size"),
+    ],
+    ids=["mysql", "galera", "postgres"],
+)
+def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario, setting):
+    cluster = cluster_factory(program=require(system))
+    with pytest.raises(AssertionError) as failure:
+        cluster.check_replication(scenario)
+    print(failure.value)
+    assert setting in words_of(failure)
+
+
+def test_etcd_catches_up_from_a_snapshot(cluster_factory):
+    cluster = cluster_factory(program=require(Etcd(settings={"snapshot-count": 300})))
+    assert cluster.check_replication("far_behind").verdict == "passed"
+    lines = [line for node in cluster.nodes for line in node.log.lines()]
+    assert any("incoming" in line and "snapshot" in line for line in lines)
+
+
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("scenario", ["long_partition", "far_behind"])
+def test_a_store_with_the_advised_settings_keeps_its_promises(cluster_factory, store, scenario):
+    cluster = cluster_factory(program=require(STORES[store]))
+    if scenario == "long_partition" and store in LOSE_WRITES_IN_A_FAILOVER:
+        with pytest.raises(AssertionError, match="No setting"):
+            cluster.check_replication(scenario)
+        assert findings_of(cluster) <= {"lost", "resurrected"}
+    else:
+        assert cluster.check_replication(scenario).verdict == "passed"
