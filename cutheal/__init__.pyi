@@ -42,6 +42,7 @@ from .harness.cluster.leaders.leader_finder import AmbiguousLeader as AmbiguousL
 from .harness.cluster.nodes.host import Host as Host
 from .harness.cluster.nodes.node import Node as Node
 from .harness.cluster.replication.results import ReplicationResult as ReplicationResult
+from .harness.cluster.replication.scenarios import LONG_SCENARIOS as LONG_SCENARIOS
 from .harness.cluster.replication.scenarios import SCENARIOS as SCENARIOS
 from .harness.cluster.systems.running_system import RunningSystem as RunningSystem
 from .harness.cluster.triggers.triggers import Trigger as Trigger

@@ -4,8 +4,10 @@ import re
 
 import pytest
 
-from cutheal import read_history
+from cutheal import LONG_SCENARIOS, SCENARIOS, read_history
+from cutheal.fixtures.reporting import replication_table
 from cutheal.harness.cluster.replication import progress
+from cutheal.harness.cluster.replication.fault_kinds import SCENARIOS_BY_KIND
 from tests.fixtures.conftest import inner, link_server
 from tests.replication.stores import quirks
 from tests.replication.subjects import KEYS, on_store
@@ -50,7 +52,24 @@ def test_the_summary_says_each_weakness_and_each_limit_once(inner, pytester):
     assert len(re.findall(r"test_restart\S+ +\w+ +failed after", summary)) == 2
     assert len(re.findall(r"test_primary\S+ +\w+ +passed +\d", summary)) == 2
     assert re.findall(r"2 checks \((.*)\):\n.*restarted", summary) == ["no_fault, node_paused"]
-    assert summary.count("s1 was never emptied") == summary.count("timers") == 1
+    assert summary.count("s1 was never emptied") == 1
+    assert [summary.count(f"({scenario})") for scenario in LONG_SCENARIOS] == [1] * 4
+
+
+@pytest.mark.parametrize(
+    ("verdict", "is_recommended"),
+    [("passed, with 1 note", False), ("failed", False), ("not applicable", False), ("not tested", True)],
+)
+def test_the_summary_recommends_a_scenario_until_it_has_settled_its_kind_of_fault(verdict, is_recommended):
+    [(_, text)] = replication_table.LAYOUT.footer([("test", "far_behind", verdict, "1", "1 of 1", "1 s")])
+    assert ("(far_behind)" in text) is is_recommended
+    assert "(long_partition)" in text
+
+
+def test_the_summary_recommends_nothing_after_all_scenarios():
+    rows = [("test", scenario, "passed") for scenario in (*SCENARIOS, *LONG_SCENARIOS, "clock_skew")]
+    assert list(replication_table.LAYOUT.footer(rows)) == []
+    assert {name for names in SCENARIOS_BY_KIND.values() for name in names} <= {row[1] for row in rows}
 
 
 def test_a_check_that_has_tested_nothing_fails_only_a_strict_run(inner, pytester):

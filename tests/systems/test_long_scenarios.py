@@ -2,6 +2,7 @@
 
 import pytest
 
+from cutheal import LONG_SCENARIOS
 from cutheal.systems import Etcd, Galera, MySQL, Postgres
 from tests.systems.contract import require
 from tests.systems.test_replication import STORES, SYNCHRONOUS, findings_of, words_of
@@ -30,6 +31,19 @@ def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario,
     assert setting in words_of(failure)
 
 
+@pytest.fixture
+def installed_etcd():
+    require(Etcd())
+
+
+@pytest.mark.needs_linux
+@pytest.mark.usefixtures("installed_etcd")
+@pytest.mark.cluster(program=Etcd(settings={"snapshot-count": 300}), disk=True)
+@pytest.mark.parametrize("scenario", LONG_SCENARIOS)
+def test_etcd_survives_harsh_faults(cluster, scenario):
+    cluster.check_replication(scenario)
+
+
 def test_etcd_catches_up_from_a_snapshot(cluster_factory):
     cluster = cluster_factory(program=require(Etcd(settings={"snapshot-count": 300})))
     assert cluster.check_replication("far_behind").verdict == "passed"
@@ -42,8 +56,9 @@ def test_etcd_catches_up_from_a_snapshot(cluster_factory):
 def test_a_store_with_the_advised_settings_keeps_its_promises(cluster_factory, store, scenario):
     cluster = cluster_factory(program=require(STORES[store]))
     if scenario == "long_partition" and store in LOSE_WRITES_IN_A_FAILOVER:
-        with pytest.raises(AssertionError, match="No setting"):
+        with pytest.raises(AssertionError) as failure:
             cluster.check_replication(scenario)
+        assert "No setting" in words_of(failure)
         assert findings_of(cluster) <= {"lost", "resurrected"}
     else:
         assert cluster.check_replication(scenario).verdict == "passed"

@@ -15,8 +15,9 @@ A duration without a unit in its name, such as `CLIENT_PAUSE = 1 / 6`, is a frac
 
 No code here knows which value is right. The model "eventual" derives that from the history alone.
 
-To add a scenario, write a round in `scenarios.py`, and list it in `BY_NAME` with the capabilities that its
-faults need. The check calls it twice, each time with another node as `a`, and waits for agreement afterward:
+To add a scenario, write a round in `scenarios.py`, and list it in `_SHORT_BY_NAME` with the capabilities that
+its faults need. Released tests loop over `SCENARIOS`, so keep a new scenario out of it. The check calls it
+twice, each time with another node as `a`, and waits for agreement afterward:
 
     def _slow_node(stage: Stage, a: Node, b: Node, _c: Node) -> None:
         first, second = stage.prepare()  # Two batches of keys, each with every story.
@@ -27,6 +28,7 @@ faults need. The check calls it twice, each time with another node as `a`, and w
 A short round, as in `failover_rounds.py`, is played once, ends its own faults inside `stage.short_round`, and
 is checked at once. `concurrent_writes.py` gives it concurrent clients.
 
-Finally, add a row to the reference, and run `tests/replication/test_transcripts.py`, which says how to record
-the scenario's transcript. The other tests run every scenario in `SCENARIOS` on correct stores.
+Finally, add it to the reference and to `fault_kinds.py`, and run `tests/replication/test_transcripts.py`,
+which says how to record the scenario's transcript. The other tests run every scenario in `SCENARIOS` on
+correct stores.
 """

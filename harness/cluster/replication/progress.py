@@ -50,5 +50,4 @@ class Progress:
             return
         self._printed_at = monotonic()
         line = f"still checking {self._scenario}, after {self._printed_at - self._began:.0f} s: in {activity}"
-        for text in (line, *details):
-            self._on_progress(excerpt(text, LINE_CHARS_MAX))
+        self._on_progress("\n".join(excerpt(text, LINE_CHARS_MAX) for text in (line, *details)))

@@ -2,11 +2,12 @@
 
 A healthy server may need minutes for that, so `within_s` does not end these waits. But a cluster with a split
 brain never forms, and would look like a hang. So once `within_s` has passed, the check prints what the nodes
-keep logging, and how their data differs. If the wait fails later, its error has the comparison too.
+keep logging, and how their data differs. If the wait fails later, its error has both.
 """
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import join_words, pluralize
@@ -23,21 +24,36 @@ from cutheal.harness.programs.protocol import View
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
+class _Delay(NamedTuple):
+    """A wait that has outlasted `within_s`.
+
+    Args:
+        left_s: The scaled seconds that it may still last.
+        log_lines: What the nodes had logged by then. A cause that is logged only once comes early.
+    """
+
+    left_s: float
+    log_lines: Sequence[str] = ()
+
+
 def await_return(store: CheckedStore, restarted: Sequence[Node]) -> None:
     """Wait until some nodes that have been started are ready, and each whole system has formed again."""
     await_started(store, restarted)
     parts = store.parts
     for part in parts.deployment.systems.values():
         name, formation = f"{part} to form", Formation(parts.deployment, parts.leaders, part)
-        if left_s := _try_within_limit(store, name, formation.advance):
-            _wait(store, partial(parts.waits.wait_formed, part, left_s))
+        if delay := _try_within_limit(store, name, formation.advance):
+            _wait_on(store, partial(parts.waits.wait_formed, part), delay)
 
 
 def await_started(store: CheckedStore, restarted: Sequence[Node]) -> None:
     """Wait until some nodes that have been started are ready."""
     for node in restarted:
-        left_s = _try_within_limit(store, f"{node.name} to be ready", partial(_require_ready, node))
-        _wait(store, partial(store.parts.waits.wait_back, node, left_s or step_timeout_s(store.parts)))
+        delay = _try_within_limit(store, f"{node.name} to be ready", partial(_require_ready, node))
+        # Even a node that is ready needs this wait, after which the death of its server is a crash again.
+        _wait_on(
+            store, partial(store.parts.waits.wait_back, node), delay or _Delay(step_timeout_s(store.parts))
+        )
 
 
 def _require_ready(node: Node) -> None:
@@ -46,11 +62,8 @@ def _require_ready(node: Node) -> None:
         raise NotYet(view if isinstance(view, str) else "it is not ready")
 
 
-def _try_within_limit(store: CheckedStore, name: str, step: Callable[[], object]) -> float | None:
-    """Repeat a step that raises `NotYet`, and return None if it succeeds within `within_s`.
-
-    Otherwise print what is wrong, and return the scaled seconds that are left for the step.
-    """
+def _try_within_limit(store: CheckedStore, name: str, step: Callable[[], object]) -> _Delay | None:
+    """Repeat a step that raises `NotYet` for `within_s`. Unless it succeeds by then, print what is wrong."""
     timeout_s = step_timeout_s(store.parts)
     patience_s = min(store.within_real_s / store.parts.time_scale, timeout_s / 2)
     began = monotonic()
@@ -68,24 +81,26 @@ def _try_within_limit(store: CheckedStore, name: str, step: Callable[[], object]
         return None
     left_s = timeout_s - patience_s
     waited, left = store.format_duration(monotonic() - began), f"{left_s:.0f} s"
-    logs = quote_logs(store, Suspects([node.name for node in store.nodes]))
+    logs = list(quote_logs(store, Suspects([node.name for node in store.nodes])))
     _, comparison = _compare_data(store)
     store.progress.report_details(
         f"waiting for {name} after {waited}; a slow server gets another {left}", [*logs, *comparison]
     )
-    return left_s
+    return _Delay(left_s, logs)
 
 
-def _wait(store: CheckedStore, wait: Callable[[], object]) -> None:
-    """Call a wait of the cluster. Its error quotes the logs, and gets the comparison of the data on top."""
+def _wait_on(store: CheckedStore, wait: Callable[[float], object], delay: _Delay) -> None:
+    """Call a wait of the cluster with the time that is left. Its error begins with the data and the logs."""
     try:
-        wait()
+        wait(delay.left_s)
     except ConditionNotMet as error:
         do_differ, comparison = _compare_data(store)
         headline = (
             f"The cluster does not recover{', and its nodes differ,' if do_differ else ''} {store.moment}"
         )
-        error.args = ("\n".join([headline, *comparison, *explanation_lines(store), str(error)]),)
+        error.args = (
+            "\n".join([headline, *comparison, *delay.log_lines, *explanation_lines(store), str(error)]),
+        )
         store.verdict.fail(headline)
         raise with_facts(error, headline=headline) from None
 

@@ -8,7 +8,7 @@ from cutheal.remarks import Remark, RemarkKind
 
 @dataclass(slots=True)
 class ReplicationResult:
-    """What one call of `cluster.check_replication` has staged.
+    """The verdict of one call of `cluster.check_replication`, and how much it has tested.
 
     Example:
         assert cluster.check_replication("partition", STORE).verdict == "passed"
@@ -20,7 +20,7 @@ class ReplicationResult:
         keys: The number of keys that were checked.
         sent: The number of writes and deletes during the faults.
         acknowledged: How many of those were acknowledged.
-        notes: What could not be staged or compared, and the reason for a verdict other than "passed". The
+        notes: What could not be tried or compared, and the reason for a verdict other than "passed". The
             scenarios with a large backlog or with crash points add what they have measured.
     """
 

@@ -129,6 +129,23 @@ class ReplicationCutsLargeValues(LastWriterWins):
         return {**page, "entries": cut}
 
 
+class NeverRejoins(LastWriterWins):
+    """After a restart, a node keeps its own data, and is rejected by its peers for good."""
+
+    def __init__(self, node):
+        self.has_restarted = Path(node.data_dir, "identity").exists()
+        super().__init__(node)
+
+    def sync(self, peer):
+        if self.has_restarted:
+            print(f"error: {peer} has another cluster ID", file=sys.stderr, flush=True)
+        else:
+            super().sync(peer)
+
+    def route(self, method, path, body):
+        return not self.has_restarted if path == "/joined" else super().route(method, path, body)
+
+
 def make_app(node):
     """Start the store whose class the variable STORE names."""
     return globals()[os.environ["STORE"]](node).start()
