@@ -1,6 +1,7 @@
 """NATS with JetStream."""
 
 import json
+import signal
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -70,6 +71,7 @@ class Nats(ReadyMade):
         "jetstream.store_dir",
     )
     takes_lists = True
+    _cutheal_main_signal = signal.SIGINT  # This is the ExecStop of Debian's unit.
 
     def _settings_problem(self) -> str | None:
         if any(

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import signal
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -95,9 +96,19 @@ REJOINING = {
 }
 
 START = """#!/bin/sh
-"$1" patroni.yml
+pg_ctl=$2
+stop() {{  # Patroni stops PostgreSQL and gives up its lease, unless it is in maintenance mode.
+    kill $!
+    wait $!
+    status=$?
+    [ ! -e data/postmaster.pid ] || "$pg_ctl" stop --pgdata=data --mode=fast
+    exit $status
+}}
+"$1" patroni.yml &
+trap stop TERM
+wait $!
 status=$?
-"$2" stop --pgdata=data --mode=immediate  # Without Patroni, the node must not seem to be alive.
+"$pg_ctl" stop --pgdata=data --mode=immediate  # Without Patroni, the node must not seem to be alive.
 exit $status
 """
 
@@ -142,6 +153,7 @@ class Patroni(PostgresServer):
     max_speed = 1
     why_no_faster = "Patroni compares PostgreSQL's start time with the real one in /proc"
     takes_lists = True
+    _cutheal_main_signal = signal.SIGTERM  # Its unit has KillMode=process.
 
     def _settings_problem(self) -> str | None:
         if local := [name for name in self._parameters if name.partition(".")[0] in LOCAL_SECTIONS]:

@@ -23,6 +23,7 @@ from cutheal.systems.software import Installation
 
 START = """#!/bin/sh
 set -e
+trap 'exit 130' INT  # bash would go on if the command that it is waiting for exits by itself.
 PRIMARY="host=$1 $PRIMARY"; shift
 if [ -e replaced ]; then  # It may have commits that its successor lacks, so it begins anew.
     rm -rf data && mv replaced standby

@@ -3,6 +3,7 @@
 import json
 import re
 import secrets
+import signal
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -200,6 +201,7 @@ class RabbitMQ(WithAccount):
         "default_pass",
         "default_vhost",
     )
+    _cutheal_main_signal = signal.SIGTERM  # As with `rabbitmqctl stop`, the server stops before epmd does.
 
     def _settings_problem(self) -> str | None:
         if str(self._setting("management.path_prefix", "")).strip("/"):

@@ -1,6 +1,7 @@
 """`ReadyMade`: the arguments that all ready-made systems have, and what they do alike."""
 
 import re
+import signal
 import socket
 from abc import abstractmethod
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -45,6 +46,13 @@ UNPRIVILEGED_USER = "nobody"
 
 
 @dataclass(frozen=True)
+class Service(ExternalProgram):
+    """A server whose service manager signals only its main process, which then stops the others."""
+
+    _cutheal_main_signal: int = signal.SIGTERM
+
+
+@dataclass(frozen=True)
 class ReadyMade(DistributedSystem):
     """The base class of the ready-made systems.
 
@@ -82,6 +90,8 @@ class ReadyMade(DistributedSystem):
     """A regular expression for the cause that a server logs when it gives up on its start."""
     takes_lists: ClassVar[bool] = False
     """Whether the server's file has a notation for a Python list."""
+    _cutheal_main_signal: ClassVar[int | None] = None
+    """The signal that the server's service sends to its main process. With None, `stop_signal` applies."""
     _needs_netns: ClassVar[bool] = True
     _highest_minor: ClassVar[int] = 19
     """How high the second number of its versions goes. The float 3.1 may have been written as 3.10."""
@@ -234,7 +244,11 @@ class ReadyMade(DistributedSystem):
             for name, value in environment_for(command.argv).items()
         }
         isolated = replace(command, env={**environment, **command.env}, inherit_env=False)
-        return ExternalProgram(isolated, connect=connect, **defaults | options)
+        # The program carries the signal, because a system may also have other servers, or the user's own.
+        main_signal = self._cutheal_main_signal if self.stop_signal == signal.SIGTERM else self.stop_signal
+        if main_signal is None:
+            return ExternalProgram(isolated, connect=connect, **defaults | options)
+        return Service(isolated, connect=connect, _cutheal_main_signal=main_signal, **defaults | options)
 
 
 def host_of(node: str) -> str:

@@ -411,6 +411,11 @@ def version_of(program: object) -> str | None:
     return version if isinstance(version, str) else None
 
 
+def main_signal_of(program: object) -> int | None:
+    """Return the signal that stops a ready-made server, if its service sends it only to the main process."""
+    return getattr(program, "_cutheal_main_signal", None)
+
+
 def names_of_container(program: object) -> Sequence[str]:
     """Return the host name ("" for the node's name) and aliases of its containers; empty if it has none."""
     return _optional(program, "names_of_container", ())

@@ -55,7 +55,7 @@ class NodeFaults:
         check_ports_closed(node)
 
     def terminate(self, stop_signal: int = signal.SIGTERM) -> Exit:
-        """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`."""
+        """Shut the node down cleanly, wait for all of its processes, and return the exit. See `kill`."""
         with self._restarts.held():
             end = self._lifecycle.stop(by_force=False, stop_signal=stop_signal)
         self._lifecycle.on_exit(ProcessState.TERMINATED)

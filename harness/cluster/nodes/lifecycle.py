@@ -58,6 +58,9 @@ BEFORE_WITHIN_REAL_S = 300.0
 BEFORE_LINES_MAX = 150
 """A bundle has no log of a node that never started, so the error of `before=` shows a whole traceback."""
 
+SERVICE_STOP_REAL_S = 60.0
+"""A service manager signals all processes after about this long, for which `pg_ctl stop` waits too."""
+
 
 class NodeLifecycle:
     """The life of one node's process. `observed` is what the node's program sees of it."""
@@ -273,13 +276,18 @@ class NodeLifecycle:
         )
 
     def stop(self, *, by_force: bool, stop_signal: int = signal.SIGTERM) -> Exit:
-        """Send SIGKILL or SIGTERM, and wait for the exit. Other threads do not take that exit for a crash."""
+        """Kill the node or shut it down, and wait for the exit, which other threads do not take for a crash.
+
+        A server whose service signals only its main process is stopped that way, whatever `stop_signal` is.
+        """
         node = self._node
         self.crashes.settle(includes_start=False)
         with self.expecting_silence():
             node.stopping = node.process
             if by_force:
                 node.process.kill()
+            elif main_signal := protocol.main_signal_of(node.program):
+                self._stop_service(main_signal)
             elif stop_signal == signal.SIGTERM:
                 node.process.terminate()
             else:
@@ -306,6 +314,18 @@ class NodeLifecycle:
             with node.disk_at_full_speed():
                 process.wait(EXIT_REAL_S)
         return False
+
+    def _stop_service(self, main_signal: int) -> None:
+        """Signal the main process, and send SIGTERM to the rest once it has exited or has taken too long."""
+        process = self._node.process
+        if main_signal == signal.SIGTERM:
+            process.terminate_main()
+        else:
+            with suppress(ProcessDied):  # As after SIGTERM, `examine_stop` decides whether that is a crash.
+                process.signal(main_signal)
+        with suppress(WaitTimeout):
+            process.wait_main(SERVICE_STOP_REAL_S)
+        process.terminate()
 
     def _await_termination(self) -> Exit:
         """A server that is slow to start is slow to shut down too, and gets the signal a second time.

@@ -254,6 +254,8 @@ class Node(NodecoreNodeMembers, NodeAliases):
     def terminate(self) -> Exit:
         """Send SIGTERM to all of the node's processes, wait for them, and return the exit. See `kill`.
 
+        A ready-made server is stopped as its own service stops it, such as PostgreSQL by a fast shutdown.
+
         Example:
             assert s1.terminate().status == 0
         """

@@ -188,6 +188,16 @@ class Process:
         assert exit_info is not None
         return exit_info
 
+    def wait_main(self, within_real_s: float) -> None:
+        """Wait until the main process has exited, although others may be left. Raises WaitTimeout."""
+        wait_for(
+            f"the main process of {self.name} (pid {self.pid}) to exit",
+            lambda: self.exit is not None or not linux.is_running(self.pid),
+            bool,
+            within_real_s,
+            interrupt=self._owner.raise_if_lost,
+        )
+
     def _not_stopped(self) -> list[int]:
         """Return the processes of the tree that can still run their own code."""
         living = self.live_pids
