@@ -41,6 +41,10 @@ class FaultKind(StrEnum):
     """Anything else. Reports show its description and draw no conclusion from it."""
 
 
+NO_NEW_VERSION = "no new version"
+"""The `state` of an upgrade to a program that has neither another name nor another version."""
+
+
 class FaultFacts(Struct, frozen=True, omit_defaults=True):
     """What a fault does, and to which nodes.
 
@@ -53,7 +57,7 @@ class FaultFacts(Struct, frozen=True, omit_defaults=True):
         sides: The groups of endpoints that a partition separates.
         cut: How traffic is affected, as `str(Cut)` writes it, such as "blackhole" or "slow(50,0)".
         link: The address of the server behind a link.
-        state: The state of the process or the disk.
+        state: The state of the process or the disk, or `NO_NEW_VERSION`.
         detail: Text that reports show but never interpret.
         loses_data: Whether the fault destroyed data, so that its effect outlasts it.
     """

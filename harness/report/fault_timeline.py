@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from cutheal.excerpt import join_words
 from cutheal.harness.faults.cut import CutKind
-from cutheal.harness.faults.facts import FaultFacts, FaultKind, process_facts
+from cutheal.harness.faults.facts import NO_NEW_VERSION, FaultFacts, FaultKind, process_facts
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.run_record import INHERITED_SUFFIX, RunRecord, Span
 
@@ -116,16 +116,21 @@ def describe_fault(span: Span, it: str | None = None) -> str:
 
 def describe_upgrades(spans: Iterable[Span], until_ns: int) -> str | None:
     """Describe the upgrades up to a time, such as "s1 and s2 had been upgraded to etcd 3.5"."""
-    latest_version = {
-        span.facts.nodes[0]: span.facts.detail
+    latest_change = {
+        span.facts.nodes[0]: _describe_upgrade(span.facts)
         for span in spans
         if span.facts.kind == FaultKind.UPGRADE and span.facts.nodes and span.since_ns <= until_ns
     }
     clauses = []
-    for version in dict.fromkeys(latest_version.values()):
-        nodes = sorted(node for node in latest_version if latest_version[node] == version)
-        clauses.append(f"{join_words(nodes)} had been upgraded to {version}")
+    for change in dict.fromkeys(latest_change.values()):
+        nodes = sorted(node for node in latest_change if latest_change[node] == change)
+        clauses.append(f"{join_words(nodes)} had been {change}")
     return ", and ".join(clauses) or None
+
+
+def _describe_upgrade(facts: FaultFacts) -> str:
+    verb = "restarted with" if facts.state == NO_NEW_VERSION else "upgraded to"
+    return f"{verb} {facts.detail}"
 
 
 def describe_end(span: Span) -> str:
@@ -188,7 +193,7 @@ def _describe_machine_fault(facts: FaultFacts) -> str | None:
         FaultKind.DISK: f"the disk of {node} was {disk_states.get(facts.state, facts.state)}",
         FaultKind.CORRUPTION: f"the disk of {node} was corrupted at {facts.detail}",
         FaultKind.TRUNCATION: f"files on the disk of {node} were truncated at {facts.detail}",
-        FaultKind.UPGRADE: f"{node} was upgraded to {facts.detail}",
+        FaultKind.UPGRADE: f"{node} was {_describe_upgrade(facts)}",
         FaultKind.CLOCK: f"the clock of {node} was skewed by {facts.detail}",
     }
     return clauses.get(facts.kind)

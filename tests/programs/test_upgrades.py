@@ -121,9 +121,21 @@ def test_the_history_and_the_headline_record_upgrades(cluster):
     assert [(facts.nodes, facts.detail) for facts in upgrades] == [
         (("s1",), "store 2"),
         (("s2",), "store 2"),
-        (("s3",), "another version of store 1"),
+        (("s3",), "another variant of store 1"),
     ]
     record = record_of([("", cluster)], test="test_upgrade", error="E   KeyError: 'k'", command="")
     assert headline(record).endswith(
-        "; s1 and s2 had been upgraded to store 2, and s3 had been upgraded to another version of store 1"
+        "; s1 and s2 had been upgraded to store 2, and s3 had been restarted with another variant of store 1"
     )
+
+
+@pytest.mark.cluster(program=replace(OLD, version="store 1.0"), nodes=2)
+def test_a_restart_with_the_same_version_is_not_called_an_upgrade(cluster):
+    s1, s2 = cluster.nodes
+    s1.restart(program=replace(s1.program, timeout_s=2))
+    s2.restart(program=replace(s2.program, version="store 1.1"))
+    labels = [fault.description for fault in cluster.faults if fault.facts.kind == "upgrade"]
+    record = record_of([("", cluster)], test="test_upgrade", error="E   KeyError: 'k'", command="")
+    for same, other in (labels, headline(record).split("; ")[-1].split(", and ")):
+        assert ("upgrade" in same, "store 1.0" in same) == (False, True)
+        assert ("upgrade" in other, "store 1.1" in other) == (True, True)

@@ -32,7 +32,7 @@ from cutheal.harness.cluster.nodes.startup import (
 )
 from cutheal.harness.cluster.nodes.state import NodeState
 from cutheal.harness.faults.active import record_instant_fault
-from cutheal.harness.faults.facts import FaultFacts, FaultKind
+from cutheal.harness.faults.facts import NO_NEW_VERSION, FaultFacts, FaultKind
 from cutheal.harness.machine.launcher.launcher_client import Launcher
 from cutheal.harness.machine.logs.log_tail import last_lines
 from cutheal.harness.machine.logs.logs import Mark
@@ -406,17 +406,12 @@ class NodeLifecycle:
         """Make the next start use another program, and record that. The node must be down."""
         node = self._node
         node.process.discard()
-        # Two versions often have the same name, which is that of their executable.
-        is_same_name = program.name == node.program.name
-        version = f"another version of {program.name}" if is_same_name else program.name
-        if version_of(program) != version_of(node.program):
-            version = version_of(program) or version
+        label, facts = _describe_replacement(node.name, node.program, program)
         self.replaced_programs.append(node.program)
         node.program = program
         node.client.discard()
         node.upgrade_times.append(monotonic())
-        facts = FaultFacts(FaultKind.UPGRADE, nodes=(node.name,), detail=version)
-        record_instant_fault(f"upgrade {node.name} to {version}", node.on_fault, facts=facts)
+        record_instant_fault(label, node.on_fault, facts=facts)
 
     def _poll_until_ready(self) -> None:
         node = self._node
@@ -447,6 +442,19 @@ class NodeLifecycle:
             stalled_s_since=timeouts.stalled_s_since,
         )
         self.on_ready()
+
+
+def _describe_replacement(node: str, old: Program, new: Program) -> tuple[str, FaultFacts]:
+    """Return the label and the facts of a change of program. Only a new version or name is an upgrade."""
+    version = version_of(new)
+    is_new_version = version is not None and version != version_of(old)
+    if is_new_version or new.name != old.name:
+        target = version if is_new_version else new.name
+        return f"upgrade {node} to {target}", FaultFacts(FaultKind.UPGRADE, nodes=(node,), detail=target)
+    # The name is often that of the executable, so a program that states no version may have either change.
+    target = f"another configuration of {version}" if version else f"another variant of {new.name}"
+    facts = FaultFacts(FaultKind.UPGRADE, nodes=(node,), state=NO_NEW_VERSION, detail=target)
+    return f"restart {node} with {target}", facts
 
 
 def _with_address(plan: NodePlan, address: str) -> NodePlan:
