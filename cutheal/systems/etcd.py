@@ -1,12 +1,25 @@
 """etcd."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from cutheal import Clients, Command, ExternalProgram, HostPort, HttpOk, Node, Refused, ReplicatedStore
-from cutheal.systems.admin.etcd_gateway import EtcdGateway, encode
+from cutheal import (
+    ApiError,
+    Clients,
+    Command,
+    ExternalProgram,
+    HostPort,
+    HttpOk,
+    Node,
+    Refused,
+    ReplicatedStore,
+    Unsupported,
+)
+from cutheal.systems.admin.errors import NO_ANSWER, ServerError
+from cutheal.systems.admin.etcd_gateway import EtcdGateway, demands_login, encode
 from cutheal.systems.ready_made import (
     OWN_NAME,
     Functions,
@@ -40,8 +53,11 @@ LOSS_WITHOUT_SYNC = (
 
 START = """#!/bin/sh
 [ -e rejoin ] && state=existing || state=new
+[ ! -s rejoin ] || set -- "$@" --initial-cluster="$(cat rejoin)"  # The cluster may have lost members.
 exec "$@" --initial-cluster-state=$state
 """
+
+NO_LOGIN = "etcd's authentication is on, and cutheal has no login"
 
 
 @dataclass(frozen=True)
@@ -110,41 +126,66 @@ class Etcd(ReadyMade):
         return self.url([address])
 
     def hand_over(self, old: Node, others: Sequence[Node], key: str | None) -> bool:
-        if old.api.is_leader():
-            successor = others[0].api.rpc("maintenance/status")["header"]["member_id"]
-            old.api.rpc("maintenance/transfer-leadership", targetID=successor)
-        return True
+        with _PassingLoginRefusal():
+            if old.api.is_leader():
+                successor = others[0].api.rpc("maintenance/status")["header"]["member_id"]
+                old.api.rpc("maintenance/transfer-leadership", targetID=successor)
+            return True
+        return False  # A leader also hands over when it is stopped cleanly.
 
     def form(self, nodes: Sequence[Node]) -> str | None:
         for node in nodes:
-            node.api.read_key(OWN_NAME)  # A linearizable read waits until the member has caught up.
+            with _PassingLoginRefusal():
+                node.api.read_key(OWN_NAME)  # A linearizable read waits until the member has caught up.
         return None
 
     def write(self, leader: Node, others: Sequence[Node], key: str | None) -> None:
-        with self._giving_up_on("database space exceeded|request is too large"):
+        with self._giving_up_on("database space exceeded|request is too large"), _PassingLoginRefusal():
             leader.api.write_key(OWN_NAME, "written")
-        leader.api.delete_key(OWN_NAME)
+            leader.api.delete_key(OWN_NAME)
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
-        members = old.api.rpc("cluster/member/list")["members"]
-        voters = [member.get("name", "") for member in members if not member.get("isLearner")]
-        return majority_problem("etcd members", voters, others)
+        with _PassingLoginRefusal():
+            return majority_problem("etcd members", _voters(old), others)
+        return majority_problem("etcd members", self._names(old.name.rpartition("etcd")[0], "etcd"), others)
+
+    def _cutheal_wipe_problem(self, node: Node, others: Sequence[Node]) -> str | None:
+        """Return why `after_wipe` could never succeed. The node still has its data."""
+        if not others or type(self).after_wipe is not Etcd.after_wipe:
+            return None
+        informant = _informant(others)
+        try:
+            informant.api.rpc("auth/role/list")  # It needs the same rights as a change of membership.
+            voters = _voters(informant)
+        except NO_ANSWER as error:
+            return f"{NO_LOGIN} to replace the member; disable it first" if demands_login(error) else None
+        if node.name in voters and len(voters) == 2:
+            return "etcd has only two members, so the other could not replace it; let a third one join first"
+        return None
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         """Replace the member, as etcd's manual demands. Its old identity has promised to keep its log."""
         if not others:
             return
-        api, peer_urls = others[0].api, [f"http://{node.host}:{PEER_PORT}"]
-        members = [
-            member for member in api.rpc("cluster/member/list")["members"] if member["peerURLs"] == peer_urls
+        informant, peer_urls = _informant(others), _peer_urls(node)
+        own = [member for member in _members(informant) if member["peerURLs"] == peer_urls]
+        if own and own[0].get("name"):  # A member gets its name when it first starts.
+            informant.api.rpc("cluster/member/remove", ID=own.pop()["ID"])
+        if not own:
+            informant.api.rpc("cluster/member/add", peerURLs=peer_urls)
+        members = _members(informant)
+        # The new member refuses to start if the one that it asks has an older list. A read cannot wait for
+        # that list, because a cluster of one has no quorum from now until the new member runs.
+        for other in others:
+            is_member = any(member["peerURLs"] == _peer_urls(other) for member in members)
+            if is_member and _ids(_members(other)) != _ids(members):
+                raise ServerError(f"{other.name} does not know the new member yet")
+        entries = [
+            f"{node.name if member['peerURLs'] == peer_urls else member.get('name') or member['ID']}={url}"
+            for member in members
+            for url in member["peerURLs"]
         ]
-        if members and members[0].get("name"):  # A member gets its name when it first starts.
-            api.rpc("cluster/member/remove", ID=members.pop()["ID"])
-        if not members:
-            api.rpc("cluster/member/add", peerURLs=peer_urls)
-        for other in others:  # The new member refuses to start if the one that it asks has an older list.
-            other.api.read_key(OWN_NAME)
-        (node.data_dir / "rejoin").touch()
+        (node.data_dir / "rejoin").write_text(",".join(entries))
 
     def clients(self) -> Clients:
         register: Functions = {
@@ -156,13 +197,14 @@ class Etcd(ReadyMade):
             "add": lambda etcd, key, value: etcd.write_key(f"{key}/{value}", value),
             "read": lambda etcd, key: etcd.read_prefix(f"{key}/"),
         }
+        keys: Functions = {
+            "write": EtcdGateway.write_key,
+            "delete": EtcdGateway.delete_key,
+            "read": partial(EtcdGateway.read_key, serializable=True),
+        }
         connect = partial(EtcdGateway, timeout_real_s=1)
         replicated = ReplicatedStore(
-            functions={
-                "write": EtcdGateway.write_key,
-                "delete": EtcdGateway.delete_key,
-                "read": partial(EtcdGateway.read_key, serializable=True),
-            },
+            functions=_refusing_without_login(keys),
             conflicts="latest",
             ruled_out=dict.fromkeys(
                 ("empty_node_in_partition", "empty_node_meets_stale_node"),
@@ -170,7 +212,62 @@ class Etcd(ReadyMade):
             ),
             known_losses={"power_loss": LOSS_WITHOUT_SYNC} if is_on(self._setting("unsafe-no-fsync")) else {},
         )
-        return Clients(connect=connect, store={"set": elements, "register": register}, replicated=replicated)
+        store = {"set": _refusing_without_login(elements), "register": _refusing_without_login(register)}
+        return Clients(connect=connect, store=store, replicated=replicated)
+
+
+class _PassingLoginRefusal:
+    """A block that ends without an error if etcd demands a login.
+
+    etcd checks permissions only when a read has caught up, or when a majority has committed a write. Such a
+    refusal therefore shows as much about the cluster as a success does.
+    """
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        return demands_login(error)
+
+
+def _refusing_without_login(functions: Functions) -> Functions:
+    """Return functions that end a check if etcd demands a login. Otherwise it would keep trying."""
+
+    def call(function: Callable[..., Any], *arguments: object) -> Any:
+        try:
+            return function(*arguments)
+        except ApiError as error:
+            if demands_login(error):
+                raise Unsupported(f"{NO_LOGIN}; pass functions and a connect= that logs in") from None
+            raise
+
+    return {name: partial(call, function) for name, function in functions.items()}
+
+
+def _informant(nodes: Sequence[Node]) -> Node:
+    """Return the leader, or else the first node. A follower may be cut off, or have an older list."""
+    for node in nodes:
+        with suppress(*NO_ANSWER):
+            if node.api.is_leader():
+                return node
+    return nodes[0]
+
+
+def _members(node: Node) -> list[dict[str, Any]]:
+    """Return a member's own list of the members, for which it needs no quorum."""
+    return list(node.api.rpc("cluster/member/list")["members"])
+
+
+def _voters(node: Node) -> list[str]:
+    return [member.get("name", "") for member in _members(node) if not member.get("isLearner")]
+
+
+def _ids(members: Sequence[Mapping[str, Any]]) -> set[str]:
+    return {member["ID"] for member in members}
+
+
+def _peer_urls(node: Node) -> list[str]:
+    return [f"http://{node.host}:{PEER_PORT}"]
 
 
 def _compare_and_set(etcd: EtcdGateway, key: str, values: Sequence[Any]) -> None:

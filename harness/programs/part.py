@@ -58,6 +58,11 @@ class Part:
         """A clause that says why its servers return from a clean stop without their data, if they do."""
         return getattr(self.system, "_cutheal_outage_loss", None)
 
+    def wipe_problem(self, node: object, others: Sequence[object]) -> str | None:
+        """Return why a node could never join the running `others` again without its data, if it could not."""
+        find_problem = getattr(self.system, "_cutheal_wipe_problem", None)
+        return find_problem(node, others) if find_problem else None
+
     def serves_clients(self, name: str) -> bool:
         """Return whether a node is among the addresses that its clients get."""
         return resolve_awaitable(self.system.serves_clients(name))

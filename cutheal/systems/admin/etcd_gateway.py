@@ -4,7 +4,7 @@ import json
 from base64 import b64decode, b64encode
 from typing import Any
 
-from cutheal import HttpClient, NodePlan
+from cutheal import ApiError, HttpClient, NodePlan
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S
 
 
@@ -44,8 +44,18 @@ class EtcdGateway(HttpClient):
 
     def is_leader(self) -> bool:
         """Return whether this member believes that it leads."""
-        status = self.rpc("maintenance/status")
+        try:
+            status = self.rpc("maintenance/status")
+        except ApiError as error:
+            if not demands_login(error):
+                raise
+            return "etcd_server_is_leader 1" in self.ask("GET", "/metrics", {}).text.splitlines()
         return bool(status.get("leader") == status["header"]["member_id"])
+
+
+def demands_login(error: BaseException | None) -> bool:
+    """Return whether an error is etcd's response to an anonymous request while authentication is on."""
+    return isinstance(error, ApiError) and "user name is empty" in str(error)
 
 
 def encode(value: object) -> str:

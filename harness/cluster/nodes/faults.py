@@ -29,6 +29,9 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 class Membership(Protocol):
     """What a whole system does for one of its nodes."""
 
+    def check_wipe(self) -> None:
+        """Raise Unsupported if this node could never join again without its data."""
+
     def after_wipe(self) -> None:
         """Prepare the other nodes for the start of this one, which has lost its data."""
 
@@ -135,6 +138,8 @@ class NodeFaults:
             new_program = new_program_of(program, node.name, node.part, node.on_progress)
         if new_program is not node.program:
             self._lifecycle.prepare_upgrade(new_program, keeps_data=not wipe)
+        if wipe and self.membership:
+            self.membership.check_wipe()
         if node.condition in UP:
             self.kill()
         else:

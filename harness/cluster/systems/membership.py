@@ -1,12 +1,14 @@
 """Brings a node back into its whole system after a wipe or an upgrade."""
 
+from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.waiting.waits import Waits
-from cutheal.harness.faults.cause import in_maintenance
+from cutheal.harness.faults.cause import in_maintenance, maintenance
 from cutheal.harness.programs.part import Part
+from cutheal.harness.programs.protocol import Unsupported
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -19,6 +21,14 @@ class SystemMembership:
         self._waits = Waits(roster)
         self._part = part
         self._node = node
+
+    def check_wipe(self) -> None:
+        """Raise Unsupported if this node could never join again without its data."""
+        others = [node for node in self._roster.nodes_of(self._part) if node is not self._node]
+        with outside_hosts(), maintenance():
+            problem = self._part.wipe_problem(self._node, [node for node in others if node.is_running])
+        if problem:
+            raise Unsupported(problem, call=f"{self._node.name}.restart(wipe=True)")
 
     def after_wipe(self) -> None:
         """Prepare the other nodes for the start of this one, which has lost its data."""
