@@ -29,6 +29,7 @@ from cutheal.systems.ready_made import (
     majority_problem,
 )
 from cutheal.systems.settings import (
+    all_problems,
     as_text,
     is_off,
     is_on,
@@ -88,13 +89,19 @@ class Etcd(ReadyMade):
         "initial-cluster-state",
     )
 
+    def _cutheal_takes_none(self, name: str) -> bool:
+        return False
+
     def _settings_problem(self) -> str | None:
+        problems = []
         file = self._setting("config-file")
         if file and self.nodes > 1 and "{" not in str(file):
-            return "config-file replaces all flags, so each member needs its own; put {name} in the path"
+            problems.append(
+                "config-file replaces all flags, so each member needs its own; put {name} in the path"
+            )
         if is_off(self._setting("enable-grpc-gateway")):
-            return "enable-grpc-gateway has to stay on, because cutheal finds the leader there"
-        return None
+            problems.append("enable-grpc-gateway has to stay on, because cutheal finds the leader there")
+        return all_problems(*problems)
 
     def installation(self) -> Installation:
         return self._find(SOFTWARE)

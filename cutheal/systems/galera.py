@@ -84,7 +84,10 @@ class Galera(MySqlServer):
 
     name = "Galera"
     client_errors = ("pymysql:MySQLError", "MySQLdb:MySQLError")
-    rejection = r"unknown (variable|option) '.*|Error while setting value .*|Unrecognized parameter .*"
+    rejection = (
+        r"unknown (variable|option) '.*|Error while setting value .*|Unrecognized parameter .*"
+        r"|option '\S+' requires an argument"
+    )
     last_words = (
         r"(?<=\[ERROR\] ).*(?=(\n.*){1,30}(\[ERROR\] Aborting|Need to abort|: Terminated\.))"
         r"|(?<=mariadbd: )Character set .*"

@@ -105,7 +105,10 @@ class MySQL(MySqlServer, Operated):
         "mysql.connector:Error",
         "asyncmy.errors:MySQLError",
     )
-    rejection = r"unknown (variable|option) '(?!loose).*|Error while setting value .*"
+    rejection = (
+        r"unknown (variable|option) '(?!loose).*|Error while setting value .*"
+        r"|option '\S+' requires an argument"
+    )
     last_words = r"(?<=\[ERROR\] ).*(?=(\n.*){1,30}\] Aborting)"
     reserved = (
         "port",

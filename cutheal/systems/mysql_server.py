@@ -1,16 +1,19 @@
 """What `MySQL` and `Galera` have in common."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from cutheal import NotInstalled
 from cutheal.systems.accounts import WithAccount
-from cutheal.systems.settings import comparable, is_on, unquoted
+from cutheal.systems.settings import all_problems, comparable, flattened, is_on, unquoted
 from cutheal.systems.software import Installation
 
 PROBE = "DROP DATABASE IF EXISTS `cutheal probe`"
 """A write that is replicated, leaves nothing behind, and needs no lock that an application can hold."""
+
+SWITCH_PREFIX = re.compile(r"^(skip|disable|enable)_")
 
 LIST_TIME_ZONES = r"""list_time_zones() {{
     mkdir -p tmp/zones
@@ -35,11 +38,32 @@ LIST_TIME_ZONES = r"""list_time_zones() {{
 class MySqlServer(WithAccount):
     """The base class of systems that consist of MySQL or MariaDB servers."""
 
+    def _cutheal_is_reserved(self, name: str) -> bool:
+        return any(map(super()._cutheal_is_reserved, (name, SWITCH_PREFIX.sub("", comparable(name)))))
+
+    def _setting(self, name: str, default: object = None) -> Any:
+        """Return the value of an option. One without a value is on, and a prefix such as skip- negates it."""
+        found = default
+        for key, value in flattened(self.settings).items():
+            given, spelled = "ON" if value is None else unquoted(value), comparable(key)
+            if spelled in (comparable(name), f"enable_{comparable(name)}"):
+                found = given
+            elif SWITCH_PREFIX.sub("", spelled) == comparable(name):
+                found = "ON" if str(given) == "0" else "OFF"
+        return found
+
     def _settings_problem(self) -> str | None:
-        for name in ("skip-networking", "require_secure_transport"):
-            if is_on(self._setting(name)):
-                return f"{name} has to stay off, because cutheal connects over plain TCP"
-        return None
+        problems = [
+            f"{name} has to stay off, because cutheal connects over plain TCP"
+            for name in ("skip-networking", "require_secure_transport")
+            if is_on(self._setting(name))
+        ]
+        problems += [
+            f"{name}: cutheal would not see the settings in other files; add those to the dict"
+            for name in self.settings
+            if name.lstrip().startswith("!")
+        ]
+        return all_problems(*problems)
 
     @property
     def _cutheal_crash_losses(self) -> dict[str, str]:

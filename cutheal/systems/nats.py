@@ -21,9 +21,11 @@ from cutheal.systems.ready_made import (
     only_key,
 )
 from cutheal.systems.settings import (
+    all_problems,
     flattened,
     is_off,
     is_on,
+    reserved_problem,
 )
 from cutheal.systems.software import Installation, Software
 
@@ -73,17 +75,22 @@ class Nats(ReadyMade):
     takes_lists = True
     _cutheal_main_signal = signal.SIGINT  # This is the ExecStop of Debian's unit.
 
+    def _cutheal_takes_none(self, name: str) -> bool:
+        return False
+
     def _settings_problem(self) -> str | None:
+        problems = []
         if any(
             is_off(self._setting(name)) for name in ("jetstream", "jetstream.enabled", "jetstream.enable")
         ):
-            return "jetstream has to stay enabled, because only its streams have leaders"
+            problems.append("jetstream has to stay enabled, because only its streams have leaders")
         if str(self._setting("http_base_path", "")).strip("/"):
-            return "http_base_path has to stay /, because cutheal finds the leaders there"
-        for name in ("http", "monitor_port"):
-            if not str(self._setting(name, free_port(8222))).endswith(str(free_port(8222))):
-                return f"{name} cannot be changed, because cutheal relies on it"
-        return None
+            problems.append("http_base_path has to stay /, because cutheal finds the leaders there")
+        port = str(free_port(8222))
+        moved = [
+            name for name in ("http", "monitor_port") if not str(self._setting(name, port)).endswith(port)
+        ]
+        return all_problems(*problems, reserved_problem(moved))
 
     def installation(self) -> Installation:
         return self._find(SOFTWARE)

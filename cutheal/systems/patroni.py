@@ -3,7 +3,7 @@
 import json
 import shlex
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -35,7 +35,7 @@ from cutheal.systems.ready_made import (
     host_of,
     majority_problem,
 )
-from cutheal.systems.settings import as_count, flattened, is_off, is_on, nested, unquoted
+from cutheal.systems.settings import all_problems, as_count, flattened, is_off, is_on, nested, unquoted
 from cutheal.systems.software import Installation, Software
 from cutheal.systems.versions import NamedVersion, Version, dotted
 
@@ -73,6 +73,17 @@ PATRONI_SETTINGS = frozenset(
     }
 )
 """The names in Patroni's dynamic configuration. Any other setting is one of PostgreSQL."""
+
+NULLABLE_SETTINGS = (
+    "check_timeline",
+    "failsafe_mode",
+    "ignore_slots",
+    "postgresql",
+    "slots",
+    "synchronous_mode",
+    "synchronous_mode_strict",
+)
+"""YAML's null means off or empty in these, as for a slot without options. The others are numbers."""
 
 LOCAL_SECTIONS = (
     "bootstrap",
@@ -155,17 +166,24 @@ class Patroni(PostgresServer):
     takes_lists = True
     _cutheal_main_signal = signal.SIGTERM  # Its unit has KillMode=process.
 
+    def _cutheal_takes_none(self, name: str) -> bool:
+        return _is_dynamic(name) and name.partition(".")[0] in NULLABLE_SETTINGS
+
     def _settings_problem(self) -> str | None:
+        problems = []
         if local := [name for name in self._parameters if name.partition(".")[0] in LOCAL_SECTIONS]:
-            return f"{local[0]}: expected a dynamic setting of Patroni, such as ttl, or one of PostgreSQL"
+            expected = "a dynamic setting of Patroni, such as ttl, or one of PostgreSQL"
+            problems.append(f"{', '.join(local)}: expected {expected}")
         if lists := [name for name, value in self._parameters.items() if isinstance(value, list | tuple)]:
-            return f"{lists[0]}: expected the value as a string, as postgresql.conf has it"
+            problems.append(f"{', '.join(lists)}: expected the value as a string, as postgresql.conf has it")
         if (
             self.nodes > 1
             and str(self._parameters.get("default_transaction_isolation")).lower() == "serializable"
         ):
-            return "default_transaction_isolation: Patroni could not query a standby; set it in your sessions"
-        return _dynamic_problem(self._dynamic) or super()._settings_problem()
+            problems.append(
+                "default_transaction_isolation: Patroni could not query a standby; set it in your sessions"
+            )
+        return all_problems(*problems, *_dynamic_problems(self._dynamic), super()._settings_problem())
 
     @property
     def _dynamic(self) -> dict[str, Any]:
@@ -351,12 +369,11 @@ class Patroni(PostgresServer):
         return self.bin_dir if software.is_in(self.bin_dir) else None
 
 
-def _dynamic_problem(dynamic: Mapping[str, Any]) -> str | None:
+def _dynamic_problems(dynamic: Mapping[str, Any]) -> Iterator[str]:
     if not isinstance(dynamic.get("postgresql", {}), dict):
-        return f"postgresql: expected a dict, got {dynamic['postgresql']!r}"
+        yield f"postgresql: expected a dict, got {dynamic['postgresql']!r}"
     if dynamic.get("synchronous_mode") not in (None, True, False, "quorum"):
-        return f"synchronous_mode: expected on, off or quorum, got {dynamic['synchronous_mode']!r}"
-    return None
+        yield f"synchronous_mode: expected on, off or quorum, got {dynamic['synchronous_mode']!r}"
 
 
 def _is_dynamic(name: str) -> bool:

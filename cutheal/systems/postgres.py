@@ -18,7 +18,7 @@ from cutheal.systems.postgres_locale import initdb_options
 from cutheal.systems.postgres_server import OWN_RULES, REJECTION, SOFTWARE, PostgresServer
 from cutheal.systems.postgres_settings import quoted, replication_problem
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
-from cutheal.systems.settings import as_text, is_off
+from cutheal.systems.settings import all_problems, as_text, is_off
 from cutheal.systems.software import Installation
 
 START = """#!/bin/sh
@@ -89,8 +89,13 @@ class Postgres(PostgresServer, EitherMode):
     rejection = REJECTION
     stop_signal = signal.SIGINT  # This is a fast shutdown, in which the standbys get the whole log.
 
+    def _cutheal_takes_none(self, name: str) -> bool:
+        return False
+
     def _settings_problem(self) -> str | None:
-        return super()._settings_problem() or replication_problem(self._parameters, self.nodes - 1)
+        return all_problems(
+            super()._settings_problem(), replication_problem(self._parameters, self.nodes - 1)
+        )
 
     def installation(self) -> Installation:
         return find_with_extensions(SOFTWARE, self.bin_dir, self._named_version, self._cutheal_extensions)

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cutheal.systems.settings import as_count, flattened, is_off
+from cutheal.systems.settings import all_problems, as_count, flattened, is_off
 
 QUOTED = re.compile(r"\s*'((?:[^'\\]|\\.|'')*)'\s*(?:#.*)?")
 ESCAPE = re.compile(r"'(')|\\([0-7]{1,3}|.)")
@@ -48,12 +48,13 @@ def replication_problem(parameters: Mapping[str, Any], standbys: int) -> str | N
     """Return why standbys could not follow a primary with these parameters, if they could not."""
     if not standbys:
         return None
+    problems = []
     if is_off(parameters.get("hot_standby")):
-        return "hot_standby has to stay on, because cutheal queries the standbys; or use nodes=1"
+        problems.append("hot_standby has to stay on, because cutheal queries the standbys; or use nodes=1")
     senders, needed = as_count(parameters.get("max_wal_senders")), standbys + 1  # A copy takes two.
     if senders is not None and senders < needed:
-        return f"max_wal_senders has to be at least {needed} for the standbys; or use nodes=1"
-    return None
+        problems.append(f"max_wal_senders has to be at least {needed} for the standbys; or use nodes=1")
+    return all_problems(*problems)
 
 
 def _parse(value: Any) -> Any:

@@ -203,6 +203,9 @@ class RabbitMQ(WithAccount):
     )
     _cutheal_main_signal = signal.SIGTERM  # As with `rabbitmqctl stop`, the server stops before epmd does.
 
+    def _cutheal_takes_none(self, name: str) -> bool:
+        return False
+
     def _settings_problem(self) -> str | None:
         if str(self._setting("management.path_prefix", "")).strip("/"):
             return "management.path_prefix has to stay /, because cutheal finds the leaders there"

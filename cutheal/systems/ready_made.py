@@ -22,7 +22,7 @@ from cutheal.masking import learn_settings
 from cutheal.systems.admin.errors import NO_ANSWER
 from cutheal.systems.downloads import NotFetched
 from cutheal.systems.environment import environment_for
-from cutheal.systems.settings import comparable, flattened, unquoted
+from cutheal.systems.settings import all_problems, comparable, flattened, has_none, reserved_problem, unquoted
 from cutheal.systems.software import Installation, Software
 from cutheal.systems.versions import NamedVersion, parse_version
 
@@ -118,21 +118,7 @@ class ReadyMade(DistributedSystem):
             self._settle_netns()
         with naming_collision(self, "version"):
             store_version(self, self._named_version)
-        for name, value in flattened(self.settings).items():
-            if comparable(name) in map(comparable, self.reserved):
-                remedy = (
-                    "; use password="
-                    if comparable(name) in ("requirepass", "default_pass", "hba_file")
-                    else ""
-                )
-                raise ProgramError(
-                    f"{system}: settings: {name} cannot be changed, because cutheal relies on it{remedy}"
-                )
-            if isinstance(value, set | bytes) or (isinstance(value, list | tuple) and not self.takes_lists):
-                expected = "the value as a string, as the server's own file has it"
-                raise ProgramError(f"{system}: settings: {name}: expected {expected}, got {value!r}")
-        if problem := self._settings_problem():
-            raise ProgramError(f"{system}: settings: {problem}")
+        self._cutheal_check_settings()
         if self.settings and self.last_words:  # It starts with the defaults, so the settings are the cause.
             object.__setattr__(self, "rejection", f"{self.rejection}|{self.last_words}")
 
@@ -203,6 +189,31 @@ class ReadyMade(DistributedSystem):
     def _find(self, software: Software) -> Installation:
         """Return the installation of a server that its arguments select."""
         return software.find(self.bin_dir, self._named_version)
+
+    def _cutheal_check_settings(self) -> None:
+        """Raise one ProgramError that names all refused settings."""
+        given = flattened(self.settings)
+        reserved = [name for name in given if self._cutheal_is_reserved(name)]
+        problems, bare = [reserved_problem(reserved)], []
+        for name, value in given.items():
+            if name in reserved:
+                continue
+            if isinstance(value, set | bytes) or (isinstance(value, list | tuple) and not self.takes_lists):
+                expected = "the value as a string, as the server's own file has it"
+                problems.append(f"{name}: expected {expected}, got {value!r}")
+            elif has_none(value) and not self._cutheal_takes_none(name):
+                bare.append(name)
+        if bare:
+            problems.append(f"{', '.join(bare)}: expected a value, got None; give one, or leave the name out")
+        if problem := all_problems(*problems, self._settings_problem()):
+            raise ProgramError(f"{type(self).__name__}: settings: {problem}")
+
+    def _cutheal_is_reserved(self, name: str) -> bool:
+        return comparable(name) in map(comparable, self.reserved)
+
+    def _cutheal_takes_none(self, name: str) -> bool:
+        """Return whether the server's own file can have this setting without a value."""
+        return True
 
     def _settings_problem(self) -> str | None:
         """Return why it could never form with its settings, although the server would accept them."""

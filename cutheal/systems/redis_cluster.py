@@ -27,7 +27,7 @@ from cutheal.systems.redis_server import (
     replication_offsets,
 )
 from cutheal.systems.redis_shard_client import ShardClient
-from cutheal.systems.settings import is_on
+from cutheal.systems.settings import all_problems, is_on
 from cutheal.systems.software import client_library
 
 SLOTS = 16_384
@@ -71,7 +71,9 @@ class RedisCluster(RedisServer):
     reserved = (*RedisServer.reserved, "cluster-enabled", "cluster-announce-ip", "cluster-announce-port")
 
     def _settings_problem(self) -> str | None:
-        return super()._settings_problem() or self._missing_replicas(self.nodes // SHARDS - 1, SHARDS)
+        return all_problems(
+            super()._settings_problem(), self._missing_replicas(self.nodes // SHARDS - 1, SHARDS)
+        )
 
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         port = free_port(6379)

@@ -21,6 +21,7 @@ from cutheal.systems.redis_server import (
     read_from_primary,
     replication_offsets,
 )
+from cutheal.systems.settings import all_problems
 from cutheal.systems.software import client_library
 
 START = f"""#!/bin/sh
@@ -52,7 +53,7 @@ class Redis(RedisServer, Operated):
     name = "Redis"
 
     def _settings_problem(self) -> str | None:
-        return super()._settings_problem() or self._missing_replicas(self.nodes - 1)
+        return all_problems(super()._settings_problem(), self._missing_replicas(self.nodes - 1))
 
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         names, port = self._names(prefix, "redis"), free_port(6379)

@@ -30,7 +30,7 @@ from cutheal.systems.redis_server import (
     read_from_primary,
     replication_offsets,
 )
-from cutheal.systems.settings import as_text, comparable
+from cutheal.systems.settings import all_problems, as_text, comparable
 from cutheal.systems.software import client_library
 
 SENTINELS = 3
@@ -80,7 +80,7 @@ class RedisSentinel(RedisServer):
     name = "Redis Sentinel"
 
     def _settings_problem(self) -> str | None:
-        return super()._settings_problem() or self._missing_replicas(self.nodes - 1)
+        return all_problems(super()._settings_problem(), self._missing_replicas(self.nodes - 1))
 
     def _account_problem(self) -> str | None:
         if isinstance(self.password, str) and set(self.password) & set(" '\""):

@@ -12,7 +12,7 @@ from cutheal import Command, ExternalProgram, HostPort, Node, Refused, Replicate
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
-from cutheal.systems.settings import as_count, as_text, is_on
+from cutheal.systems.settings import all_problems, as_count, as_text, is_on
 from cutheal.systems.software import Installation, Software, client_library
 
 SOFTWARE = Software(
@@ -88,12 +88,18 @@ class RedisServer(WithAccount):
     def installation(self) -> Installation:
         return self._find(SOFTWARE)
 
+    def _cutheal_takes_none(self, name: str) -> bool:
+        return False
+
     def _settings_problem(self) -> str | None:
+        problems = []
         if self.nodes > 1 and self._setting("masterauth") and not self._setting("user"):
-            return "masterauth would make the replicas send a password to a primary that has none"
+            problems.append("masterauth would make the replicas send a password to a primary that has none")
         if is_on(self._setting("protected-mode")):
-            return "protected-mode has to stay off, because the nodes connect to each other from other hosts"
-        return None
+            problems.append(
+                "protected-mode has to stay off, because the nodes connect to each other from other hosts"
+            )
+        return all_problems(*problems)
 
     def _account_problem(self) -> str | None:
         if self.database is not None and not str(self.database).isdecimal():

@@ -1,7 +1,7 @@
 """Reads the `settings` of a system, and writes them as the servers take them."""
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 
@@ -26,8 +26,8 @@ def nested(settings: Mapping[str, Any], innermost: Collection[str] = ()) -> dict
             if not isinstance(branch.get(section), dict):
                 branch[section] = {}
             branch = branch[section]
-        if value == {}:
-            branch.setdefault(rest, {})
+        if value == {} or (value is None and isinstance(branch.get(rest), dict)):
+            branch.setdefault(rest, {})  # An empty section leaves the earlier settings in it.
         else:
             branch[rest] = value
     return tree
@@ -41,8 +41,34 @@ def as_text(value: object, yes: str = "true", no: str = "false") -> str:
 
 
 def as_lines(settings: Mapping[str, Any]) -> str:
-    """Return a configuration file with a line `name=value` for each setting."""
-    return "".join(f"{name}={as_text(value)}\n" for name, value in flattened(settings).items())
+    """Return a configuration file with a line `name=value` for each setting, or only `name` for None."""
+    return "".join(
+        f"{name}\n" if value is None else f"{name}={as_text(value)}\n"
+        for name, value in flattened(settings).items()
+    )
+
+
+def has_none(value: object) -> bool:
+    """Return whether a value is None, or has None in one of its lists or sections."""
+    if isinstance(value, Mapping):
+        return any(map(has_none, value.values()))
+    return any(map(has_none, value)) if isinstance(value, list | tuple) else value is None
+
+
+def all_problems(*problems: str | None) -> str | None:
+    """Return the problems that exist as one line, so that a single run names all of them."""
+    return "; also, ".join(filter(None, problems)) or None
+
+
+def reserved_problem(names: Sequence[str], where: str = "") -> str | None:
+    """Return the refusal of settings that cutheal relies on, if there are any."""
+    if not names:
+        return None
+    is_login = any(comparable(name) in ("requirepass", "default_pass", "hba_file") for name in names)
+    return (
+        f"{', '.join(names)}{where} cannot be changed, because cutheal relies on "
+        f"{'it' if len(names) == 1 else 'them'}{'; use password=' if is_login else ''}"
+    )
 
 
 def unquoted(value: Any) -> Any:
