@@ -78,7 +78,7 @@ class RedisCluster(RedisServer):
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         port = free_port(6379)
         own = {"port": port, "cluster-enabled": True, "cluster-announce-ip": "{host}"}
-        argv = [str(self.installation().server), "account.conf", *as_options({**own, **self.settings})]
+        argv = [str(self.installation().server), "account.conf", *as_options(own, self.settings)]
         files = {"account.conf": File(self._account_lines(), mode=0o600)}
         server = self._redis(
             Command(argv, files=files, netns=True, port=port), leader=_owns_key, timeout_s=15
@@ -127,7 +127,7 @@ class RedisCluster(RedisServer):
                 raise ServerError(f"{node.name} still considers the cluster down")
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
-        if is_on(self._replica_setting("cluster-replica-no-failover")):
+        if is_on(self._setting("cluster-replica-no-failover")):
             return "no replica takes over while cluster-replica-no-failover is on; remove that setting"
         replicas = _same_shard(old, others)
         if not replicas:

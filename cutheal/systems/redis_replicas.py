@@ -64,7 +64,7 @@ class Redis(RedisServer, Operated):
         server = [
             str(self.installation().server),
             "account.conf",
-            *as_options({**addresses, **self.settings}),
+            *as_options(addresses, self.settings),
         ]
         command = self._command(
             names,

@@ -23,7 +23,6 @@ from cutheal.systems.redis_server import (
     SERVICE,
     RedisServer,
     add_and_wait,
-    arguments_of,
     as_options,
     call_or_refuse,
     is_primary,
@@ -116,7 +115,7 @@ class RedisSentinel(RedisServer):
             for name, value in self.settings.items()
             if comparable(name) not in map(comparable, SENTINEL_DEFAULTS)
         }
-        argv = [str(self.installation().server), *as_options({"port": port, **settings})]
+        argv = [str(self.installation().server), *as_options({"port": port}, settings)]
         return Command(
             ["./start", f"replicaof {host_of(names[0])} {port}", *argv],
             argv_of={names[0]: ["./start", "", *argv]},
@@ -171,9 +170,9 @@ class RedisSentinel(RedisServer):
             return f"the quorum is {quorum}, but only {len(sentinels)} sentinels can vote; {remedy}"
         if all(node.api.info("replication").get("slave_priority") == "0" for node in replicas):
             return "Sentinel promotes no replica whose replica-priority is 0; set a higher one"
-        renamed = arguments_of(self._setting("rename-command", ""))
-        if renamed and renamed[0].upper() in PROMOTING_COMMANDS:
-            return f"Sentinel needs {renamed[0]} to promote a replica; remove rename-command"
+        for directive in self._cutheal_directives("rename-command"):
+            if directive.arguments and directive.arguments[0].upper() in PROMOTING_COMMANDS:
+                return f"Sentinel needs {directive.arguments[0]} to promote a replica; remove rename-command"
         return self._missing_replicas(len(replicas) - 1)
 
     def log_positions(self, leader: Node, others: Sequence[Node], key: str | None) -> Mapping[Node, int]:

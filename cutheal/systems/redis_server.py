@@ -1,7 +1,6 @@
 """What `Redis`, `RedisSentinel` and `RedisCluster` have in common."""
 
-import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
@@ -12,7 +11,9 @@ from cutheal import Command, ExternalProgram, HostPort, Node, Refused, Replicate
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.redis_cli import RedisCli
-from cutheal.systems.settings import all_problems, as_count, as_text, is_on
+from cutheal.systems.ready_made import free_port
+from cutheal.systems.redis_config import Directive, arguments_of, directives_of
+from cutheal.systems.settings import all_problems, as_count, is_on, reserved_problem
 from cutheal.systems.software import Installation, Software, client_library
 
 SOFTWARE = Software(
@@ -37,10 +38,6 @@ SERVICE = "mymaster"
 DEFAULT_DATABASES = 16
 
 DEFAULTS = {"protected-mode": "no", "repl-diskless-sync-delay": 0}
-
-ARGUMENT = re.compile(r""" "((?:[^"\\]|\\.)*)"(?!\S) | '((?:\\'|[^'])*)'(?!\S) | (\S+) """, re.VERBOSE)
-ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|(.))")
-CONTROL_CHARACTERS = dict(zip("abnrt", "\a\b\n\r\t", strict=True))
 
 LOCKED_OUT = r"\b(NOAUTH|NOPERM|OOM)\b|unknown command"
 """The refusals that only other settings can end."""
@@ -93,13 +90,65 @@ class RedisServer(WithAccount):
 
     def _settings_problem(self) -> str | None:
         problems = []
-        if self.nodes > 1 and self._setting("masterauth") and not self._setting("user"):
-            problems.append("masterauth would make the replicas send a password to a primary that has none")
-        if is_on(self._setting("protected-mode")):
+        expects_password = self._setting("user") or self._setting("aclfile")
+        if (
+            self.nodes > 1
+            and not expects_password
+            and self._setting("masterauth") not in (None, "", self.password)
+        ):
+            problems.append(
+                "masterauth would make the replicas send a password that the primary does not have"
+            )
+        if is_on(self._setting("protected-mode")) and not self.password:
             problems.append(
                 "protected-mode has to stay off, because the nodes connect to each other from other hosts"
             )
-        return all_problems(*problems)
+        return all_problems(*problems, *self._cutheal_include_problems())
+
+    def _cutheal_include_problems(self) -> Iterator[str | None]:
+        refused: dict[str, list[str]] = {}
+        for directive in directives_of(self.settings):
+            if directive.is_cycle:
+                yield f"include: {' '.join(directive.arguments)} includes itself"
+            is_reserved = directive.includes and self._cutheal_is_reserved(directive.name)
+            if is_reserved and not self._cutheal_is_harmless(directive):
+                refused.setdefault(directive.includes[-1], []).append(directive.name)
+        for file, names in refused.items():
+            yield reserved_problem(list(dict.fromkeys(names)), f" in {file}")
+
+    def _cutheal_is_harmless(self, directive: Directive) -> bool:
+        """Return whether a refused setting in an included file has a value with which the nodes work."""
+        value = " ".join(directive.arguments)
+        verdicts = {
+            "port": value == str(free_port(6379)),
+            # Without a namespace, all addresses would be those of the real machine.
+            "bind": self.netns is not False and not {"*", "0.0.0.0"}.isdisjoint(directive.arguments),
+            "dir": value in (".", "./"),
+            "daemonize": not is_on(value),
+            "logfile": not value.startswith(("/", "..")) or value.startswith("/dev/"),
+            "requirepass": value == (self.password or ""),
+            "cluster-enabled": is_on(value),
+        }
+        return verdicts.get(directive.name, False)
+
+    def _cutheal_directives(self, name: str) -> list[Directive]:
+        """Return the lines of its configuration that have a name. The last one overrides the others."""
+        return [directive for directive in directives_of(self.settings) if directive.has_name(name)]
+
+    def _setting(self, name: str, default: object = None) -> Any:
+        """Return the value that a setting has in the end, which may come from an included file."""
+        directives = self._cutheal_directives(name)
+        return " ".join(directives[-1].arguments) if directives else default
+
+    def _cutheal_is_unknown(self, name: str) -> bool:
+        """Return whether a file that cutheal cannot read may have the last word on a setting."""
+        candidates = [line for line in directives_of(self.settings) if line.is_unread or line.has_name(name)]
+        return bool(candidates) and candidates[-1].is_unread
+
+    @property
+    def _cutheal_appends(self) -> bool:
+        """Whether `appendonly` is on. If that is unknown, it counts as on, so that no loss is excused."""
+        return is_on(self._setting("appendonly")) or self._cutheal_is_unknown("appendonly")
 
     def _account_problem(self) -> str | None:
         if self.database is not None and not str(self.database).isdecimal():
@@ -118,9 +167,9 @@ class RedisServer(WithAccount):
     @property
     def _cutheal_outage_loss(self) -> str | None:
         at_stop = str(self._setting("shutdown-on-sigterm")).lower().split()
-        if is_on(self._setting("appendonly")) or "save" in at_stop:
+        if self._cutheal_appends or "save" in at_stop:
             return None
-        if not any(arguments_of(self._setting("save", "3600 1"))):
+        if not self._setting("save", "3600 1"):
             return f'{self.name} is configured to keep nothing on disk (save "", appendonly no)'
         if "nosave" in at_stop:
             return f"{self.name} is configured not to save at a stop (shutdown-on-sigterm nosave)"
@@ -130,7 +179,7 @@ class RedisServer(WithAccount):
         self, call: Callable[..., Any], losses: Mapping[str, str], **options: Any
     ) -> ReplicatedStore:
         """Return the store for replication checks. `call` sends the words of a command over a connection."""
-        is_durable = is_on(self._setting("appendonly"))
+        is_durable = self._cutheal_appends
         if str(self._setting("appendfsync")).lower() != "always":
             losses = {**losses, "power_loss": LOSS_WITHOUT_SYNC}
         return ReplicatedStore(
@@ -159,14 +208,10 @@ class RedisServer(WithAccount):
             lines.append(f"user {self.user} on {rule} ~* &* +@all")
         return "".join(f"{line}\n" for line in lines)
 
-    def _replica_setting(self, name: str) -> Any:
-        """Return a setting that also has an older name."""
-        return self._setting(name, self._setting(name.replace("replica", "slave")))
-
     def _missing_replicas(self, replicas: int, shards: int = 1) -> str | None:
         """Return why a primary with this many replicas would refuse all writes, if it would."""
-        needed = as_count(self._replica_setting("min-replicas-to-write")) or 0
-        if replicas >= needed or as_count(self._replica_setting("min-replicas-max-lag")) == 0:
+        needed = as_count(self._setting("min-replicas-to-write")) or 0
+        if replicas >= needed or as_count(self._setting("min-replicas-max-lag")) == 0:
             return None
         nodes = (needed + 2) * shards
         return (
@@ -181,29 +226,20 @@ class RedisServer(WithAccount):
             return api.call("PING") == "PONG"
 
     def _redis(self, command: Command, *, database: int = 0, **options: Any) -> ExternalProgram:
+        self._cutheal_check_settings()  # A fixture may have written an included file only just now.
         tool = self.installation().tool("redis-cli", "valkey-cli")
         connect = partial(RedisCli, tool, password=self.password, database=database)
         return self._program(command, connect, ready=self._has_loaded, **options)
 
 
-def as_options(settings: Mapping[str, Any]) -> list[str]:
-    """Return settings for the command line, where they override a file that the server has rewritten."""
+def as_options(own: Mapping[str, Any], settings: Mapping[str, Any]) -> list[str]:
+    """Return cutheal's and the user's settings for the command line, where they override a rewritten file."""
+    # The user's settings keep their order, which decides whether they override an included file.
+    earlier = {name: value for name, value in {**DEFAULTS, **own}.items() if name not in settings}
     options = []
-    for name, value in {**DEFAULTS, **settings}.items():
+    for name, value in {**earlier, **settings}.items():
         options += [f"--{name.lstrip('-')}", *(arguments_of(value) or [""])]
     return options
-
-
-def arguments_of(value: object) -> list[str]:
-    """Split a value as the server splits a line of redis.conf."""
-    return [
-        ESCAPE.sub(_unescape, double) or single.replace("\\'", "'") or bare
-        for double, single, bare in ARGUMENT.findall(as_text(value, "yes", "no"))
-    ]
-
-
-def _unescape(escape: re.Match[str]) -> str:
-    return chr(int(escape[1], 16)) if escape[1] else CONTROL_CHARACTERS.get(escape[2], escape[2])
 
 
 def call_or_refuse(client: Any, *words: str) -> Any:
