@@ -32,5 +32,9 @@ class TestKafka(Contract):
         with pytest.raises(Unsupported, match=remedy):
             cluster.fail_over(key=topic)
 
+    def test_own_functions_find_the_librarys_producer_in_their_connection(self, cluster):
+        connection = self.system.clients().connect(cluster["db-kafka1"].plan)
+        assert isinstance(connection.producer, pytest.importorskip("confluent_kafka").Producer)
+
     def test_each_replica_reports_its_position(self, cluster):
         self.assert_positions_advance(cluster, "cutheal")

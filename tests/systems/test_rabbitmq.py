@@ -1,6 +1,6 @@
 import socket
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import permutations
 from pathlib import Path
 
@@ -27,6 +27,10 @@ class TestRabbitMQ(Contract):
 
     def read_setting(node):
         return node.api.request("GET", "cluster-name")["name"]
+
+    def test_own_functions_find_the_librarys_channel_in_their_connection(self, cluster):
+        with closing(self.system.clients().connect(cluster["db-rabbit1"].plan)) as connection:
+            assert isinstance(connection.channel, pytest.importorskip("amqp").Channel)
 
     @pytest.mark.parametrize(
         ("queue", "arguments", "cause"),

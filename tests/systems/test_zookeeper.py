@@ -5,7 +5,17 @@ import pytest
 
 from cutheal.systems import ZooKeeper
 from tests.systems import applications
-from tests.systems.contract import Contract, require
+from tests.systems.contract import Contract, require, wait_for_writes, within_s
+
+
+def add(session, key, value):
+    session.client.create(f"/{key}/{value}", makepath=True)
+
+
+def read(session, key):
+    session.client.ensure_path(f"/{key}")
+    session.client.set(f"/{key}", b"")  # Only a write makes the server catch up.
+    return session.client.get_children(f"/{key}")
 
 
 class TestZooKeeper(Contract):
@@ -18,6 +28,11 @@ class TestZooKeeper(Contract):
 
     def read_setting(node):
         return re.search(r"maxSessionTimeout=(.*)", node.api.command("conf"))[1]
+
+    def test_own_functions_find_kazoo_in_their_session(self, cluster):
+        store = {"set": {"add": add, "read": read}}
+        with cluster.check("set", store, within_s=within_s(cluster)) as clients:
+            wait_for_writes(cluster, clients)
 
 
 @pytest.mark.slow
