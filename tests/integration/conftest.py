@@ -1,16 +1,16 @@
-"""The `model` fixture."""
+"""The `oracle` fixture."""
 
 from collections.abc import Iterator
 
 import pytest
 
 from cutheal import Cluster
-from tests.integration.model import RegistryModel
+from tests.integration.oracle import RegistryOracle
 
 
 @pytest.fixture
-def model(cluster: Cluster) -> Iterator[RegistryModel]:
-    """The model of the test's cluster, which has to have the mark `model_cluster`."""
-    model = RegistryModel(cluster)
-    with model.observing():
-        yield model
+def oracle(cluster: Cluster) -> Iterator[RegistryOracle]:
+    """The oracle of the test's cluster, which has to have the mark `oracle_cluster`."""
+    oracle = RegistryOracle(cluster)
+    with oracle.observing():
+        yield oracle

@@ -13,7 +13,7 @@ import pytest
 
 from cutheal import Cluster, Instance, Node
 from tests.inconclusive import require_situation
-from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.oracle import RegistryOracle, oracle_cluster
 from tests.integration.peer_calls import wait_calls, wait_verified
 from tests.integration.registrations import (
     delete_on_owner,
@@ -134,20 +134,20 @@ def test_the_owners_list_prevails_over_a_write_whose_sender_has_died(cluster: Cl
 
 
 @pytest.mark.requirement("R23b", "R28")
-@model_cluster(CHECKSUMS | {"timings.sync_timeout_s": NEVER_S})
+@oracle_cluster(CHECKSUMS | {"timings.sync_timeout_s": NEVER_S})
 def test_a_bridge_keeps_writes_that_are_on_their_way_to_the_owner(
-    cluster: Cluster, model: RegistryModel
+    cluster: Cluster, oracle: RegistryOracle
 ) -> None:
     """The timeout stretches the time for which s1 expects s2 to deliver them to s3."""
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s2, elsewhere=s2, ring=[s1, s2])
+    cases = oracle.prepare(through=s2, elsewhere=s2, ring=[s1, s2])
     with cluster.partition([s2], [s3], cut="refuse"):
         cluster.wait_members({s2: [s1, s2], s3: [s1, s3]}, within_s=60)
-        model.play(cases)
-        model.wait_held(cases, by=[s1, s2])
+        oracle.play(cases)
+        oracle.wait_held(cases, by=[s1, s2])
         wait_verified(cluster, [s3])
-        model.assert_held(by=[s1, s2])
-    model.check()
+        oracle.assert_held(by=[s1, s2])
+    oracle.check()
 
 
 @pytest.mark.requirement("R14")
@@ -186,16 +186,16 @@ def test_nodes_that_have_restarted_empty_merge_before_they_send(
 
 
 @pytest.mark.requirement("R14", "R28")
-@model_cluster(CHECKSUMS)
-def test_writes_outlast_a_restart_of_each_node_in_turn(cluster: Cluster, model: RegistryModel) -> None:
+@oracle_cluster(CHECKSUMS)
+def test_writes_outlast_a_restart_of_each_node_in_turn(cluster: Cluster, oracle: RegistryOracle) -> None:
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s1, ring=[s1, s2])
+    cases = oracle.prepare(through=s1, elsewhere=s1, ring=[s1, s2])
     s3.kill()
     wait_split(cluster, [s1, s2])
-    model.play(cases)
-    model.wait_held(cases, by=[s1, s2])
+    oracle.play(cases)
+    oracle.wait_held(cases, by=[s1, s2])
     with no_service_removed(cluster.nodes):
         for node in (s3, s2, s1):
             node.restart()
-            model.assert_held(by=[node])
-        model.check()
+            oracle.assert_held(by=[node])
+        oracle.check()

@@ -8,7 +8,7 @@ import pytest
 from cutheal import Cluster, Node
 from tests.doubles.clock_ahead import NodecoreWithClockAhead
 from tests.inconclusive import require_situation
-from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.oracle import RegistryOracle, oracle_cluster
 from tests.integration.profiles import CORRECTED
 from tests.integration.registrations import knowing, lasting, register, wait_listed, wait_split
 from tests.integration.timing import HEAL_WITHIN_S, NO_REPORTS, NO_VERIFICATION, SETTLE_S, STEADY_RING
@@ -92,14 +92,14 @@ def test_a_restarted_node_writes_above_versions_that_were_discarded(cluster: Clu
         wait_listed(cluster, service, [lasting(2)])
 
 
-@model_cluster()
+@oracle_cluster()
 def test_every_write_of_a_successor_wins_against_the_former_owner(
-    cluster: Cluster, model: RegistryModel
+    cluster: Cluster, oracle: RegistryOracle
 ) -> None:
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s1, owner=s3)
+    cases = oracle.prepare(through=s1, elsewhere=s1, owner=s3)
     with cluster.isolate(s3, cut="refuse"):
         wait_split(cluster, [s1, s2], [s3])
-        model.play(cases)
-        model.wait_held(cases, by=[s1, s2])
-    model.check()
+        oracle.play(cases)
+        oracle.wait_held(cases, by=[s1, s2])
+    oracle.check()

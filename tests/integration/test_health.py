@@ -7,7 +7,7 @@ import pytest
 
 from cutheal import Cluster, Instance, Node
 from tests.inconclusive import require_situation
-from tests.integration.model.operations import BEAT_ACCEPTED
+from tests.integration.oracle.operations import BEAT_ACCEPTED
 from tests.integration.peer_calls import wait_calls
 from tests.integration.profiles import CORRECTED, in_both_profiles
 from tests.integration.registrations import (

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import ApiError, Cluster
-from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.oracle import RegistryOracle, oracle_cluster
 from tests.integration.peer_calls import calls_in_flight, count_calls
 from tests.integration.profiles import CORRECTED, in_both_profiles
 from tests.integration.registrations import register_lasting, wait_listed, wait_split
@@ -20,89 +20,91 @@ pytestmark = pytest.mark.takes_long
 
 
 @pytest.mark.requirement("R10", "R11", "R12")
-@model_cluster(NO_VERIFICATION | NO_REPORTS, profile=CORRECTED)
-def test_sending_alone_delivers_every_write(cluster: Cluster, model: RegistryModel) -> None:
-    model.play(model.prepare_side(cluster.nodes))
-    model.check()
+@oracle_cluster(NO_VERIFICATION | NO_REPORTS, profile=CORRECTED)
+def test_sending_alone_delivers_every_write(cluster: Cluster, oracle: RegistryOracle) -> None:
+    oracle.play(oracle.prepare_side(cluster.nodes))
+    oracle.check()
 
 
 @pytest.mark.requirement("R11", "R12")
 @pytest.mark.parametrize(
     "cut",
     [
-        pytest.param("blackhole", marks=model_cluster(NO_VERIFICATION | NO_REPORTS), id="versions"),
+        pytest.param("blackhole", marks=oracle_cluster(NO_VERIFICATION | NO_REPORTS), id="versions"),
         pytest.param(
             "reset",
-            marks=model_cluster(NO_VERIFICATION | NO_REPORTS | {"verify_by": "checksums"}),
+            marks=oracle_cluster(NO_VERIFICATION | NO_REPORTS | {"verify_by": "checksums"}),
             id="checksums",
         ),
     ],
 )
-def test_retries_alone_deliver_what_a_cut_has_lost(cluster: Cluster, model: RegistryModel, cut: str) -> None:
+def test_retries_alone_deliver_what_a_cut_has_lost(
+    cluster: Cluster, oracle: RegistryOracle, cut: str
+) -> None:
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s1)
+    cases = oracle.prepare(through=s1, elsewhere=s1)
     with cluster.isolate(s3, cut=cut):
-        model.play(cases)
-        model.wait_held(cases, by=[s1, s2])
+        oracle.play(cases)
+        oracle.wait_held(cases, by=[s1, s2])
         for _ in range(3):
             s1.log.wait_for(f"event=sync_failed member={s3.address}", s1.log.mark(), within_s=60)
-    model.check()
+    oracle.check()
 
 
 @pytest.mark.requirement("R13")
 @in_both_profiles
-@model_cluster(NO_SENDING | NO_REPORTS)
-def test_verification_alone_repairs_every_difference(cluster: Cluster, model: RegistryModel) -> None:
+@oracle_cluster(NO_SENDING | NO_REPORTS)
+def test_verification_alone_repairs_every_difference(cluster: Cluster, oracle: RegistryOracle) -> None:
     """s3 learns of the differences during the cut, but its pulls fail until the heal."""
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s2)
+    cases = oracle.prepare(through=s1, elsewhere=s2)
     with cluster.cut(s3, s1, cut="refuse"), cluster.cut(s3, s2, cut="refuse"):
         mark = s3.log.mark()
-        model.play(cases)
+        oracle.play(cases)
         for peer in (s1, s2):
             s3.log.wait_for(f"event=pull_failed member={peer.address}", mark, within_s=60)
-        model.wait_held(cases, by=[s1, s2])
-    model.check(drained=False)
+        oracle.wait_held(cases, by=[s1, s2])
+    oracle.check(drained=False)
 
 
 @pytest.mark.requirement("R13")
-@model_cluster(NO_SENDING | NO_REPORTS | {"verify_by": "checksums"})
-def test_the_owners_checksums_alone_repair_every_difference(cluster: Cluster, model: RegistryModel) -> None:
-    model.play(model.prepare_side(cluster.nodes))
-    model.check(drained=False)
+@oracle_cluster(NO_SENDING | NO_REPORTS | {"verify_by": "checksums"})
+def test_the_owners_checksums_alone_repair_every_difference(cluster: Cluster, oracle: RegistryOracle) -> None:
+    oracle.play(oracle.prepare_side(cluster.nodes))
+    oracle.check(drained=False)
 
 
 @pytest.mark.requirement("R14")
-@model_cluster(NO_VERIFICATION | NO_REPORTS, profile=CORRECTED)
-def test_the_initial_load_alone_restores_a_node(cluster: Cluster, model: RegistryModel) -> None:
+@oracle_cluster(NO_VERIFICATION | NO_REPORTS, profile=CORRECTED)
+def test_the_initial_load_alone_restores_a_node(cluster: Cluster, oracle: RegistryOracle) -> None:
     """No other node can call s3, and s3 has to move on from the first peer that it asks."""
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
-    model.play(cases)
-    model.wait_held(cases, by=cluster.nodes)
+    cases = oracle.prepare(through=s1, elsewhere=s2, owner=s3)
+    oracle.play(cases)
+    oracle.wait_held(cases, by=cluster.nodes)
     with cluster.partition([s1], [s3]), cluster.cut(s2, s3, cut="refuse"):
         s3.restart()
         cluster.wait_until(lambda: s3.api.state(data=False)["loaded"], True, within_s=60)
-        model.assert_held(by=[s3])
+        oracle.assert_held(by=[s3])
 
 
 @pytest.mark.requirement("R14")
-@model_cluster()
-def test_the_initial_load_waits_for_peers_that_are_silent(cluster: Cluster, model: RegistryModel) -> None:
+@oracle_cluster()
+def test_the_initial_load_waits_for_peers_that_are_silent(cluster: Cluster, oracle: RegistryOracle) -> None:
     """A peer that does not respond may have data, so the node must not serve empty lists."""
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s2, ring=[s1, s2])
+    cases = oracle.prepare(through=s1, elsewhere=s2, ring=[s1, s2])
     with cluster.isolate(s3):
         s3.restart()
         cluster.wait_until(lambda: s3.api.state(data=False)["loaded"], False, within_s=60)
         cluster.run_for(20)  # Several rounds of requests for a snapshot time out.
         cluster.wait_members({s1: [s1, s2], s2: [s1, s2]}, within_s=60)
-        model.play(cases)
-        model.wait_held(cases, by=[s1, s2])
+        oracle.play(cases)
+        oracle.wait_held(cases, by=[s1, s2])
         with pytest.raises(ApiError) as refusal:
             s3.api.instances(cases[0].service)
         assert (refusal.value.status, refusal.value.is_definite) == (503, True)
-    model.check()
+    oracle.check()
 
 
 @pytest.mark.requirement("R14")

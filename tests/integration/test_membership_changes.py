@@ -12,7 +12,7 @@ from cutheal.harness.machine.processes.process import ProcessState
 from tests.inconclusive import require_situation
 from tests.integration.address_server import AddressServer, NodecoreWithAddressServer
 from tests.integration.local_server import serving
-from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.oracle import RegistryOracle, oracle_cluster
 from tests.integration.profiles import in_both_profiles
 from tests.integration.registrations import (
     CONTROL,
@@ -123,21 +123,23 @@ def test_nodes_join_and_leave_during_a_partition(cluster: Cluster) -> None:
 
 @pytest.mark.requirement("R14", "R16")
 @in_both_profiles
-@model_cluster(grow_to=4)
-def test_every_write_survives_a_join_and_its_owners_departure(cluster: Cluster, model: RegistryModel) -> None:
+@oracle_cluster(grow_to=4)
+def test_every_write_survives_a_join_and_its_owners_departure(
+    cluster: Cluster, oracle: RegistryOracle
+) -> None:
     s1, s2, s3 = cluster.nodes
-    before = model.prepare(through=s1, elsewhere=s2, owner=s3)
-    model.play(before)
-    model.wait_held(before, by=cluster.nodes)
+    before = oracle.prepare(through=s1, elsewhere=s2, owner=s3)
+    oracle.play(before)
+    oracle.wait_held(before, by=cluster.nodes)
     s4 = cluster.add_node()
     cluster.wait_until(lambda: s4.api.state(data=False)["loaded"], True, within_s=60)
-    model.assert_held(by=[s4])
+    oracle.assert_held(by=[s4])
     wait_split(cluster, cluster.nodes)
-    after = model.prepare(through=s4, elsewhere=s1, owner=s3)
+    after = oracle.prepare(through=s4, elsewhere=s1, owner=s3)
     cluster.remove_node(s3)
     wait_split(cluster, cluster.nodes)
-    model.play(after)
-    model.check()
+    oracle.play(after)
+    oracle.check()
 
 
 @contextmanager
@@ -162,20 +164,20 @@ def off_the_list(cluster: Cluster, absent: Node) -> Iterator[None]:
 
 
 @pytest.mark.requirement("R16", "R28")
-@model_cluster()
+@oracle_cluster()
 def test_a_node_that_was_off_the_list_brings_no_deleted_data_back(
-    cluster: Cluster, model: RegistryModel
+    cluster: Cluster, oracle: RegistryOracle
 ) -> None:
     """The others have discarded their tombstones without it. Once it has rejoined, s2 loads from it."""
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    cases = oracle.prepare(through=s1, elsewhere=s2, owner=s3)
     with off_the_list(cluster, s3):
-        model.play(cases)
-        model.wait_held(cases, by=[s1, s2])
+        oracle.play(cases)
+        oracle.wait_held(cases, by=[s1, s2])
     for node in (s2, s3):
         node.restart()
-        model.assert_held(by=[node])
-    model.check()
+        oracle.assert_held(by=[node])
+    oracle.check()
 
 
 @pytest.mark.requirement("R16", "R28")

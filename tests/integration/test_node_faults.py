@@ -4,8 +4,8 @@ import pytest
 
 from cutheal import Cluster
 from cutheal.harness.cli.commands.demo_scenario import AGENTS, SERVICES
-from tests.integration.model import RegistryModel, model_cluster
-from tests.integration.model.stories import BLIND_STORIES
+from tests.integration.oracle import RegistryOracle, oracle_cluster
+from tests.integration.oracle.stories import BLIND_STORIES
 from tests.integration.profiles import in_both_profiles
 from tests.integration.registrations import wait_listed, wait_split
 from tests.integration.timing import SETTLE_S
@@ -15,49 +15,49 @@ pytestmark = pytest.mark.takes_long
 
 @pytest.mark.requirement("R14", "R28")
 @in_both_profiles
-@model_cluster()
+@oracle_cluster()
 def test_a_killed_node_returns_with_the_writes_that_it_has_missed(
-    cluster: Cluster, model: RegistryModel
+    cluster: Cluster, oracle: RegistryOracle
 ) -> None:
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    cases = oracle.prepare(through=s1, elsewhere=s2, owner=s3)
     s3.kill()
     wait_split(cluster, [s1, s2])
-    model.play(cases)
-    model.wait_held(cases, by=[s1, s2])
+    oracle.play(cases)
+    oracle.wait_held(cases, by=[s1, s2])
     s3.restart()
-    model.assert_held(by=[s3])  # A node is ready only when it has loaded.
-    model.check()
+    oracle.assert_held(by=[s3])  # A node is ready only when it has loaded.
+    oracle.check()
 
 
 @pytest.mark.requirement("R17", "R28")
 @in_both_profiles
-@model_cluster()
-def test_a_paused_node_does_not_spread_its_outdated_data(cluster: Cluster, model: RegistryModel) -> None:
+@oracle_cluster()
+def test_a_paused_node_does_not_spread_its_outdated_data(cluster: Cluster, oracle: RegistryOracle) -> None:
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s1, elsewhere=s2, owner=s3)
+    cases = oracle.prepare(through=s1, elsewhere=s2, owner=s3)
     s3.pause()
     wait_split(cluster, [s1, s2])
-    model.play(cases)
-    model.wait_held(cases, by=[s1, s2])
+    oracle.play(cases)
+    oracle.wait_held(cases, by=[s1, s2])
     cluster.run_for(SETTLE_S)
     s3.resume()
-    model.check()
+    oracle.check()
 
 
 @pytest.mark.requirement("R14")
 @in_both_profiles
-@model_cluster()
-def test_a_node_that_has_restarted_empty_erases_nothing(cluster: Cluster, model: RegistryModel) -> None:
+@oracle_cluster()
+def test_a_node_that_has_restarted_empty_erases_nothing(cluster: Cluster, oracle: RegistryOracle) -> None:
     """Behind refused connections, its peers look dead. So it loads nothing, and accepts writes."""
     s1, s2, s3 = cluster.nodes
-    cases = model.prepare(through=s3, elsewhere=s1, stories=BLIND_STORIES)
+    cases = oracle.prepare(through=s3, elsewhere=s1, stories=BLIND_STORIES)
     with cluster.isolate(s3, cut="refuse"):
         s3.restart()
         wait_split(cluster, [s1, s2], [s3])
         assert s3.api.state()["services"] == {}
-        model.play(cases)
-    model.check()
+        oracle.play(cases)
+    oracle.check()
 
 
 @pytest.mark.requirement("R9", "R17", "R18")

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import Cluster
-from tests.integration.model import RegistryModel, model_cluster
+from tests.integration.oracle import RegistryOracle, oracle_cluster
 from tests.integration.profiles import CORRECTED, DOCUMENTED
 from tests.integration.registrations import staying_apart
 from tests.integration.timing import SETTLE_S
@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R10", "R20", "R24
 
 
 def split(nodes: int, cut: str, profile: str):
-    marks = model_cluster(nodes=nodes, profile=profile)
+    marks = oracle_cluster(nodes=nodes, profile=profile)
     return pytest.param(cut, marks=marks, id=f"{nodes} nodes-{cut}-{profile}")
 
 
@@ -27,15 +27,15 @@ def split(nodes: int, cut: str, profile: str):
         split(5, "blackhole", CORRECTED),
     ],
 )
-def test_writes_on_both_sides_survive_the_heal(cluster: Cluster, model: RegistryModel, cut: str) -> None:
+def test_writes_on_both_sides_survive_the_heal(cluster: Cluster, oracle: RegistryOracle, cut: str) -> None:
     half = len(cluster.nodes) // 2
     left, right = cluster.nodes[:half], cluster.nodes[half:]
-    on_the_left = model.prepare_side(left, elsewhere=right[-1])
-    on_the_right = model.prepare_side(right, elsewhere=left[-1])
+    on_the_left = oracle.prepare_side(left, elsewhere=right[-1])
+    on_the_right = oracle.prepare_side(right, elsewhere=left[-1])
     rings = {node: side for side in (left, right) for node in side}
     with cluster.partition(left, right, cut=cut), staying_apart(cluster, rings):
-        model.play(on_the_left + on_the_right)
+        oracle.play(on_the_left + on_the_right)
         cluster.run_for(SETTLE_S)  # Neither side may discard its tombstones without the other.
-        model.wait_held(on_the_left, by=left)
-        model.wait_held(on_the_right, by=right)
-    model.check()
+        oracle.wait_held(on_the_left, by=left)
+        oracle.wait_held(on_the_right, by=right)
+    oracle.check()

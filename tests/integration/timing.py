@@ -30,7 +30,7 @@ STEADY_FORWARDS = {"timings.forward_timeout_s": 30}
 """A forwarded write that a busy machine has delayed still gets its response."""
 
 FORWARDS_TIME_OUT = {"timings.forward_timeout_s": 2}
-"""nodecore's default, for a test of the model that forwards writes into a cut."""
+"""nodecore's default, for a test of the oracle that forwards writes into a cut."""
 
 NO_EXPIRY = {"timings.unhealthy_after_s": NEVER_S, "timings.remove_after_s": NEVER_S}
 NO_HEALTH_CHECKS = {"timings.probe_first_s": NEVER_S}

@@ -2,7 +2,7 @@
 
 from cutheal import Cluster, Node
 from tests.inconclusive import require_situation
-from tests.integration.model import RegistryModel
+from tests.integration.oracle import RegistryOracle
 from tests.integration.timing import HEAL_WITHIN_S
 
 
@@ -12,7 +12,7 @@ def by_role(cluster: Cluster) -> list[Node]:
     return [leader, *(node for node in cluster.nodes if node is not leader)]
 
 
-def restart_alone(cluster: Cluster, model: RegistryModel, node: Node) -> None:
+def restart_alone(cluster: Cluster, oracle: RegistryOracle, node: Node) -> None:
     """Restart a node as soon as it has caught up, and require that its own files restore all the data."""
     cluster.wait_converged(within_s=HEAL_WITHIN_S)
     with cluster.isolate(node, cut="refuse"):  # The leader would make up for what the files lack.
@@ -25,7 +25,7 @@ def restart_alone(cluster: Cluster, model: RegistryModel, node: Node) -> None:
 
         cluster.wait_until(recovered, ("", before["last_index"], before["members"]), within_s=60)
         assert node.raft.term >= before["term"]
-        model.wait_all_held(by=[node])
+        oracle.wait_all_held(by=[node])
 
 
 def require_stale_leader(node: Node) -> int:

@@ -1,9 +1,9 @@
-"""The sequences of operations that the model plays in every situation."""
+"""The sequences of operations that the oracle plays in every situation."""
 
 from dataclasses import dataclass, replace
 
-from tests.integration.model.contents import Entry
-from tests.integration.model.operations import (
+from tests.integration.oracle.contents import Entry
+from tests.integration.oracle.operations import (
     Beat,
     DeleteService,
     Deregister,

@@ -11,7 +11,7 @@ ADDRESSES = {
     "c": ("127.1.0.1", 2, "DEFAULT"),
     "d": ("127.1.0.2", 1, "DEFAULT"),
 }
-"""The instances of the model. Each differs from `a` in one part, so that no part can be ignored."""
+"""The instances of the oracle. Each differs from `a` in one part, so that no part can be ignored."""
 
 NAMES = {address: name for name, address in ADDRESSES.items()}
 

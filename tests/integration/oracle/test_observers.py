@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import Cluster, Inconclusive, NodeApi, Unreachable
-from tests.integration.model.observers import MISSES_MAX, Watcher
+from tests.integration.oracle.observers import MISSES_MAX, Watcher
 
 pytestmark = pytest.mark.cluster(nodes=1)
 

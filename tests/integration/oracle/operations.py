@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from cutheal import NodeApi
-from tests.integration.model.contents import ADDRESSES, NAMES, Contents, Entry, find, with_entry, without
+from tests.integration.oracle.contents import ADDRESSES, NAMES, Contents, Entry, find, with_entry, without
 
 OK, BAD_REQUEST, NOT_FOUND = 200, 400, 404
 BEAT_ACCEPTED, BEAT_UNKNOWN = 10200, 20404

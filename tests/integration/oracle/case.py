@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from itertools import groupby
 
 from cutheal import ApiError, Node, Unreachable
-from tests.integration.model.contents import Contents, describe
-from tests.integration.model.expectation import Expectation
-from tests.integration.model.operations import OK, DeleteService, Operation, Register, Response
-from tests.integration.model.stories import Story
+from tests.integration.oracle.contents import Contents, describe
+from tests.integration.oracle.expectation import Expectation
+from tests.integration.oracle.operations import OK, DeleteService, Operation, Register, Response
+from tests.integration.oracle.stories import Story
 
 __tracebackhide__ = True
 

@@ -11,11 +11,11 @@ import pytest
 from cutheal import Cluster, ConditionNotMet, Node
 from cutheal.harness.nodecore_program.ownership import owner_of
 from tests.inconclusive import require_situation
-from tests.integration.model.case import Case, DocumentedCase
-from tests.integration.model.contents import Contents, parse_contents
-from tests.integration.model.observers import Subscriber, Watcher
-from tests.integration.model.operations import Operation, Read, Register, service_query
-from tests.integration.model.stories import EPHEMERAL_STORIES, PERSISTENT_STORIES, Story
+from tests.integration.oracle.case import Case, DocumentedCase
+from tests.integration.oracle.contents import Contents, parse_contents
+from tests.integration.oracle.observers import Subscriber, Watcher
+from tests.integration.oracle.operations import Operation, Read, Register, service_query
+from tests.integration.oracle.stories import EPHEMERAL_STORIES, PERSISTENT_STORIES, Story
 from tests.integration.profiles import DOCUMENTED
 from tests.integration.timing import (
     HEAL_WITHIN_S,
@@ -47,12 +47,12 @@ SETTINGS = {
 }
 
 
-def model_cluster(config: Mapping[str, object] | None = None, **keywords: object) -> pytest.MarkDecorator:
-    """Return the `cluster` mark that the `model` fixture needs. With `cp=True`, the data is persistent."""
+def oracle_cluster(config: Mapping[str, object] | None = None, **keywords: object) -> pytest.MarkDecorator:
+    """Return the `cluster` mark that the `oracle` fixture needs. With `cp=True`, the data is persistent."""
     return pytest.mark.cluster(config={**SETTINGS, **(config or {})}, time_scale=0.1, **keywords)
 
 
-class RegistryModel:
+class RegistryOracle:
     """Prepare cases while the cluster is whole, play them during a fault, and check them after the heal."""
 
     def __init__(self, cluster: Cluster) -> None:

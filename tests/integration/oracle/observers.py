@@ -10,8 +10,8 @@ from itertools import groupby
 from threading import Event, Lock
 
 from cutheal import Cluster, Inconclusive, Node, NodeApi, Unreachable
-from tests.integration.model.contents import Contents, parse_contents
-from tests.integration.model.operations import service_query
+from tests.integration.oracle.contents import Contents, parse_contents
+from tests.integration.oracle.operations import service_query
 
 SAMPLE_EVERY_REAL_S = 0.25
 MISSES_MAX = 2

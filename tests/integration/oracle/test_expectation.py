@@ -1,10 +1,10 @@
-"""The model rejects what a correct registry cannot do, and accepts what it can."""
+"""The oracle rejects what a correct registry cannot do, and accepts what it can."""
 
 import pytest
 
-from tests.integration.model.expectation import Expectation
-from tests.integration.model.operations import NOT_FOUND, OK, Deregister, Read, Register
-from tests.integration.model.stories import SECOND_A, A, B
+from tests.integration.oracle.expectation import Expectation
+from tests.integration.oracle.operations import NOT_FOUND, OK, Deregister, Read, Register
+from tests.integration.oracle.stories import SECOND_A, A, B
 
 
 @pytest.fixture

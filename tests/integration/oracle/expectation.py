@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from tests.integration.model.contents import ADDRESSES, Contents, find
-from tests.integration.model.operations import Operation, Response
+from tests.integration.oracle.contents import ADDRESSES, Contents, find
+from tests.integration.oracle.operations import Operation, Response
 
 
 class Expectation:
