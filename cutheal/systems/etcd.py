@@ -30,6 +30,7 @@ from cutheal.systems.ready_made import (
 )
 from cutheal.systems.settings import (
     all_problems,
+    as_count,
     as_text,
     is_off,
     is_on,
@@ -50,6 +51,14 @@ PEER_PORT = 2380
 LOSS_WITHOUT_SYNC = (
     "A power loss can lose writes, and corrupt the files. "
     'Remove the setting "unsafe-no-fsync" to prevent that.'
+)
+
+SNAPSHOT_COUNT_MAX = 1000
+"""A leader keeps 5,000 entries before its last snapshot, and the largest backlog of a check has 6,000."""
+
+NO_SNAPSHOTS = (
+    "catching up from a snapshot, because etcd keeps more entries than a check writes; to test that, run the "
+    'long scenarios with settings={"snapshot-count": 300}'
 )
 
 START = """#!/bin/sh
@@ -218,6 +227,9 @@ class Etcd(ReadyMade):
                 "etcd lets an empty member join only while a majority of the others is connected to it",
             ),
             known_losses={"power_loss": LOSS_WITHOUT_SYNC} if is_on(self._setting("unsafe-no-fsync")) else {},
+            left_out=[]
+            if 0 < (as_count(self._setting("snapshot-count")) or 0) <= SNAPSHOT_COUNT_MAX
+            else [NO_SNAPSHOTS],
         )
         store = {"set": _refusing_without_login(elements), "register": _refusing_without_login(register)}
         return Clients(connect=connect, store=store, replicated=replicated)

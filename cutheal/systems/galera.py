@@ -45,6 +45,8 @@ NO_WAY_BACK_TO_QUORUM = (
     "Galera regains a lost quorum only with the former members, or if an operator bootstraps it again"
 )
 
+IGNORES_QUORUM = re.compile(r"pc\.ignore_(?:sb|quorum)(?=\s*=\s*(?:true|yes|on|1))", re.IGNORECASE)
+
 START = f"""#!/bin/sh
 set -e
 {LIST_TIME_ZONES}
@@ -187,9 +189,17 @@ class Galera(MySqlServer):
         if len(others) != 1:
             return None
         options = others[0].api.value("SELECT @@wsrep_provider_options")
-        if re.search(r"pc\.ignore_(sb|quorum) = (true|yes|on|1)|pc\.weight = (?!1;)", options, re.IGNORECASE):
+        if IGNORES_QUORUM.search(options) or re.search(r"pc\.weight = (?!1;)", options):
             return None
         return f"only {others[0].name} would be left, which is no majority; {BRING_BACK}, or use more nodes"
+
+    @property
+    def _cutheal_partition_losses(self) -> dict[str, str]:
+        """The entry of `known_losses` for options with which both sides of a partition accept writes."""
+        options = " and ".join(IGNORES_QUORUM.findall(str(self._setting("wsrep_provider_options", ""))))
+        problem = "both sides of a partition accept writes, and Galera cannot merge them"
+        remedy = 'Remove that from "wsrep_provider_options".'
+        return {"partition": f"With {options}, {problem}. {remedy}"} if options else {}
 
     def after_wipe(self, node: Node, others: Sequence[Node]) -> None:
         if others:
@@ -215,7 +225,7 @@ class Galera(MySqlServer):
             functions={name: partial(_on_own_copy, function) for name, function in SQL["eventual"].items()},
             conflicts="latest",
             ruled_out={"empty_node_meets_stale_node": NO_WAY_BACK_TO_QUORUM},
-            known_losses=self._cutheal_crash_losses,
+            known_losses=self._cutheal_crash_losses | self._cutheal_partition_losses,
             crash_problem=_why_no_primary_component,
         )
         return Clients(connect=connect, store={"set": SQL["set"]}, replicated=replicated)

@@ -37,6 +37,11 @@ TIMESTAMP_BITS = 64
 WRITE_WITHIN_MS = 2000
 NOT_WRITABLE_PRIMARY = 10107
 
+WEAKER_WRITES = (
+    "writes that do not wait for a majority, unless the test passes a connect= whose client has another "
+    "write concern, such as w=1"
+)
+
 BAD_CONFIGURATION = "InvalidReplicaSetConfig(?!: No host described)|BadValue|TypeMismatch|Unauthorized"
 """The errors of `replSetInitiate` that another attempt would get too."""
 
@@ -189,6 +194,7 @@ class MongoReplicaSet(ReadyMade):
             connect=partial(connect, read_concern="local"),  # A secondary serves no linearizable read.
             conflicts="latest",
             durable=self._cutheal_outage_loss is None,
+            left_out=[WEAKER_WRITES],
         )
         return Clients(connect=connect, store={"set": elements, "register": register}, replicated=replicated)
 

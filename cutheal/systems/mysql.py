@@ -78,7 +78,8 @@ SEMISYNC_DEFAULT_TIMEOUT_MS = 10_000
 
 LOSS_IN_FAILOVER = (
     "Unless a commit waits for a replica, a failover discards the commits that the new primary had not "
-    "received. Semisynchronous replication prevents that until its timeout ends, with the settings "
+    "received. Semisynchronous replication waits, but only until its timeout ends, which is 10 s by default. "
+    "To prevent the loss, use the settings "
 )
 
 

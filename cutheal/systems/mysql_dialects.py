@@ -37,6 +37,9 @@ NODE_SETTINGS: Mapping[str, Any] = {
     "tmpdir": "{data_dir}/tmp",  # A starting server deletes the temporary tables of other servers.
 }
 
+SEMISYNC_TIMEOUT_MAX_MS = 2**32 - 1
+"""This is 49 days."""
+
 WHILE_INSTALLING = "--defaults-file=./my.cnf --default-time-zone=SYSTEM"
 """The settings may name a time zone that is not loaded yet."""
 
@@ -105,7 +108,8 @@ MYSQL = Dialect(
     ),
     semisync=(
         '"plugin_load_add": "semisync_source.so;semisync_replica.so", "loose-rpl_semi_sync_source_enabled": '
-        'True and "loose-rpl_semi_sync_replica_enabled": True.'
+        'True, "loose-rpl_semi_sync_replica_enabled": True and "loose-rpl_semi_sync_source_timeout": '
+        f"{SEMISYNC_TIMEOUT_MAX_MS}."
     ),
     load_hold_plugin="INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
 )
@@ -124,7 +128,10 @@ MARIADB = Dialect(
     count_transactions=_sum_sequence_numbers,
     wait_for_gtids="SELECT MASTER_GTID_WAIT(%s, 2)",
     hold_commits="SET GLOBAL binlog_commit_wait_count = 100000, binlog_commit_wait_usec = 10000000",
-    semisync='"rpl_semi_sync_master_enabled": True and "rpl_semi_sync_slave_enabled": True.',
+    semisync=(
+        '"rpl_semi_sync_master_enabled": True, "rpl_semi_sync_slave_enabled": True and '
+        f'"rpl_semi_sync_master_timeout": {SEMISYNC_TIMEOUT_MAX_MS}.'
+    ),
 )
 
 

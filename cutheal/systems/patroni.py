@@ -213,7 +213,11 @@ class Patroni(PostgresServer):
         return None
 
     def _cutheal_synchronous_setting(self) -> str | None:
-        return None if self._dynamic.get("synchronous_mode") else '"synchronous_mode": True'
+        # Without the strict mode, a primary whose standbys are away commits alone.
+        missing = (
+            name for name in ("synchronous_mode", "synchronous_mode_strict") if not self._dynamic.get(name)
+        )
+        return " with ".join(f'"{name}": True' for name in missing) or None
 
     def installation(self) -> Installation:
         parts = (SOFTWARE, POSTGRES, etcd.SOFTWARE)

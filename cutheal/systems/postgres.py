@@ -67,6 +67,18 @@ HAS_STARTED = "cutheal: the data directory is ready"
 
 DEFAULT_WAL_SENDERS = 10
 
+KEPT_LOG_SETTINGS = ("wal_keep_size", "wal_keep_segments")
+
+LOSS_OF_STANDBY = (
+    "A standby never catches up once the primary has recycled the log that it has missed. The setting "
+    '"wal_keep_size": "256MB" covers this backlog, but not a larger one. In production, use a replication '
+    "slot or an archive."
+)
+RAISED_KEPT_LOG = (
+    "a standby whose log has been recycled, because cutheal raises wal_keep_size to 256MB; to test "
+    'PostgreSQL\'s default, run far_behind with settings={"wal_keep_size": 0}'
+)
+
 RECEIVED_BYTES = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'"
 
 
@@ -144,6 +156,18 @@ class Postgres(PostgresServer, EitherMode):
         connect = partial(Psql, found.tool("psql"), password=self.password, database=self._database)
         server = self._program(command, connect, ready=self._responds, leader=Psql.is_primary, timeout_s=60)
         return dict.fromkeys(names, server)
+
+    def _cutheal_known_losses(self) -> dict[str, str]:
+        return super()._cutheal_known_losses() | (
+            {} if self._cutheal_raises_kept_log else {"backlog": LOSS_OF_STANDBY}
+        )
+
+    def _cutheal_left_out(self) -> list[str]:
+        return [RAISED_KEPT_LOG] if self._cutheal_raises_kept_log else []
+
+    @property
+    def _cutheal_raises_kept_log(self) -> bool:
+        return self._parameters.keys().isdisjoint(KEPT_LOG_SETTINGS)
 
     def _responds(self, api: Psql) -> bool:
         with self._giving_up_on("FATAL: could not (access file|load library)"):

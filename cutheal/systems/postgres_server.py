@@ -200,6 +200,7 @@ class PostgresServer(WithAccount):
                 conflicts="latest",
                 known_losses=self._cutheal_known_losses(),
                 housekeeping=lambda node: node.api.query(OWN_RULES + "CHECKPOINT"),
+                left_out=self._cutheal_left_out(),
             ),
         )
 
@@ -220,10 +221,14 @@ class PostgresServer(WithAccount):
             remedies.append('"synchronous_commit": "on"')
         if remedy := " with ".join(filter(None, remedies)):
             losses["failover"] = (
-                "The standbys are asynchronous, so a failover discards the commits that the new primary had "
-                f"not received. The setting {remedy} prevents that."
+                "A commit can succeed before any standby has it, so a failover discards the commits that the "
+                f"new primary had not received. The setting {remedy} prevents that."
             )
         return losses
+
+    def _cutheal_left_out(self) -> list[str]:
+        """Return the entries of `ReplicatedStore.left_out`."""
+        return []
 
     def _cutheal_synchronous_setting(self) -> str | None:
         """Return the setting that makes a commit wait for a standby, unless it has that already."""

@@ -24,6 +24,11 @@ from cutheal.systems.redis_server import (
 from cutheal.systems.settings import all_problems
 from cutheal.systems.software import client_library
 
+EMPTY_PRIMARY = (
+    "a primary that returns empty and is copied by its replicas, because cutheal promotes a replica first; "
+    "to test that, call kill() and restart() of the primary yourself"
+)
+
 START = f"""#!/bin/sh
 {READ_PRIMARY}
 [ -z "$primary" ] || set -- "$@" --replicaof "$primary" {{port}}
@@ -110,7 +115,11 @@ class Redis(RedisServer, Operated):
 
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
         # No replica copies an empty primary, because cutheal promotes one first.
-        replicated = self._cutheal_replicated(call_or_refuse, {"failover": LOSS_IN_FAILOVER})
+        replicated = self._cutheal_replicated(
+            call_or_refuse,
+            {"failover": LOSS_IN_FAILOVER},
+            left_out=[] if self._cutheal_appends else [EMPTY_PRIMARY],
+        )
         return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 
     def _is_primary(self, node: Node) -> bool:

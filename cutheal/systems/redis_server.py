@@ -50,13 +50,14 @@ LOSS_IN_FAILOVER = (
     "setting prevents that, and min-replicas-to-write only limits for how long a primary that is cut off "
     "takes writes."
 )
+ONLY_FAILOVER_REMAINS = "A failover can still lose writes."
 LOSS_WITHOUT_SYNC = (
-    "A power loss discards the writes that were not synced. "
-    'The setting "appendfsync": "always" prevents that.'
+    "A power loss discards the writes that were not synced, and a kill those that were waiting for a slow "
+    f'sync. The setting "appendfsync": "always" prevents both. {ONLY_FAILOVER_REMAINS}'
 )
 LOSS_IN_RESTART = (
-    'A primary that is killed returns without its data, and its replicas then copy it. "appendonly": True '
-    "prevents that."
+    "A primary that is killed returns without its data, and its replicas then copy it. The settings "
+    f'"appendonly": True and "appendfsync": "always" prevent that. {ONLY_FAILOVER_REMAINS}'
 )
 
 
@@ -180,8 +181,10 @@ class RedisServer(WithAccount):
     ) -> ReplicatedStore:
         """Return the store for replication checks. `call` sends the words of a command over a connection."""
         is_durable = self._cutheal_appends
-        if str(self._setting("appendfsync")).lower() != "always":
-            losses = {**losses, "power_loss": LOSS_WITHOUT_SYNC}
+        if is_durable:
+            losses = {event: text for event, text in losses.items() if event != "restart"}
+            if str(self._setting("appendfsync")).lower() != "always":
+                losses |= dict.fromkeys(("restart", "power_loss"), LOSS_WITHOUT_SYNC)
         return ReplicatedStore(
             functions={
                 "write": lambda client, key, value: call(client, "SET", key, value),
@@ -190,9 +193,7 @@ class RedisServer(WithAccount):
             },
             conflicts="latest",
             durable=is_durable,
-            known_losses={
-                event: text for event, text in losses.items() if not (is_durable and event == "restart")
-            },
+            known_losses=losses,
             **options,
         )
 

@@ -6,10 +6,11 @@ from cutheal import NodeDied
 from cutheal.systems import Etcd, Galera, Postgres, Redis
 from tests.systems.contract import require
 from tests.systems.fetched import ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX
+from tests.systems.test_replication import APPEND_ONLY, STORES, SYNCHRONOUS
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_linux, pytest.mark.timeout(900)]
 
-SYNCHRONOUS = {"synchronous_standby_names": "ANY 1 (*)"}
+DURABLE_STORES = STORES | {"redis": Redis(nodes=3, settings=APPEND_ONLY)}
 FREQUENT_SNAPSHOTS = {"snapshot-count": 300}
 
 
@@ -38,30 +39,10 @@ def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario,
     assert setting in text_of(failure)
 
 
-@pytest.mark.parametrize(
-    ("system", "scenario"),
-    [
-        (Postgres(nodes=3, settings=SYNCHRONOUS), "crash_points"),
-        (Postgres(nodes=3, settings=SYNCHRONOUS), "power_loss"),
-        (Redis(nodes=3, settings={"appendonly": True, "appendfsync": "always"}), "power_loss"),
-        (Galera(), "crash_points"),
-    ],
-    ids=["postgres-crash", "postgres-power", "redis", "galera"],
-)
-def test_the_safe_setting_passes(cluster_factory, system, scenario):
-    assert check(cluster_factory, system, scenario).verdict == "passed"
-
-
-@pytest.fixture
-def installed_etcd():
-    require(Etcd())
-
-
-@pytest.mark.usefixtures("installed_etcd")
-@pytest.mark.cluster(program=Etcd(), disk=True)
+@pytest.mark.parametrize("store", DURABLE_STORES)
 @pytest.mark.parametrize("scenario", ["crash_points", "power_loss"])
-def test_etcd_recovers_from_any_crash(cluster, scenario):
-    cluster.check_replication(scenario)
+def test_a_store_with_the_advised_settings_passes(cluster_factory, store, scenario):
+    assert check(cluster_factory, DURABLE_STORES[store], scenario).verdict == "passed"
 
 
 def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster_factory):

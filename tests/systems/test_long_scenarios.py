@@ -1,9 +1,10 @@
 """Long faults and large backlogs fail a ready-made system with an unsafe setting, and pass the safe one."""
 
+import pymongo
 import pytest
 
 from cutheal import LONG_SCENARIOS
-from cutheal.systems import Etcd, Galera, MySQL, Postgres
+from cutheal.systems import Etcd, Galera, MongoReplicaSet, MySQL, Postgres
 from tests.systems.contract import require
 from tests.systems.test_replication import STORES, SYNCHRONOUS, findings_of, words_of
 
@@ -42,6 +43,19 @@ def installed_etcd():
 @pytest.mark.parametrize("scenario", LONG_SCENARIOS)
 def test_etcd_survives_harsh_faults(cluster, scenario):
     cluster.check_replication(scenario)
+
+
+def test_mongodb_loses_writes_that_do_not_wait_for_a_majority(cluster_factory):
+    cluster = cluster_factory(program=require(MongoReplicaSet()))
+    with pytest.raises(AssertionError):
+        cluster.check_replication(
+            "long_partition",
+            connect=lambda node: pymongo.MongoClient(
+                node.address, directConnection=True, w=1, timeoutMS=2000
+            ),
+            within_s=20,
+        )
+    assert "lost" in findings_of(cluster)
 
 
 def test_etcd_catches_up_from_a_snapshot(cluster_factory):

@@ -1,5 +1,7 @@
 """A ready-made store needs no argument in a replication check, and its failures are those of its design."""
 
+import re
+from ast import literal_eval
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
@@ -125,6 +127,44 @@ def test_a_failover_that_the_settings_rule_out_is_not_applicable(cluster_factory
 def test_a_wrong_description_is_refused(arguments):
     with pytest.raises(ProgramError):
         ReplicatedStore(**arguments)
+
+
+@pytest.mark.parametrize(
+    ("system", "setting", "changed"),
+    [
+        (Postgres(nodes=3), "wal_keep_size", {"wal_keep_size": 0}),
+        (Etcd(), "snapshot-count", {"snapshot-count": 300}),
+        (Redis(nodes=3), "restart()", APPEND_ONLY),
+    ],
+    ids=["postgres", "etcd", "redis"],
+)
+def test_a_system_says_what_it_leaves_out_until_a_setting_changes_that(system, setting, changed):
+    [text] = require(system).clients().replicated.left_out
+    assert setting in text
+    assert not replace(system, settings=changed).clients().replicated.left_out
+
+
+def test_what_a_system_leaves_out_is_in_the_summary_and_is_no_note(cluster_factory):
+    cluster = cluster_factory(program=require(Etcd()))
+    assert cluster.check_replication("no_fault", **BRIEFLY).notes == []
+    assert any("snapshot-count" in remark.text for remark in cluster.parts.remarks.take())
+
+
+@pytest.mark.parametrize(
+    ("system", "event", "advised"),
+    [
+        (MySQL(nodes=3), "failover", SEMISYNCHRONOUS),
+        (Patroni(nodes=3), "failover", STORES["patroni"].settings),
+        (Postgres(nodes=3), "failover", SYNCHRONOUS),
+        (RedisSentinel(nodes=3), "restart", APPEND_ONLY),
+        (Redis(nodes=3, settings={"appendonly": True}), "restart", {"appendfsync": "always"}),
+    ],
+    ids=["mysql", "patroni", "postgres", "sentinel", "redis"],
+)
+def test_the_advised_settings_are_exactly_those_that_the_scenarios_are_run_with(system, event, advised):
+    text = require(system).clients().replicated.known_losses[event]
+    pairs = re.findall(r'"([\w-]+)": ("[^"]*"|\w+)', text)
+    assert {name: literal_eval(value) for name, value in pairs} == advised
 
 
 def test_the_promises_are_those_of_the_system_unless_the_test_has_its_own(cluster_factory):

@@ -105,7 +105,8 @@ def describe_shown(shown_by_key: Mapping[str, Mapping[str, Value]]) -> list[str]
 def explain_moment(store: CheckedStore) -> list[str]:
     """Return the system's own explanations for any failure at this moment, such as an unsafe setting."""
     losses = store.choice.declared.known_losses if store.choice.declared else {}
-    return [losses[event] for event in _LOSS_EVENTS.get(store.moment.event, ()) if event in losses]
+    events = _LOSS_EVENTS.get(store.moment.event, ())
+    return list(dict.fromkeys(losses[event] for event in events if event in losses))
 
 
 def explanation_lines(store: CheckedStore) -> list[str]:
