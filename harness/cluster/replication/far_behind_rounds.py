@@ -92,6 +92,8 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
             writer = stage.await_write([a, b], overlap=False) or a  # They may have to notice the kill first.
             stage.play(ordinary_keys, writer, b)
             missed = _send_backlog(stage, writer, small_keys, large_keys)
+            if stage.leadership.has_shards:
+                missed = f"its share of {missed}"
             _do_housekeeping(store)
             store.moment = Event.FAR_BEHIND.of(c, missed)
             for keys in late_keys:

@@ -82,7 +82,7 @@ class Leadership:
             successor = self._failover(self._store.election_real_s).await_successor(old)
         except ConditionNotMet:
             return None
-        self.note_promotion("in each round")
+        self.note_promotion("in place of the lost leader")
         return successor
 
     def note_promotion(self, occasion: str) -> None:
