@@ -183,8 +183,9 @@ class RedisServer(WithAccount):
         is_durable = self._cutheal_appends
         if is_durable:
             losses = {event: text for event, text in losses.items() if event != "restart"}
-            if str(self._setting("appendfsync")).lower() != "always":
-                losses |= dict.fromkeys(("restart", "power_loss"), LOSS_WITHOUT_SYNC)
+        if str(self._setting("appendfsync")).lower() != "always":
+            events = ("restart", "power_loss") if is_durable else ("power_loss",)
+            losses = {**losses, **dict.fromkeys(events, LOSS_WITHOUT_SYNC)}
         return ReplicatedStore(
             functions={
                 "write": lambda client, key, value: call(client, "SET", key, value),
