@@ -25,6 +25,7 @@ from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import MariaDbCli
 from cutheal.systems.either_mode import route
 from cutheal.systems.mysql_dialects import (
+    CRASH_SAFE_LOGS,
     MARIADB,
     MYSQL,
     NODE_SETTINGS,
@@ -82,13 +83,19 @@ LOSS_IN_FAILOVER = (
     "To prevent the loss, use the settings "
 )
 
+LOSS_OF_LOGS = (
+    "A power loss can cut off the end of the primary's binary log, or damage a replica's relay log. "
+    "A replica may then lack commits, or never follow its primary again. "
+    f"The settings {CRASH_SAFE_LOGS} prevent that."
+)
+
 
 @dataclass(frozen=True)
 class MySQL(MySqlServer, Operated):
     """A MySQL or MariaDB primary with one replica behind one address, as a managed service has them.
 
-    `settings` are those of my.cnf. Only a failover or a drill promotes a replica. See `ReadyMade` and
-    `WithAccount` for the arguments.
+    `settings` are those of my.cnf. Only a failover or a drill promotes a replica. It takes the arguments
+    of `ReadyMade`, and `user`, `password` and `database`.
 
     Example:
         @pytest.mark.cluster(program=MySQL())
@@ -251,6 +258,14 @@ class MySQL(MySqlServer, Operated):
     @property
     def _dialect(self) -> Dialect:
         return MARIADB if self.installation().server.resolve().name == "mariadbd" else MYSQL
+
+    @property
+    def _cutheal_crash_losses(self) -> dict[str, str]:
+        losses, is_default_safe = super()._cutheal_crash_losses, self._dialect is MYSQL
+        syncs_binary_log = str(self._setting("sync_binlog", int(is_default_safe))) == "1"
+        if not (syncs_binary_log and is_on(self._setting("relay_log_recovery", is_default_safe))):
+            losses["power_loss"] = f"{losses.get('power_loss', '')} {LOSS_OF_LOGS}".lstrip()
+        return losses
 
     @property
     def _cutheal_semisync_switch(self) -> str | None:

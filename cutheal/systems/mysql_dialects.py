@@ -40,6 +40,9 @@ NODE_SETTINGS: Mapping[str, Any] = {
 SEMISYNC_TIMEOUT_MAX_MS = 2**32 - 1
 """This is 49 days."""
 
+CRASH_SAFE_LOGS = '"sync_binlog": 1 and "relay_log_recovery": True'
+"""MariaDB has neither by default."""
+
 WHILE_INSTALLING = "--defaults-file=./my.cnf --default-time-zone=SYSTEM"
 """The settings may name a time zone that is not loaded yet."""
 
@@ -130,7 +133,8 @@ MARIADB = Dialect(
     hold_commits="SET GLOBAL binlog_commit_wait_count = 100000, binlog_commit_wait_usec = 10000000",
     semisync=(
         '"rpl_semi_sync_master_enabled": True, "rpl_semi_sync_slave_enabled": True and '
-        f'"rpl_semi_sync_master_timeout": {SEMISYNC_TIMEOUT_MAX_MS}.'
+        f'"rpl_semi_sync_master_timeout": {SEMISYNC_TIMEOUT_MAX_MS}. To survive a power loss too, add '
+        f"{CRASH_SAFE_LOGS}."
     ),
 )
 

@@ -43,6 +43,7 @@ SEMISYNCHRONOUS = {
     "rpl_semi_sync_master_enabled": True,
     "rpl_semi_sync_slave_enabled": True,
 }
+CRASH_SAFE_LOGS = {"sync_binlog": 1, "relay_log_recovery": True}
 
 QUICK_SENTINEL = RedisSentinel(nodes=3, settings=APPEND_ONLY | {"down-after-milliseconds": 1000})
 PATIENT_SENTINEL = RedisSentinel(nodes=3, settings={"down-after-milliseconds": 30_000})
@@ -55,7 +56,7 @@ STORES = {
     "redis_cluster": RedisCluster(settings=APPEND_ONLY),
     "postgres": Postgres(nodes=3, settings=SYNCHRONOUS),
     "patroni": Patroni(nodes=3, settings={"synchronous_mode": True, "synchronous_mode_strict": True}),
-    "mysql": MySQL(nodes=3, settings=SEMISYNCHRONOUS),
+    "mysql": MySQL(nodes=3, settings=SEMISYNCHRONOUS | CRASH_SAFE_LOGS),
     "galera": Galera(),
     "mongodb": MongoReplicaSet(),
 }
@@ -153,18 +154,23 @@ def test_what_a_system_leaves_out_is_in_the_summary_and_is_no_note(cluster_facto
 @pytest.mark.parametrize(
     ("system", "event", "advised"),
     [
-        (MySQL(nodes=3), "failover", SEMISYNCHRONOUS),
+        (MySQL(nodes=3), "failover", STORES["mysql"].settings),
+        (MySQL(nodes=3, settings={"sync_binlog": 1}), "power_loss", CRASH_SAFE_LOGS),
         (Patroni(nodes=3), "failover", STORES["patroni"].settings),
         (Postgres(nodes=3), "failover", SYNCHRONOUS),
         (RedisSentinel(nodes=3), "restart", APPEND_ONLY),
         (Redis(nodes=3, settings={"appendonly": True}), "restart", {"appendfsync": "always"}),
     ],
-    ids=["mysql", "patroni", "postgres", "sentinel", "redis"],
+    ids=["mysql", "mysql_logs", "patroni", "postgres", "sentinel", "redis"],
 )
 def test_the_advised_settings_are_exactly_those_that_the_scenarios_are_run_with(system, event, advised):
     text = require(system).clients().replicated.known_losses[event]
     pairs = re.findall(r'"([\w-]+)": ("[^"]*"|\w+)', text)
     assert {name: literal_eval(value) for name, value in pairs} == advised
+
+
+def test_mysql_with_the_advised_settings_states_no_loss_in_a_crash():
+    assert require(STORES["mysql"]).clients().replicated.known_losses.keys() == {"failover"}
 
 
 def test_the_promises_are_those_of_the_system_unless_the_test_has_its_own(cluster_factory):
