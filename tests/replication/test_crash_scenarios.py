@@ -1,5 +1,7 @@
 """The scenarios `crash_points` and `power_loss` restart a store from the instants of a recorded run."""
 
+import os
+import signal
 from dataclasses import dataclass
 
 import pytest
@@ -87,6 +89,18 @@ def test_a_node_has_to_start_from_every_point(cluster_factory):
     cluster = cluster_of(cluster_factory, quirks.RewritesItsStateInPlace)
     with pytest.raises(NodeDied, match="ValueError"):
         cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+
+
+@pytest.mark.usefixtures("small_run")
+def test_further_exits_at_a_failed_point_are_no_second_failure(cluster_factory):
+    cluster = cluster_of(cluster_factory, quirks.RewritesItsStateInPlace)
+    with pytest.raises(NodeDied, match="ValueError"):
+        cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+    survivor = next(node for node in cluster.nodes if node.is_running)
+    os.kill(survivor.process.pid, signal.SIGTERM)
+    cluster.wait_until(lambda: survivor.is_running, False, within_s=600)
+    cluster.parts.waits.final_check()
+    assert survivor.condition == "crashed"
 
 
 @pytest.mark.usefixtures("small_run")

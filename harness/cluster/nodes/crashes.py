@@ -181,6 +181,12 @@ class NodeCrashes:
         self._expectations.append([])
         self._unreported.clear()
 
+    def excuse_current_process(self) -> None:
+        """Do not report the exit of the current process, whether it has happened or is yet to come."""
+        with self._lock:
+            self.take_latest()
+            self._accounted_for = self._node.process
+
     def doubt(self) -> str | None:
         """Describe a server that has exited, in a node that may have intended that or has replaced it."""
         node = self._node

@@ -91,6 +91,8 @@ def _try_point(
             evidence = _value_from_the_future(store, trial, point)
             if not (evidence or point.mapped_file):
                 _explain(trial, error)
+                for node in store.parts.nodes:  # The files that have stopped one node often stop others too.
+                    node.lifecycle.crashes.excuse_current_process()
                 raise
             store.verdict.withdraw_failure()
             run.skip(_STATE_ELSEWHERE if evidence else _SHARED_MAPPING)
