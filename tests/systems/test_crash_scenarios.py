@@ -1,12 +1,15 @@
 """Crash points and power losses fail a ready-made system with an unsafe setting, and pass the safe one."""
 
+import math
+
 import pytest
 
 from cutheal import NodeDied
-from cutheal.systems import Etcd, Galera, Postgres, Redis
+from cutheal.harness.cluster.replication import crash_rounds
+from cutheal.systems import Etcd, Galera, MySQL, Postgres, Redis
 from tests.systems.contract import require
 from tests.systems.fetched import ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX
-from tests.systems.test_replication import APPEND_ONLY, STORES, SYNCHRONOUS
+from tests.systems.test_replication import APPEND_ONLY, SEMISYNCHRONOUS, STORES, SYNCHRONOUS
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_linux, pytest.mark.timeout(900)]
 
@@ -28,9 +31,10 @@ def text_of(failure):
         (Postgres(nodes=3, settings=SYNCHRONOUS | {"fsync": "off"}), "power_loss", '"fsync"'),
         (Etcd(settings={"unsafe-no-fsync": True}), "power_loss", '"unsafe-no-fsync"'),
         (Redis(nodes=3, settings={"appendonly": True}), "power_loss", '"appendfsync"'),
+        (MySQL(nodes=3, settings=SEMISYNCHRONOUS), "power_loss", '"sync_binlog"'),
         (Galera(settings={"innodb_flush_log_at_trx_commit": 0}), "crash_points", "flush_log_at_trx_commit"),
     ],
-    ids=["postgres", "etcd", "redis", "galera"],
+    ids=["postgres", "etcd", "redis", "mysql", "galera"],
 )
 def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario, setting):
     with pytest.raises((AssertionError, NodeDied)) as failure:
@@ -45,10 +49,14 @@ def test_a_store_with_the_advised_settings_passes(cluster_factory, store, scenar
     assert check(cluster_factory, DURABLE_STORES[store], scenario).verdict == "passed"
 
 
-def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster_factory):
+def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster_factory, monkeypatch):
+    monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", math.inf)  # A busy machine fits few points into it.
     system = Etcd(version=ETCD_WITH_SNAPSHOT_BUG, settings=FREQUENT_SNAPSHOTS)
+    cluster = cluster_factory(program=require(system), disk=True)
     with pytest.raises(NodeDied, match=r"panic: .* state.commit"):
-        check(cluster_factory, system, "crash_points")
+        cluster.check_replication("crash_points")
+    (run,) = cluster.parts.crash_point_runs
+    assert run.tried < run.kinds / 4  # The steps of a snapshot are rare, so they come early.
 
 
 def test_etcd_with_the_fix_passes(cluster_factory):
