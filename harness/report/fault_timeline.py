@@ -108,9 +108,8 @@ def describe_fault(span: Span, it: str | None = None) -> str:
         node, predicate = outage
         clause = f"{'it' if node == it else node} {predicate}{' and wiped' if span.is_wiped else ''}"
     else:
-        clause = (
-            _describe_cut(span.facts) or _describe_machine_fault(span.facts) or f"{span.label} was active"
-        )
+        plain = span.label if span.until_ns == span.since_ns else f"{span.label} was active"
+        clause = _describe_cut(span.facts) or _describe_machine_fault(span.facts) or plain
     return clause + INHERITED_SUFFIX if span.is_inherited else clause
 
 

@@ -51,6 +51,10 @@ def test_faults_are_described_in_one_clause(faults: list[str], expected: str) ->
     assert describe_faults([fault(description, 0) for description in faults]) == expected
 
 
+def test_a_fault_without_a_duration_is_not_called_active() -> None:
+    assert describe_faults([fault("restart from a crash", 5, 5)]) == "restart from a crash"
+
+
 def test_only_a_fault_that_destroyed_data_outlasts_its_end() -> None:
     lost, spared = (
         fault("s1 lost its power: 2 writes lost", 1, 1),
