@@ -70,5 +70,4 @@ def test_the_members_that_are_chosen_for_an_entry_exist() -> None:
 
 
 def test_every_entry_has_an_example() -> None:
-    ours = [entry for entry in DOCUMENTED if entry is not RETURNED["Installation"]]
-    assert [entry.__name__ for entry in ours if "Example:" not in (entry.__doc__ or "")] == []
+    assert [entry.__name__ for entry in DOCUMENTED if "Example:" not in (entry.__doc__ or "")] == []

@@ -43,8 +43,8 @@ HOLD_MS = 120_000
 class Redis(RedisServer, Operated):
     """A Redis or Valkey primary with one replica behind one address, as a managed service has them.
 
-    `settings` are those of redis.conf. Only a failover or a drill promotes a replica. See `ReadyMade` and
-    `WithAccount` for the arguments.
+    `settings` are those of redis.conf. Only a failover or a drill promotes a replica. It takes the
+    arguments of `ReadyMade`, and `user`, `password` and `database`.
 
     Example:
         @pytest.mark.cluster(program=Redis())

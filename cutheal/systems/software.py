@@ -172,7 +172,12 @@ class Software:
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """A server that has been found."""
+    """A server that has been found.
+
+    Example:
+        found = Etcd().installation()
+        print(found.server, found.version)
+    """
 
     software: Software
     server: Path
