@@ -3,7 +3,8 @@
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import groupby, islice
 from typing import NamedTuple
 
 from cutheal.excerpt import printable
@@ -31,6 +32,9 @@ _BYTE = re.compile(r"(?<![^/])[0-9a-f]{2}(?![^/])", re.IGNORECASE)
 
 HASH_NAMES_MIN = 3
 """Such names count as numbers only where a directory has this many of them, because a hash scatters."""
+
+STEPS_SHOWN = 5
+"""A failure lists so many steps on each side of its point. Replacing a file safely takes five."""
 
 
 class Instant(NamedTuple):
@@ -123,6 +127,12 @@ class RecordedSteps:
         clause = self._phases.at(time).clause_for(node)
         return f"{text}, {clause}" if clause else text
 
+    def steps_around(self, node: str, time: float) -> tuple[list[str], list[str]]:
+        """Describe a node's last steps before an instant, and its next ones. Repetitions count as one."""
+        steps, index = self._steps[node], self._index(node, time)
+        earlier, later = reversed(steps[:index]), steps[index : self._index(node, self._ended)]
+        return _first_different(earlier)[::-1], _first_different(later)
+
     def mapped_file(self, time: float) -> str | None:
         """Name a file that may have had changes at an instant which the disk has seen only later.
 
@@ -155,6 +165,10 @@ class RecordedSteps:
             time = after.time if after else self._ended
             if not any(since < time <= until for since, until in self._gaps):
                 yield Instant(time, node), steps[index - 1] if index else None, after
+
+
+def _first_different(steps: Iterable[Step]) -> list[str]:
+    return [text for text, _ in islice(groupby(map(str, steps)), STEPS_SHOWN)]
 
 
 def _shape(step: Step | None, paths: Mapping[str, str]) -> Shape:

@@ -301,6 +301,11 @@ class CrashPointRun:
         """Return whether a node has been ready since the current point was restored."""
         return self._cluster.deployment.node(name).lifecycle.ready_at > self.restored_at
 
+    def steps_around(self, point: CrashPoint) -> tuple[list[str], list[str]]:
+        """Describe the last steps that the node of a point had made, and those that it had yet to make."""
+        assert self._recorded is not None, "the recording is finished"
+        return self._recorded.steps_around(point.node, point.time)
+
     def save_current(self, directory: Path) -> None:
         """Create a directory with the files that each node had at the current point. Raises OSError."""
         point = self.current

@@ -85,6 +85,14 @@ def test_a_failed_assertion_names_its_point_and_the_bundle_has_the_files_from_be
     assert json.loads((bundle_of(inner) / "crash-point/s2" / shop.FILE).read_text()) == []
 
 
+def test_a_failure_lists_the_steps_on_both_sides_of_its_point_in_their_order(inner):
+    body = 'assert "between syncing the data directory" not in str(point)'
+    result = run_shop(inner, "synced", power_loss=True, body=body)
+    done = ["  done:*syncing `orders.new`", "  done:*renaming *", "  done:*syncing the data directory"]
+    not_done = ["  not done: creating `orders.new`", "  not done: writing `orders.new`"]
+    result.stdout.fnmatch_lines([*done, *not_done], consecutive=True)
+
+
 def test_a_failure_at_a_point_with_a_shared_mapping_is_marked_as_not_tested(inner):
     headline = headline_of(run_shop(inner, "mapped", body="assert False"))
     assert headline.startswith("not tested: `orders.json` of s2")

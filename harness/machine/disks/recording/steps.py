@@ -41,7 +41,7 @@ class Step(NamedTuple):
     paths: tuple[str, ...]
 
     def __str__(self) -> str:
-        return self.action.format(*map(printable, self.paths))
+        return self.action.format(*map(printable, self.paths)).replace("`.`", "the data directory")
 
     @property
     def is_sync(self) -> bool:
