@@ -60,9 +60,9 @@ def masked_argument(argument: str) -> str:
     return f"{name}={MASK}" if _is_secret(name, value) else masked(argument)
 
 
-def masked_data(data: T) -> T:
+def masked_data(data: T, mask: Callable[[str], str] = masked) -> T:
     """Return a copy of nested lists, tuples and dicts in which every string is masked."""
-    return cast("T", _map_strings(data, cache(masked)))
+    return cast("T", _map_strings(data, cache(mask)))
 
 
 def learn(secret: str) -> None:

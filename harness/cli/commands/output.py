@@ -134,8 +134,16 @@ def print_result(arguments: argparse.Namespace, document: dict[str, Any], text: 
     """Print a command's result on stdout: `document` with `--json`, and `text` otherwise."""
     # Escape what stdout cannot encode, such as a lone surrogate, or "é" in an ASCII locale.
     encoding = sys.stdout.encoding or "utf-8"
-    shown = masked(text).encode(encoding, errors="backslashreplace").decode(encoding)
-    print(escape_json(json.dumps(masked_data(document))) if arguments.json else escape_on_github(shown))
+    shown = _masked_unless_path(text).encode(encoding, errors="backslashreplace").decode(encoding)
+    if arguments.json:
+        print(escape_json(json.dumps(masked_data(document, _masked_unless_path))))
+    else:
+        print(escape_on_github(shown))
+
+
+def _masked_unless_path(text: str) -> str:
+    """Scripts open the paths that a command returns, and a password may equal the name of a directory."""
+    return text if os.sep in text and os.path.exists(text) else masked(text)  # noqa: PTH110 - it never raises
 
 
 def stdout_has_reader() -> bool:
