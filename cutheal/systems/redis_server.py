@@ -1,6 +1,6 @@
 """What `Redis`, `RedisSentinel` and `RedisCluster` have in common."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
@@ -59,6 +59,10 @@ LOSS_IN_RESTART = (
     "A primary that is killed returns without its data, and its replicas then copy it. The settings "
     f'"appendonly": True and "appendfsync": "always" prevent that. {ONLY_FAILOVER_REMAINS}'
 )
+UNKNOWN_DURABILITY = (
+    "whether writes survive a kill, because cutheal cannot read an included file; "
+    'if that turns appendonly on, repeat "appendonly": True after the include'
+)
 
 
 @dataclass(frozen=True)
@@ -100,7 +104,7 @@ class RedisServer(WithAccount):
             problems.append(
                 "masterauth would make the replicas send a password that the primary does not have"
             )
-        if is_on(self._setting("protected-mode")) and not self.password:
+        if is_on(self._setting("protected-mode")) and not self.password and self.netns is not False:
             problems.append(
                 "protected-mode has to stay off, because the nodes connect to each other from other hosts"
             )
@@ -126,7 +130,7 @@ class RedisServer(WithAccount):
             "bind": self.netns is not False and not {"*", "0.0.0.0"}.isdisjoint(directive.arguments),
             "dir": value in (".", "./"),
             "daemonize": not is_on(value),
-            "logfile": not value.startswith(("/", "..")) or value.startswith("/dev/"),
+            "logfile": True,
             "requirepass": value == (self.password or ""),
             "cluster-enabled": is_on(value),
         }
@@ -148,8 +152,7 @@ class RedisServer(WithAccount):
 
     @property
     def _cutheal_appends(self) -> bool:
-        """Whether `appendonly` is on. If that is unknown, it counts as on, so that no loss is excused."""
-        return is_on(self._setting("appendonly")) or self._cutheal_is_unknown("appendonly")
+        return is_on(self._setting("appendonly"))
 
     def _account_problem(self) -> str | None:
         if self.database is not None and not str(self.database).isdecimal():
@@ -177,12 +180,18 @@ class RedisServer(WithAccount):
         return None
 
     def _cutheal_replicated(
-        self, call: Callable[..., Any], losses: Mapping[str, str], **options: Any
+        self,
+        call: Callable[..., Any],
+        losses: Mapping[str, str],
+        left_out: Sequence[str] = (),
+        **options: Any,
     ) -> ReplicatedStore:
         """Return the store for replication checks. `call` sends the words of a command over a connection."""
         is_durable = self._cutheal_appends
         if is_durable:
             losses = {event: text for event, text in losses.items() if event != "restart"}
+        elif self._cutheal_is_unknown("appendonly"):
+            left_out = [*left_out, UNKNOWN_DURABILITY]
         if str(self._setting("appendfsync")).lower() != "always":
             events = ("restart", "power_loss") if is_durable else ("power_loss",)
             losses = {**losses, **dict.fromkeys(events, LOSS_WITHOUT_SYNC)}
@@ -195,6 +204,7 @@ class RedisServer(WithAccount):
             conflicts="latest",
             durable=is_durable,
             known_losses=losses,
+            left_out=left_out,
             **options,
         )
 

@@ -5,6 +5,7 @@ import pytest
 from cutheal import ProgramError, Unsupported
 from cutheal.harness.programs.part import Part
 from cutheal.systems import Redis, RedisCluster, RedisSentinel
+from cutheal.systems.redis_server import UNKNOWN_DURABILITY
 from tests.systems.contract import require
 
 SAFE = "appendonly yes\nappendfsync always\n"
@@ -67,9 +68,22 @@ def test_cutheal_reads_what_the_server_reads(cluster_factory, write, files, sett
 
 
 @pytest.mark.parametrize("path", ["own.conf", "DIR/{name}.conf", "DIR/{name}*.conf", "DIR/missing.conf"])
-def test_a_file_that_only_the_node_can_find_excuses_no_loss(write, path):
-    assert believed(Redis(settings=write({}, {"appendonly": False, "include": path})))[0]
-    assert not believed(Redis(settings=write({}, {"include": path, "appendonly": False})))[0]
+def test_the_summary_says_what_a_file_may_hide_that_only_the_node_can_find(write, path):
+    def stated(settings):
+        store = require(RedisSentinel(settings=write({}, settings))).clients().replicated
+        return store.durable, UNKNOWN_DURABILITY in store.left_out
+
+    assert stated({"appendonly": False, "include": path}) == (False, True)
+    assert stated({"include": path, "appendonly": False}) == (False, False)
+    assert stated({"include": path, "appendonly": True}) == (True, False)
+
+
+def test_a_file_may_name_a_log_and_protect_servers_that_are_reached_on_loopback(
+    cluster_factory, write, tmp_path
+):
+    settings = write({"a": "logfile DIR/log\nprotected-mode yes"}, {"include": "DIR/a"})
+    assert cluster_factory(program=require(Redis(settings=settings, netns=False))).leader()
+    assert (tmp_path / "log").read_text()
 
 
 @pytest.mark.parametrize(("last", "is_lost"), [('save ""', True), ("save 60 1", False)])
@@ -81,7 +95,7 @@ def test_an_outage_is_predicted_from_an_included_file(write, last, is_lost):
 @pytest.mark.parametrize("system", [Redis, RedisSentinel, RedisCluster])
 def test_all_refused_settings_of_a_file_are_named_even_if_it_is_written_late(write, system):
     late = require(system(settings=write({}, {"include": "DIR/a"})))
-    lines = ["port 7000", "bind 127.0.0.1", "dir /a", "daemonize yes", "logfile /a/b", "slaveof a 1"]
+    lines = ["port 7000", "bind 127.0.0.1", "dir /a", "daemonize yes", "slaveof a 1"]
     lines += ["requirepass hunter2", "protected-mode yes", "min-replicas-to-write 5", "include DIR/a"]
     write({"a": "\n".join(lines)}, {})
     with pytest.raises(ProgramError) as caught:
