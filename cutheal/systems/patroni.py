@@ -169,6 +169,13 @@ class Patroni(PostgresServer):
     def _cutheal_takes_none(self, name: str) -> bool:
         return _is_dynamic(name) and name.partition(".")[0] in NULLABLE_SETTINGS
 
+    def _cutheal_crash_problem(self, nodes: Sequence[Node]) -> str | None:
+        for node in nodes:
+            with suppress(FileNotFoundError):
+                if not (node.data_dir / "data" / "postmaster.pid").stat().st_size:
+                    return "Patroni needs an operator to remove an empty postmaster.pid"
+        return None
+
     def _settings_problem(self) -> str | None:
         problems = []
         if local := [name for name in self._parameters if name.partition(".")[0] in LOCAL_SECTIONS]:

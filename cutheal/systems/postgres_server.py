@@ -201,8 +201,12 @@ class PostgresServer(WithAccount):
                 known_losses=self._cutheal_known_losses(),
                 housekeeping=lambda node: node.api.query(OWN_RULES + "CHECKPOINT"),
                 left_out=self._cutheal_left_out(),
+                crash_problem=self._cutheal_crash_problem,
             ),
         )
+
+    def _cutheal_crash_problem(self, nodes: Sequence[Node]) -> str | None:
+        return None
 
     def _cutheal_known_losses(self) -> dict[str, str]:
         losses = {}
