@@ -14,6 +14,7 @@ PROBE = "DROP DATABASE IF EXISTS `cutheal probe`"
 """A write that is replicated, leaves nothing behind, and needs no lock that an application can hold."""
 
 SWITCH_PREFIX = re.compile(r"^(skip|disable|enable)_")
+REPLICATION_OFF = re.compile(r"(?:skip|disable)_(log_(?:slave|replica)_updates|wsrep_on)")
 
 LIST_TIME_ZONES = r"""list_time_zones() {{
     mkdir -p tmp/zones
@@ -39,7 +40,8 @@ class MySqlServer(WithAccount):
     """The base class of systems that consist of MySQL or MariaDB servers."""
 
     def _cutheal_is_reserved(self, name: str) -> bool:
-        return any(map(super()._cutheal_is_reserved, (name, SWITCH_PREFIX.sub("", comparable(name)))))
+        switched_off = REPLICATION_OFF.fullmatch(comparable(name))
+        return super()._cutheal_is_reserved(switched_off[1] if switched_off else name)
 
     def _setting(self, name: str, default: object = None) -> Any:
         """Return the value of an option. One without a value is on, and a prefix such as skip- negates it."""

@@ -44,6 +44,8 @@ fi
 if [ -e demoted ]; then  # It has stopped cleanly, so its successor has all of its log.
     touch data/standby.signal && sync data/standby.signal data && rm demoted
 fi
+# A crash can leave this file empty. The server then refuses to start, so Debian's service removes it too.
+[ -s data/postmaster.pid ] || rm -f data/postmaster.pid
 release_segment() {{  # A killed server leaves its System V segment, unless that is marked for removal.
     until segment=$(sed -n "1{{/^$$\\$/!q}};7s/.* //p" data/postmaster.pid) && [ "$segment" ]
     do kill -0 $$ && sleep 0.05 || return; done
@@ -100,6 +102,7 @@ class Postgres(PostgresServer, EitherMode):
     name = "PostgreSQL"
     rejection = REJECTION
     stop_signal = signal.SIGINT  # This is a fast shutdown, in which the standbys get the whole log.
+    _cutheal_main_signal = signal.SIGINT
 
     def _cutheal_takes_none(self, name: str) -> bool:
         return False

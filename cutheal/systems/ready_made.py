@@ -18,6 +18,7 @@ from cutheal._compat.system_fields import (
     naming_collision,
     store_version,
 )
+from cutheal._compat.system_settings import spell_out_none
 from cutheal.masking import learn_settings
 from cutheal.systems.admin.errors import NO_ANSWER
 from cutheal.systems.downloads import NotFetched
@@ -49,7 +50,14 @@ UNPRIVILEGED_USER = "nobody"
 class Service(ExternalProgram):
     """A server whose service manager signals only its main process, which then stops the others."""
 
-    _cutheal_main_signal: int = signal.SIGTERM
+    _cutheal_signal: int = signal.SIGTERM
+    _cutheal_executable: str = ""
+
+    @property
+    def _cutheal_main_signal(self) -> int | None:
+        """It is None if a subclass has wrapped the command, because the wrapper may pass on no signal."""
+        is_own = isinstance(self.runs, Command) and self.runs.argv[0] == self._cutheal_executable
+        return self._cutheal_signal if is_own else None
 
 
 @dataclass(frozen=True)
@@ -91,7 +99,7 @@ class ReadyMade(DistributedSystem):
     takes_lists: ClassVar[bool] = False
     """Whether the server's file has a notation for a Python list."""
     _cutheal_main_signal: ClassVar[int | None] = None
-    """The signal that the server's service sends to its main process. With None, `stop_signal` applies."""
+    """The signal that the server's service sends to its main process. With None, all get SIGTERM."""
     _needs_netns: ClassVar[bool] = True
     _highest_minor: ClassVar[int] = 19
     """How high the second number of its versions goes. The float 3.1 may have been written as 3.10."""
@@ -111,6 +119,7 @@ class ReadyMade(DistributedSystem):
         if not isinstance(settings, Mapping) or not all(isinstance(name, str) for name in settings):
             raise ProgramError(f"{system}: settings: expected a dict of names and values, got {settings!r}")
         learn_settings(flattened(self.settings))
+        spell_out_none(self)
         bin_dir: object = self.bin_dir
         if bin_dir is not None and not isinstance(bin_dir, str | Path):
             raise ProgramError(f"{system}: bin_dir: expected a directory, got {bin_dir!r}")
@@ -256,10 +265,10 @@ class ReadyMade(DistributedSystem):
         }
         isolated = replace(command, env={**environment, **command.env}, inherit_env=False)
         # The program carries the signal, because a system may also have other servers, or the user's own.
-        main_signal = self._cutheal_main_signal if self.stop_signal == signal.SIGTERM else self.stop_signal
-        if main_signal is None:
+        if self._cutheal_main_signal is None:
             return ExternalProgram(isolated, connect=connect, **defaults | options)
-        return Service(isolated, connect=connect, _cutheal_main_signal=main_signal, **defaults | options)
+        defaults |= {"_cutheal_signal": self._cutheal_main_signal, "_cutheal_executable": command.argv[0]}
+        return Service(isolated, connect=connect, **defaults | options)
 
 
 def host_of(node: str) -> str:

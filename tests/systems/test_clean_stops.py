@@ -4,7 +4,7 @@ import re
 import signal
 import subprocess
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -52,6 +52,43 @@ def test_postgres_sends_its_whole_log_and_the_users_own_node_still_gets_sigterm(
     cluster = cluster_factory(program=require(WithOwnNode(netns=True)))
     assert cluster["own"].terminate().signal == signal.SIGTERM
     assert_standby_gets_the_shutdown_checkpoint(cluster)
+
+
+class StoppedImmediatelyInDrills(Postgres):
+    stop_signal = signal.SIGQUIT
+
+
+def test_the_stop_signal_of_a_subclass_applies_only_to_maintenance(cluster_factory):
+    (node,) = cluster_factory(program=require(StoppedImmediatelyInDrills(1))).nodes
+    node.terminate()
+    assert node.has_logged("fast shutdown")
+    node.restart()
+    node.injector.terminate(StoppedImmediatelyInDrills.stop_signal)
+    assert node.has_logged("immediate shutdown")
+
+
+class BehindAShell(Nats):
+    def programs(self, prefix):
+        return {
+            name: replace(own, runs=replace(own.runs, argv=["sh", "-c", '"$@"; :', "sh", *own.runs.argv]))
+            for name, own in super().programs(prefix).items()
+        }
+
+
+def test_all_processes_get_sigterm_if_a_subclass_wraps_the_server(cluster_factory, monkeypatch):
+    monkeypatch.setattr("cutheal.harness.cluster.nodes.lifecycle.SERVICE_STOP_REAL_S", 3600)
+    (node,) = cluster_factory(program=require(BehindAShell(1))).nodes
+    assert node.terminate().signal == signal.SIGTERM
+
+
+def test_postgres_starts_after_a_crash_that_has_left_its_lock_file_empty(cluster_factory):
+    (node,) = cluster_factory(program=require(Postgres(1))).nodes
+    node.kill()
+    (node.data_dir / "data" / "postmaster.pid").write_bytes(b"")
+    assert require(Patroni()).clients().replicated.crash_problem([node])
+    node.restart()
+    assert node.api.value("SELECT 1") == "1"
+    assert not Patroni().clients().replicated.crash_problem([node])
 
 
 @pytest.mark.slow

@@ -48,6 +48,18 @@ def test_one_line_names_all_refused_settings(system, settings):
 
 
 @pytest.mark.parametrize(
+    ("system", "settings", "query", "shown"),
+    [
+        (Postgres, {"log_statement": None}, "SHOW log_statement", "none"),
+        (MySQL, {"binlog-checksum": None, "enable-log-slave-updates": 1}, "SELECT @@binlog_checksum", "NONE"),
+    ],
+)
+def test_none_is_the_word_where_a_setting_has_that_value(cluster_factory, system, settings, query, shown):
+    cluster = cluster_factory(program=require(system(1, settings=settings)))
+    assert cluster.nodes[0].api.value(query) == shown
+
+
+@pytest.mark.parametrize(
     ("system", "file", "name"),
     [
         (Kafka, "kafka.properties", "broker.rack"),

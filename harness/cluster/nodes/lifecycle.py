@@ -278,15 +278,17 @@ class NodeLifecycle:
     def stop(self, *, by_force: bool, stop_signal: int = signal.SIGTERM) -> Exit:
         """Kill the node or shut it down, and wait for the exit, which other threads do not take for a crash.
 
-        A server whose service signals only its main process is stopped that way, whatever `stop_signal` is.
+        A server whose service signals only its main process is stopped that way, unless `stop_signal` is
+        another signal than that service's or SIGTERM.
         """
         node = self._node
+        main_signal = protocol.main_signal_of(node.program)
         self.crashes.settle(includes_start=False)
         with self.expecting_silence():
             node.stopping = node.process
             if by_force:
                 node.process.kill()
-            elif main_signal := protocol.main_signal_of(node.program):
+            elif main_signal and stop_signal in (signal.SIGTERM, main_signal):
                 self._stop_service(main_signal)
             elif stop_signal == signal.SIGTERM:
                 node.process.terminate()
