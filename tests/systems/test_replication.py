@@ -32,6 +32,7 @@ from cutheal.systems import (
     RedisCluster,
     RedisSentinel,
 )
+from cutheal.systems.redis_server import LOSS_IN_FAILOVER, LOSS_IN_RESTART
 from tests.systems.contract import require
 
 pytestmark = pytest.mark.timeout(900)
@@ -415,8 +416,8 @@ def test_sentinel_loses_all_data_if_a_primary_without_a_log_returns_quickly(clus
     with pytest.raises(AssertionError) as failure:
         cluster.check_replication("node_down", within_s=5, **BRIEFLY)
     assert "lost" in findings_of(cluster)
-    assert "appendonly" in words_of(failure)
-    assert "failover" not in words_of(failure)
+    assert LOSS_IN_RESTART in words_of(failure)
+    assert LOSS_IN_FAILOVER not in words_of(failure)
 
 
 def test_the_result_says_that_cutheal_has_promoted_a_replica(cluster_factory):
