@@ -8,7 +8,7 @@ class CrashPoint(Struct, frozen=True):
 
     Example:
         for point in points:
-            expected = {order for order, at in acknowledged.items() if at < point.time}
+            promised = {order for order, at in acknowledged.items() if at < point.time}
 
     Args:
         time: The instant, as a value of `time.monotonic()`.
