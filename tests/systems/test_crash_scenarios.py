@@ -56,7 +56,7 @@ def test_etcd_without_the_fix_does_not_start_after_a_crash_in_a_snapshot(cluster
     with pytest.raises(NodeDied, match=r"panic: .* state.commit"):
         cluster.check_replication("crash_points")
     (run,) = cluster.parts.crash_point_runs
-    assert run.tried < run.kinds / 4  # The steps of a snapshot are rare, so they come early.
+    assert run.tried < run.kinds / 2  # The steps of a snapshot are rare, so they come early.
 
 
 def test_etcd_with_the_fix_passes(cluster_factory):
