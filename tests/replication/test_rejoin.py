@@ -1,15 +1,20 @@
 """A cluster that does not form again shows why, once `within_s` has passed and again in its failure."""
 
+import os
+import signal
+from contextlib import suppress
 from dataclasses import dataclass
 
 import pytest
 
-from cutheal import Clients, ConditionNotMet, DistributedSystem, HttpClient, ReplicatedStore
+from cutheal import Clients, ConditionNotMet, DistributedSystem, HttpClient, NodeDied, ReplicatedStore
 from cutheal.harness.cluster.replication import rejoin
 from tests.replication.stores import long_bugs
 from tests.replication.subjects import KEYS, program
 
 pytestmark = pytest.mark.takes_long
+
+ADVICE = "Set `quorum` to 2."
 
 
 def has_joined(api):
@@ -37,7 +42,7 @@ class NeverFormsAgain(DistributedSystem):
         pass
 
     def clients(self):
-        replicated = ReplicatedStore(functions=KEYS["eventual"])
+        replicated = ReplicatedStore(functions=KEYS["eventual"], known_losses={"partition": ADVICE})
         return Clients(connect=lambda node: HttpClient(node.address), store={}, replicated=replicated)
 
 
@@ -62,3 +67,19 @@ def test_the_logs_and_the_differences_are_printed_early_and_are_in_the_failure(
         assert "has another cluster ID" in text
         assert "update-1-" in text
     assert "differ" in str(failure.value).partition("\n")[0]
+
+
+@pytest.mark.needs_linux
+def test_a_node_that_exits_after_a_fault_gets_the_advice_of_its_system(cluster_factory):
+    cluster = cluster_factory(program=NeverFormsAgain())
+    running = [cluster["s1"].process.pid]
+
+    def read(api, key):
+        if any(fault.ended for fault in cluster.parts.faults.injected):
+            with suppress(IndexError):  # Only the first read ends the node.
+                os.kill(running.pop(), signal.SIGTERM)
+        return KEYS["eventual"]["read"](api, key)
+
+    with pytest.raises(NodeDied) as failure:
+        cluster.check_replication("partition", read=read, stories=["update"], for_s=0.5)
+    assert ADVICE in failure.value.__notes__

@@ -9,7 +9,7 @@ from cutheal.harness.cluster.replication import crash_rounds
 from cutheal.systems import Etcd, Galera, MySQL, Postgres, Redis
 from tests.systems.contract import require
 from tests.systems.fetched import ETCD_WITH_SNAPSHOT_BUG, ETCD_WITH_SNAPSHOT_FIX
-from tests.systems.test_replication import APPEND_ONLY, SEMISYNCHRONOUS, STORES, SYNCHRONOUS
+from tests.systems.test_replication import APPEND_ONLY, SEMISYNCHRONOUS, STORES, SYNCHRONOUS, words_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_linux, pytest.mark.timeout(900)]
 
@@ -19,10 +19,6 @@ FREQUENT_SNAPSHOTS = {"snapshot-count": 300}
 
 def check(cluster_factory, system, scenario):
     return cluster_factory(program=require(system), disk=True).check_replication(scenario)
-
-
-def text_of(failure):
-    return " ".join(" ".join([str(failure.value), *getattr(failure.value, "__notes__", ())]).split())
 
 
 @pytest.mark.parametrize(
@@ -40,7 +36,7 @@ def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario,
     with pytest.raises((AssertionError, NodeDied)) as failure:
         check(cluster_factory, system, scenario)
     print(failure.value)
-    assert setting in text_of(failure)
+    assert setting in words_of(failure)
 
 
 @pytest.mark.parametrize("store", DURABLE_STORES)

@@ -3,7 +3,7 @@
 import pymongo
 import pytest
 
-from cutheal import LONG_SCENARIOS
+from cutheal import LONG_SCENARIOS, NodeDied
 from cutheal.systems import Etcd, Galera, MongoReplicaSet, MySQL, Postgres
 from tests.systems.contract import require
 from tests.systems.test_replication import STORES, SYNCHRONOUS, findings_of, words_of
@@ -26,7 +26,7 @@ LOSE_WRITES_IN_A_FAILOVER = ("redis", "sentinel", "redis_cluster")
 )
 def test_an_unsafe_setting_fails_and_is_named(cluster_factory, system, scenario, setting):
     cluster = cluster_factory(program=require(system))
-    with pytest.raises(AssertionError) as failure:
+    with pytest.raises((AssertionError, NodeDied)) as failure:  # Galera may abort when it meets both halves.
         cluster.check_replication(scenario)
     print(failure.value)
     assert setting in words_of(failure)

@@ -73,7 +73,7 @@ def findings_of(cluster):
 
 
 def words_of(failure):
-    return " ".join(str(failure.value).split())
+    return " ".join(" ".join([str(failure.value), *getattr(failure.value, "__notes__", ())]).split())
 
 
 def promotions_in(result):

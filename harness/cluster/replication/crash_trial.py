@@ -21,7 +21,7 @@ from cutheal.harness.cluster.crash_points.point import CrashPoint
 from cutheal.harness.cluster.crash_points.run import CrashPointRun
 from cutheal.harness.cluster.replication.agreement import await_all_keys, await_changes
 from cutheal.harness.cluster.replication.changes import await_writers, make_changes
-from cutheal.harness.cluster.replication.failure import explain_moment
+from cutheal.harness.cluster.replication.failure import explain_broken_node
 from cutheal.harness.cluster.replication.keys import Change
 from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.rejoin import await_return
@@ -90,7 +90,7 @@ def _try_point(
         except (AssertionError, NodeDied) as error:
             evidence = _value_from_the_future(store, trial, point)
             if not (evidence or point.mapped_file):
-                _explain(trial, error)
+                explain_broken_node(trial, error)
                 for node in store.parts.nodes:  # The files that have stopped one node often stop others too.
                     node.lifecycle.crashes.excuse_current_process()
                 raise
@@ -102,14 +102,6 @@ def _try_point(
         agreed = trial.keys.agreed_values
         trial_keys += [key for key in agreed if agreed[key] is not None and key not in store.keys.stories]
     return None
-
-
-def _explain(trial: CheckedStore, error: Exception) -> None:
-    """Complete the error of a node that does not start. Other failures already have these texts."""
-    if trial.verdict.result.verdict != "failed":
-        trial.verdict.fail(f"A node does not work {trial.moment}")
-        for text in explain_moment(trial):
-            error.add_note(text)
 
 
 def _leftover(store: CheckedStore, key: str) -> str | None:

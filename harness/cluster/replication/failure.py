@@ -109,6 +109,14 @@ def explain_moment(store: CheckedStore) -> list[str]:
     return list(dict.fromkeys(losses[event] for event in events if event in losses))
 
 
+def explain_broken_node(store: CheckedStore, error: Exception) -> None:
+    """Complete the error of a node that exits or does not start. Other failures already have these texts."""
+    if store.verdict.result.verdict != "failed":
+        store.verdict.fail(f"A node does not work {store.moment}")
+        for text in explain_moment(store):
+            error.add_note(text)
+
+
 def explanation_lines(store: CheckedStore) -> list[str]:
     """Return the texts of `explain_moment` as paragraphs of a failure."""
     return [line for explanation in explain_moment(store) for line in _paragraph(explanation)]

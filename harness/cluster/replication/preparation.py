@@ -1,7 +1,7 @@
 """Validates the arguments of `cluster.check_replication`, and runs the check with its clients and history."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from typing import cast
 
@@ -18,6 +18,7 @@ from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.replication.check import run_check
 from cutheal.harness.cluster.replication.contents import Contents
 from cutheal.harness.cluster.replication.crash_trial import StateElsewhere
+from cutheal.harness.cluster.replication.failure import explain_broken_node
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.large_values import LargeValueClient
 from cutheal.harness.cluster.replication.preflight import set_up
@@ -29,6 +30,7 @@ from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
 from cutheal.harness.cluster.replication.store import CALL, FOR_NODE_S, WITHIN_NODE_S, CheckedStore
 from cutheal.harness.cluster.replication.stories import LARGE_VALUES, LAST_DELETE
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
+from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.programs.replicated_store import FUNCTIONS
@@ -73,8 +75,13 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
             require_own_disks(parts, f"{CALL}({plan.scenario!r})")
         if setup := choice.functions.get("setup"):
             set_up(store, setup, choice.setup_connect)
-        with suppress(StateElsewhere):  # The verdict has the reason.
+        try:
             run_check(stage, scenario)
+        except StateElsewhere:
+            pass  # The verdict has the reason.
+        except NodeDied as error:
+            explain_broken_node(store, error)
+            raise
         verdict.conclude()
     if parts.mode.strict and (reasons := verdict.reasons_not_tested):
         raise FaultNotApplied.because(
