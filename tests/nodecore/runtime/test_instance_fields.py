@@ -130,7 +130,8 @@ def test_a_registration_and_a_patch_bring_every_field_to_all_nodes(cluster: Clus
         return [{field: instance.get(field) for field in expected} for instance in instances]
 
     write("POST", 1, expected)
-    write("POST", 2, {})
+    # While the ring is new, a peer's older copy that is healthy prevails over a patch that says otherwise.
+    write("POST", 2, {"healthy": False} if is_ephemeral else {})
     write("PATCH", 2, expected)
     cluster.wait_until(
         lambda: {node.name: held_by(node) for node in cluster.nodes},
