@@ -92,7 +92,8 @@ def test_a_long_partition_kills_the_odd_node_and_writes_to_both_halves_until_its
 @pytest.mark.usefixtures("small_backlog")
 def test_a_replica_that_cannot_catch_up_fails_with_its_own_words(cluster_factory):
     cluster = cluster_of(cluster_factory, long_bugs.PrimaryHasNoSnapshots)
-    with pytest.raises(AssertionError, match=r"\As3 has made no progress(.*\n)+.*has been recycled"):
+    stalled = r"\A(s3 has|s2 and s3 have) made no progress"  # Fast clients can outrun s2 as well.
+    with pytest.raises(AssertionError, match=rf"{stalled}(.*\n)+.*has been recycled"):
         cluster.check_replication("far_behind", KEYS, nodes=["s1"], for_s=1, within_s=4)
     assert findings_of(cluster)
 
