@@ -23,8 +23,11 @@ _BUFFER_BYTES = 1 << 22
 _HIDDEN_RATE = 0x7FFF_C0DE
 """A limit of 2 GB/s, which serves as a mark. Few settings of a socket are still reported when it is freed."""
 
-_TCP_INFO = struct.Struct("=112xQ32xII")
-"""`tcpi_max_pacing_rate`, `tcpi_data_segs_in` and `tcpi_data_segs_out`."""
+REPORT_DELAY_REAL_S = 0.1
+"""How long the kernel may take to report a socket that has just been closed."""
+
+_TCP_INFO = struct.Struct("=56xI52xQQ24xII")
+"""`tcpi_last_ack_recv`, `tcpi_max_pacing_rate`, `tcpi_bytes_acked`, `tcpi_data_segs_in` and `..._out`."""
 
 _BPF = struct.Struct("=HBBI")
 _LOAD_HALFWORD, _JUMP_IF_EQUAL, _RETURN = 0x28, 0x15, 0x06
@@ -39,6 +42,8 @@ class Usage(NamedTuple):
     received: int
     sent: int
     is_new: bool = True
+    silent_real_s: float = 0.0
+    """How long it had heard nothing from the server when the kernel reported it. It is 0 if it never did."""
 
 
 def hide_from_watches(sock: socket.socket) -> None:
@@ -74,15 +79,29 @@ class ConnectionWatch:
         """Return what each connection has carried since the start of the watch."""
         current = self._open_connections()
         self._read_closed()
-        current |= self._closed
-        # A socket that was reset is reported nowhere until its process closes it.
-        self.is_complete = not self._has_overflowed and self._at_start.keys() <= current.keys()
+        # A socket that was reset is reported nowhere until its process closes it. So one that was open at the
+        # start may be missing, and one that turns up after a silence may be older than the watch.
+        undated = {
+            cookie
+            for cookie, usage in self._closed.items()
+            if cookie not in self._at_start and usage.silent_real_s > REPORT_DELAY_REAL_S
+        }
+        current |= {cookie: usage for cookie, usage in self._closed.items() if cookie not in undated}
+        self.is_complete = not (self._has_overflowed or undated) and self._at_start.keys() <= current.keys()
         for cookie in current.keys() & self._at_start.keys():
             now, before = current[cookie], self._at_start[cookie]
             current[cookie] = Usage(
                 now.port, now.received - before.received, now.sent - before.sent, is_new=False
             )
         return list(current.values())
+
+    def forget_ended_connections(self) -> None:
+        """Disregard the connections that have ended so far, unless they were seen open at the start.
+
+        The kernel reports a closed socket with a delay, so the first reports may be about an earlier time.
+        """
+        self._read_closed()
+        self._closed = {cookie: usage for cookie, usage in self._closed.items() if cookie in self._at_start}
 
     def close(self) -> None:
         """Stop watching."""
@@ -111,9 +130,12 @@ class ConnectionWatch:
         found = {}
         for entry in entries:
             if entry.remote_port in self._ports and (info := entry.attribute(INET_DIAG_INFO)):
-                rate, received, sent = _TCP_INFO.unpack_from(info)
+                last_ack_ms, rate, acked_bytes, received, sent = _TCP_INFO.unpack_from(info)
+                silent_real_s = last_ack_ms / 1000 if acked_bytes else 0.0  # The handshake counts as a byte.
                 if rate != _HIDDEN_RATE:
-                    found[entry.cookie] = Usage(entry.remote_port, received, sent)
+                    found[entry.cookie] = Usage(
+                        entry.remote_port, received, sent, silent_real_s=silent_real_s
+                    )
         return found
 
 

@@ -9,9 +9,6 @@ from cutheal.harness.faults.node_links import Channel, Link, socket_address
 from cutheal.harness.machine.sockets.connection_watch import ConnectionWatch, Usage
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 
-REPORT_DELAY_REAL_S = 0.1
-"""How long the kernel may take to report a socket that has just been closed."""
-
 _POLL_REAL_S = 0.025
 
 
@@ -35,6 +32,11 @@ class CutTraffic:
         with suppress(OSError):
             upstreams = {_port(link.upstream) for link in self._links.values()}
             self._watch = ConnectionWatch(self._links.keys() | upstreams)
+
+    def begin(self) -> None:
+        """Note that the cut is in place. A connection that has ended by now is no evidence of its effect."""
+        if self._watch:
+            self._watch.forget_ended_connections()
 
     def record(
         self, dropped_datagrams: int, dead: Collection[str], delay_real_s: float, *, has_pushes: bool
@@ -82,9 +84,8 @@ class CutTraffic:
         for link in filter(None, (self._links.get(usage.port) for usage in self._usage)):
             if link.name in self._cuts_replies and _port(link.upstream) in pushing_ports:
                 return f"{link.target} has sent data that may have been meant for {link.source}"
-        return (
-            None if self._watch and self._watch.is_complete else "the kernel did not report every connection"
-        )
+        is_complete = self._watch and self._watch.is_complete
+        return None if is_complete else "the kernel did not report when every connection was used"
 
 
 def _port(address: str) -> int:
