@@ -63,6 +63,7 @@ UNKNOWN_DURABILITY = (
     "whether writes survive a kill, because cutheal cannot read an included file; "
     'if that turns appendonly on, repeat "appendonly": True after the include'
 )
+UNREAD_FILE = ", unless an included file that cutheal cannot read changes that"
 
 
 @dataclass(frozen=True)
@@ -173,10 +174,12 @@ class RedisServer(WithAccount):
         at_stop = str(self._setting("shutdown-on-sigterm")).lower().split()
         if self._cutheal_appends or "save" in at_stop:
             return None
+        is_unknown = any(map(self._cutheal_is_unknown, ("appendonly", "save", "shutdown-on-sigterm")))
+        doubt = UNREAD_FILE if is_unknown else ""
         if not self._setting("save", "3600 1"):
-            return f'{self.name} is configured to keep nothing on disk (save "", appendonly no)'
+            return f'{self.name} is configured to keep nothing on disk (save "", appendonly no){doubt}'
         if "nosave" in at_stop:
-            return f"{self.name} is configured not to save at a stop (shutdown-on-sigterm nosave)"
+            return f"{self.name} is configured not to save at a stop (shutdown-on-sigterm nosave){doubt}"
         return None
 
     def _cutheal_replicated(

@@ -5,7 +5,7 @@ import pytest
 from cutheal import ProgramError, Unsupported
 from cutheal.harness.programs.part import Part
 from cutheal.systems import Redis, RedisCluster, RedisSentinel
-from cutheal.systems.redis_server import UNKNOWN_DURABILITY
+from cutheal.systems.redis_server import UNKNOWN_DURABILITY, UNREAD_FILE
 from tests.systems.contract import require
 
 SAFE = "appendonly yes\nappendfsync always\n"
@@ -76,6 +76,21 @@ def test_the_summary_says_what_a_file_may_hide_that_only_the_node_can_find(write
     assert stated({"appendonly": False, "include": path}) == (False, True)
     assert stated({"include": path, "appendonly": False}) == (False, False)
     assert stated({"include": path, "appendonly": True}) == (True, False)
+
+
+def test_a_scenario_that_such_a_file_rules_out_says_so(cluster_factory, write):
+    files = {f"redis{number}.conf": SAFE for number in (1, 2, 3)}
+    system = Redis(3, settings=write(files, {"include": "DIR/{name}.conf"}), netns=False)
+    cluster = cluster_factory(program=require(system))
+    assert cluster.check_replication("power_loss").verdict == "not applicable"
+    assert any(UNKNOWN_DURABILITY in text for _, text in cluster.parts.remarks.take())
+
+
+@pytest.mark.parametrize(("path", "is_in_doubt"), [("own.conf", True), ("DIR/a", False)])
+def test_the_prediction_of_an_outage_admits_that_a_file_was_not_read(write, path, is_in_doubt):
+    settings = write({"a": ""}, {"save": "", "include": path})
+    loss = Part("", require(Redis(settings=settings, netns=False))).outage_loss
+    assert (UNREAD_FILE in loss) is is_in_doubt
 
 
 def test_a_file_may_name_a_log_and_protect_servers_that_are_reached_on_loopback(

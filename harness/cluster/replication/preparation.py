@@ -64,30 +64,39 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
     parts.deployment.require(CALL)
     if plan.scenario not in tuple(BY_NAME):
         raise ValueError(f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(BY_NAME)}")
-    scenario, verdict = BY_NAME[plan.scenario], ResultBuilder(plan.scenario)
+    verdict = ResultBuilder(plan.scenario)
     choice = _choose_store(parts, plan)
     with outside_hosts(), _open(parts, plan, choice, verdict) as store:
         stage = Stage(store, plan.backlog_keys)
         if reason := _why_not_applicable(stage, plan.scenario):
             verdict.rule_out(reason)
-            return verdict.result
-        if scenario.records_disks:
-            require_own_disks(parts, f"{CALL}({plan.scenario!r})")
-        if setup := choice.functions.get("setup"):
-            set_up(store, setup, choice.setup_connect)
-        try:
-            run_check(stage, scenario)
-        except StateElsewhere:
-            pass  # The verdict has the reason.
-        except NodeDied as error:
-            explain_broken_node(store, error)
-            raise
-        verdict.conclude()
+        else:
+            _run(stage, plan.scenario)
+        # These may also be why the scenario is not applicable, and say how to change that.
+        for text in choice.declared.left_out if choice.declared else ():
+            verdict.note_limit_of_system(text)
     if parts.mode.strict and (reasons := verdict.reasons_not_tested):
         raise FaultNotApplied.because(
             f"{CALL}({plan.scenario!r}) has tested nothing (--cutheal-strict): {reasons[0]}"
         )
     return verdict.result
+
+
+def _run(stage: Stage, name: str) -> None:
+    """Set up the store, and take it through a scenario that applies to it."""
+    store, scenario = stage.store, BY_NAME[name]
+    if scenario.records_disks:
+        require_own_disks(store.parts, f"{CALL}({name!r})")
+    if setup := store.choice.functions.get("setup"):
+        set_up(store, setup, store.choice.setup_connect)
+    try:
+        run_check(stage, scenario)
+    except StateElsewhere:
+        pass  # The verdict has the reason.
+    except NodeDied as error:
+        explain_broken_node(store, error)
+        raise
+    store.verdict.conclude()
 
 
 def _choose_store(parts: ClusterParts, plan: ReplicationPlan) -> StoreChoice:
