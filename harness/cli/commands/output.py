@@ -132,12 +132,12 @@ def add_json(parser: argparse.ArgumentParser) -> None:
 
 def print_result(arguments: argparse.Namespace, document: dict[str, Any], text: str) -> None:
     """Print a command's result on stdout: `document` with `--json`, and `text` otherwise."""
-    # Escape what stdout cannot encode, such as a lone surrogate, or "é" in an ASCII locale.
-    encoding = sys.stdout.encoding or "utf-8"
-    shown = _masked_unless_path(text).encode(encoding, errors="backslashreplace").decode(encoding)
     if arguments.json:
         print(escape_json(json.dumps(masked_data(document, _masked_unless_path))))
     else:
+        # Escape what stdout cannot encode, such as a lone surrogate, or "é" in an ASCII locale.
+        encoding = sys.stdout.encoding or "utf-8"
+        shown = _masked_unless_path(text).encode(encoding, errors="backslashreplace").decode(encoding)
         print(escape_on_github(shown))
 
 
