@@ -64,6 +64,11 @@ class RemarkKind(Enum):
         Display.FIRST,
         "tests whose cuts were not checked for having met any traffic",
     )
+    BYPASS_UNCHECKED = (
+        "bypass_unchecked",
+        Display.FIRST,
+        "tests whose nodes could have bypassed a cut unnoticed",
+    )
     NO_NAMESPACES = (
         "no_namespaces",
         Display.FIRST,
@@ -88,7 +93,9 @@ class RemarkKind(Enum):
         self.heading = heading
 
 
-ONLY_AFTER_A_PASS = frozenset({RemarkKind.IDLE_FAILOVER, RemarkKind.IDLE_SUCCESSOR})
+ONLY_AFTER_A_PASS = frozenset(
+    {RemarkKind.IDLE_FAILOVER, RemarkKind.IDLE_SUCCESSOR, RemarkKind.BYPASS_UNCHECKED}
+)
 """These say nothing about a test that has failed anyway."""
 
 FAILS_STRICT_RUN = frozenset(

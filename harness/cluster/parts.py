@@ -17,6 +17,7 @@ from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.operation import MethodCall
 from cutheal.harness.machine.logs.logs import LogFollower
+from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.remarks import Remark, RemarkKind, Remarks
 
@@ -196,11 +197,21 @@ class ClusterParts:
         self.node_warnings.look()
         self.remarks.add(RemarkKind.DEAD_THREAD, *self.node_warnings.take_dead_threads())
         self.remarks.add(RemarkKind.SHARED_FILE, *self.node_warnings.shared_files())
+        self.remarks.add(RemarkKind.BYPASS_UNCHECKED, *self._unseen_bypasses(since))
         self.remarks.add(RemarkKind.UNCHECKED, *self.waits.doubtful_data.describe(since))
         for run in self.crash_point_runs:
             run.add_summary()
         for drill in self.drills_since(since):
             self.remarks.add(RemarkKind.DRILL_WARNING, *(f"{drill.title}: {text}" for text in drill.warnings))
+
+    def _unseen_bypasses(self, since: float) -> list[str]:
+        links = self.deployment.links
+        if not isinstance(links, LinkNetwork):
+            return []
+        faults = [fault for fault in self.faults.injected if fault.ended is None or fault.ended >= since]
+        edges = [edge for fault in faults for edge in fault.edges]
+        journaled = links.bypass_monitor.journals.names if links.bypass_monitor else ()
+        return self.node_warnings.unseen_bypasses(edges, journaled)
 
     def take_remarks(self) -> list[Remark]:
         """Return the remarks that no summary has yet, and forget them."""

@@ -1,5 +1,6 @@
 """Learns from the journals of Python nodes about connections that are too short for the detector."""
 
+from collections.abc import Collection
 from pathlib import Path
 
 from cutheal.harness.machine.logs.logs import LogFollower
@@ -15,6 +16,11 @@ class JournaledBypasses:
     def __init__(self) -> None:
         self._journals: dict[str, tuple[str, LogFollower]] = {}
         self._barred: Barred = {}
+
+    @property
+    def names(self) -> Collection[str]:
+        """The nodes that write a journal."""
+        return self._journals.keys()
 
     def watch(self, launch: Launch) -> None:
         """Follow the journal of a process that is about to start, if it writes one."""
