@@ -35,7 +35,7 @@ PACKAGES = (
 WHEELS = ("redis",)
 """What the guest needs besides cutheal and its dependencies."""
 
-PLATFORMS = ("manylinux2014_aarch64", "manylinux_2_28_aarch64", "manylinux_2_34_aarch64")
+PLATFORM = "aarch64-manylinux_2_34"
 
 APT_CONFIGURATION = """
 APT::Architecture "arm64";
@@ -102,9 +102,12 @@ def _fill_root(root: Path, archives: list[Path]) -> None:
     for name in ("passwd", "group"):
         shutil.copyfile(root / f"usr/share/base-passwd/{name}.master", root / "etc" / name)
     (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
-    pip = [sys.executable, "-m", "pip", "install", "--no-compile", "--target", str(root / SITE_PACKAGES)]
-    pip += ["--only-binary=:all:", f"--python-version={PYTHON_VERSION}"]
-    _run(*pip, *(f"--platform={platform}" for platform in PLATFORMS), "--editable", str(ROOT), *WHEELS)
+    # uv evaluates environment markers for the guest. pip would evaluate them for this machine's Python, and
+    # leave out a dependency that only the guest's needs.
+    install = [sys.executable, "-m", "uv", "pip", "install", "--target", str(root / SITE_PACKAGES)]
+    install += [f"--python-version={PYTHON_VERSION}", f"--python-platform={PLATFORM}"]
+    install += ["--only-binary=:all:", "--no-binary=cutheal"]
+    _run(*install, "--link-mode=copy", "--editable", str(ROOT), *WHEELS)
     compile_modules(root / SITE_PACKAGES, root / f"usr/lib/python{PYTHON_VERSION}")
 
 
