@@ -1,10 +1,3 @@
-from ._compat.names import CannotDo as CannotDo
-from ._compat.names import FaultNotInForce as FaultNotInForce
-from ._compat.names import NoHosts as NoHosts
-from ._compat.names import NoRoom as NoRoom
-from ._compat.names import NotReached as NotReached
-from ._compat.names import Unsure as Unsure
-from ._compat.programs import ForeignProgram as ForeignProgram
 from .errors import CuthealError as CuthealError
 from .harness.checkers import MODELS as MODELS
 from .harness.checkers import BadOperation as BadOperation

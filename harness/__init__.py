@@ -1,21 +1,8 @@
 """The test harness: it starts systems under test, injects faults, and checks the results."""
 
-from typing import TYPE_CHECKING
+if __name__ == "harness":
+    # An editable install puts the checkout on sys.path, where this package would hide a project's own
+    # directory of the same name that has no __init__.py.
+    from pkgutil import extend_path
 
-if TYPE_CHECKING:
-    from cutheal.harness.faults.cut import Cut as Cut
-else:  # each process of the harness imports this file
-    __all__ = ["Cut"]
-
-    def __getattr__(name: str) -> object:
-        if name != "Cut":
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from cutheal.harness.faults.cut import Cut  # noqa: PLC0415
-
-        return Cut
-
-
-if __name__ == "harness":  # the name of earlier releases
-    from cutheal._compat.imports import alias_package
-
-    alias_package(__name__)
+    __path__ = extend_path(__path__, __name__)[1:]

@@ -6,9 +6,4 @@ machine, and the packages around it do the I/O.
 R1 to R28 in docstrings and tests refer to the requirements in docs/nodecore/protocol.md.
 """
 
-from cutheal.version import __version__ as __version__  # Earlier releases had it only here.
-
-if __name__ == "nodecore":  # Earlier releases had this package at the top level.
-    from cutheal._compat.imports import alias_package
-
-    alias_package(__name__)
+from cutheal.version import __version__ as __version__

@@ -63,5 +63,5 @@ def test_the_test_in_the_readme_loads_no_optional_part(tmp_path: Path) -> None:
     )
     assert result.returncode == 0, result.stdout
     modules = (tmp_path / "modules.txt").read_text().split()
-    parts = [*optional_parts(), "cutheal._compat.moved"]
+    parts = optional_parts()
     assert {module for module in modules if is_optional(module, parts)} == STILL_LOADED

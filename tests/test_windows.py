@@ -60,7 +60,6 @@ def test_plain_neighbor(): pass
 """,
     "test_name.py": "from cutheal import Wsgi",
     "test_system.py": "from cutheal.systems import Redis",
-    "test_old_path.py": "from harness.programs import Wsgi",
     "cluster_suite/conftest.py": "from cutheal import Wsgi",
     "cluster_suite/test_below.py": PLAIN_TEST,
 }
@@ -115,7 +114,7 @@ def test_only_the_tests_that_use_cutheal_are_refused(
     result = python("-m", "pytest", "--junitxml=junit.xml", *options.split())
     assert result.returncode == pytest.ExitCode.TESTS_FAILED, result.stdout
     tests = ["test_cluster", "test_link", "test_late_request", "test_mark"]
-    files = ["test_name.py", "test_system.py", "test_old_path.py", "cluster_suite"]
+    files = ["test_name.py", "test_system.py", "cluster_suite"]
     assert problems_by_test(tmp_path / "junit.xml") == {
         **dict.fromkeys(tests, refusal),
         **{file.removesuffix(".py"): f"{file}: {refusal}" for file in files},

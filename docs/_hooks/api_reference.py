@@ -119,15 +119,10 @@ def _system_paths() -> dict[str, str]:
 
 
 def _exported_paths() -> dict[str, str]:
-    """Map each exported name, except for the aliases of earlier releases, to its dotted path."""
+    """Map each exported name to its dotted path."""
     stub = ast.parse(Path(cutheal.__file__).with_suffix(".pyi").read_text())
     imports = [node for node in stub.body if isinstance(node, ast.ImportFrom)]
-    return {
-        alias.name: f"cutheal.{node.module}.{alias.name}"
-        for node in imports
-        for alias in node.names
-        if not str(node.module).startswith("_compat")
-    }
+    return {alias.name: f"cutheal.{node.module}.{alias.name}" for node in imports for alias in node.names}
 
 
 def _expand(section: str, paths: dict[str, str]) -> str:

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
-from cutheal._compat.result_fields import with_released_fields
 from cutheal.errors import CuthealError
 from cutheal.excerpt import pluralize, printable
 from cutheal.harness.checkers.formatting import explain_first, format_key, format_operation, one_line_summary
@@ -103,7 +102,6 @@ class Anomaly(StrEnum):
     """The default, for findings of your own checkers."""
 
 
-@with_released_fields
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
     """One anomaly in a history.
@@ -129,7 +127,6 @@ class Finding:
     count: int = 1
 
 
-@with_released_fields
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Conclusion:
     """The result of a checker that reports findings. Its `str` explains them.

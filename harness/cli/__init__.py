@@ -6,7 +6,6 @@ import sys
 from collections.abc import Iterator, Sequence
 from importlib import import_module
 
-from cutheal._compat.interfaces import OLD_COMMANDS
 from cutheal.dependencies import DependencyTooOld, require
 from cutheal.harness.cli.commands.output import (
     ExitCode,
@@ -75,8 +74,6 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(argv: Sequence[str], *, is_own_process: bool) -> int:
-    if argv and argv[0] in OLD_COMMANDS:
-        argv = [OLD_COMMANDS[argv[0]], *argv[1:]]
     require("msgspec", "rich", *EXTRA_PACKAGES.get(argv[0] if argv else "", ()))
     parser = _parser(_commands_to_load(argv))
     if is_own_process:

@@ -11,8 +11,6 @@ from pathlib import Path
 from typing import Any, TypeVar, overload
 
 from cutheal import lazy_types
-from cutheal._compat.cluster import ClusterAliases
-from cutheal._compat.members import with_released_members
 from cutheal.clock import Pace, monotonic
 from cutheal.coroutines import wait_in_thread
 from cutheal.harness.cluster.cut_scope import CutScope
@@ -45,8 +43,7 @@ __tracebackhide__ = True  # errors point at the test's own line; --full-trace sh
 T = TypeVar("T")
 
 
-@with_released_members
-class Cluster(NodecoreClusterMembers, ClusterAliases):
+class Cluster(NodecoreClusterMembers):
     """A running cluster, with a link that you can cut between every two nodes.
 
     The `cluster` and `cluster_factory` fixtures provide it. Durations whose names end in `_s` are in scaled

@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
 
-from cutheal._compat.members import with_released_members
 from cutheal.excerpt import excerpt, excerpt_of_lines, wrap_long_lines
 from cutheal.harness.cluster.nodes.addresses import wrong_address_hint
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
@@ -66,7 +65,6 @@ class EndpointReport:
         return self.condition + (f", restarted {self.restarts}x" if self.restarts else "")
 
 
-@with_released_members
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterReport:
     """A snapshot of a cluster.

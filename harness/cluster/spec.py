@@ -6,7 +6,6 @@ from math import ceil
 from numbers import Integral, Real
 from typing import Any
 
-from cutheal._compat.spec import accepts_profile_and_cp
 from cutheal.clock import SPEED_MAX
 from cutheal.harness.cluster.linux_features import require_linux_if_needed
 from cutheal.harness.cluster.proxy_fallback import fall_back_to_proxies
@@ -41,7 +40,6 @@ CALLS_PER_CORE_AND_SECOND = 350
 """A call costs about 1.5 ms of CPU time on both ends together. This leaves half of each CPU free."""
 
 
-@accepts_profile_and_cp
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSpec:
     """The cluster that a test requests.

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
-from cutheal._compat.members import with_released_members
 from cutheal.clock import monotonic
 from cutheal.harness.faults.catalog import SetClock
 from cutheal.harness.faults.cut import Cut
@@ -44,7 +43,6 @@ def block_exit_time(raised: BaseException | None) -> float | None:
     return None if raised is None else float(vars(raised)[_LEFT_AT])
 
 
-@with_released_members
 class ActiveFault:
     """A fault that has been injected and verified, and that stays active until it is healed.
 
@@ -234,7 +232,6 @@ def record_instant_fault(
     event.record_end(event.active_since)  # A later end would appear in reports as a heal.
 
 
-@with_released_members
 class ClockFault(ActiveFault):
     """An active clock skew. It lasts until its block ends, you call `heal()`, or the node exits.
 

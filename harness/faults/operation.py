@@ -41,7 +41,7 @@ class MethodCall(NamedTuple):
 
 
 class ClusterCommand(
-    Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, tag_field="order"
+    Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, tag_field="command"
 ):
     """A call of the cluster's method that the tag names.
 

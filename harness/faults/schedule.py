@@ -11,7 +11,6 @@ from typing import Self, TypeVar
 
 import msgspec
 
-from cutheal._compat.members import with_released_members
 from cutheal.harness.faults.generator import FAULTS, MIXES, FaultGenerator, Sides, kinds_of
 from cutheal.harness.faults.parameters import require_integer
 from cutheal.harness.faults.roles import ROLES, check_roles, roles_of
@@ -71,7 +70,6 @@ FOR_MAX_S = 86_400
 DEFAULT_FAULTS = ("partition", "kill", "pause")
 
 
-@with_released_members
 class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A list of faults, each with a start and a duration in scaled seconds.
 
@@ -200,7 +198,6 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         return msgspec.json.format(msgspec.json.encode(self), indent=2).decode() + "\n"
 
 
-@with_released_members
 class SchedulePlan(msgspec.Struct, frozen=True, kw_only=True):
     """The arguments of `Schedule.generate` other than the seed, so that a search can try many seeds."""
 

@@ -1,7 +1,5 @@
 """The commands that the console accepts, and how they are parsed from JSON."""
 
-from typing import Any
-
 import msgspec
 
 from cutheal.errors import CuthealError
@@ -25,9 +23,6 @@ CONSOLE_COMMANDS: dict[str, type[ClusterCommand]] = {
 }
 """The class of each command, by its name."""
 
-_TAG_FIELD = "order"
-"""The field that holds a command's name on the wire. Clients may also call it `command`."""
-
 
 class MalformedCommand(CuthealError, ValueError):
     """A command is malformed. The one-line message says what was expected."""
@@ -44,11 +39,10 @@ def parse_json_command(text: str | bytes) -> ClusterCommand:
         document = msgspec.json.decode(text)
         if not isinstance(document, dict):
             raise _unknown_command(document)
-        document = _with_wire_field_names(document)
-        if "fault" in document and _TAG_FIELD not in document:
+        if "fault" in document and "command" not in document:
             entry = msgspec.convert({"at_s": 0, "for_s": 0} | document, AnyScheduledFault)
             return _as_command(entry.fault)
-        name = document.get(_TAG_FIELD)
+        name = document.get("command")
         if not isinstance(name, str) or name not in CONSOLE_COMMANDS:
             raise _unknown_command(name)
         command = msgspec.convert(document, CONSOLE_COMMANDS[name])
@@ -64,16 +58,6 @@ def _as_command(fault: Fault) -> ClusterCommand:
     if fault.is_command:
         return fault
     return msgspec.convert({"node": fault.call.node}, COMMAND_TYPES[fault.call.method])
-
-
-def _with_wire_field_names(document: dict[str, Any]) -> dict[str, Any]:
-    """Rename `command` to the tag field, and the `argv` of `ask` to `command`, as the structs have them."""
-    renamed = dict(document)
-    if _TAG_FIELD not in renamed and "command" in renamed:
-        renamed[_TAG_FIELD] = renamed.pop("command")
-    if renamed.get(_TAG_FIELD) == "ask" and "argv" in renamed and "command" not in renamed:
-        renamed["command"] = renamed.pop("argv")
-    return renamed
 
 
 def _unknown_command(name: object) -> MalformedCommand:

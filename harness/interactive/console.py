@@ -16,7 +16,6 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from cutheal._compat.error_names import released_name
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import RoleNotResolved
@@ -206,4 +205,4 @@ def describe_error(error: Exception) -> dict[str, str]:
     """Return the type and the message of an exception, as the control API reports them."""
     # `str()` of a KeyError would put quotes around its message.
     message = error.args[0] if isinstance(error, KeyError) and error.args else error
-    return {"error": released_name(error), "said": str(message)}
+    return {"error": type(error).__name__, "said": str(message)}

@@ -19,7 +19,6 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from cutheal._compat.interfaces import OLD_ROUTES
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.interactive.cluster_watcher import ClusterWatcher
 from cutheal.harness.interactive.command_json import parse_json_command
@@ -130,9 +129,9 @@ class _ControlHandler(BaseHTTPRequestHandler):
         host = self.headers.get("Host", "").partition(":")[0]
         if host.lower() not in ALLOWED_HOSTS:
             raise _HttpError(HTTPStatus.FORBIDDEN, f"Host: expected {' or '.join(ALLOWED_HOSTS)}")
-        route = OLD_ROUTES.get(f"/{rest}", f"/{rest}")
+        route = f"/{rest}"
         if route not in routes:
-            message = f"{self.command}: expected {', '.join(routes)}, got /{rest}"
+            message = f"{self.command}: expected {', '.join(routes)}, got {route}"
             raise _HttpError(HTTPStatus.NOT_FOUND, message)
         return route
 

@@ -107,7 +107,7 @@ def assertion_source(request: AskNode, expression: str, expected: NodeResponse) 
     if expected.error:
         exception = _PROGRAM_TIMEOUT_ERRORS.get(expected.error, f"requests.exceptions.{expected.error}")
         return f"with pytest.raises({exception}):\n    {expression}"
-    if request.command:
+    if request.argv:
         variable, status_attribute, text_attribute = "result", "returncode", "stdout"
     else:
         variable, status_attribute, text_attribute = "response", "status_code", "text"

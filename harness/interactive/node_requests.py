@@ -43,13 +43,13 @@ class AskNode(NodeCommand, frozen=True, kw_only=True, tag="ask"):
     path: str = ""
     json: Any = None
     body: str = ""
-    command: tuple[str, ...] = ()
+    argv: tuple[str, ...] = ()
     within_real_s: float = DEFAULT_TIMEOUT_REAL_S
 
     def __post_init__(self) -> None:
         if self.method not in HTTP_METHODS:
             raise ValueError(f"method: expected one of {', '.join(HTTP_METHODS)}, got {self.method!r}")
-        if bool(self.path) == bool(self.command):
+        if bool(self.path) == bool(self.argv):
             raise ValueError("ask: expected either a path, such as /health, or a program to run (argv)")
         if self.path and not self.path.startswith("/"):
             raise ValueError(f"path: expected a path that begins with /, got {self.path!r}")
@@ -110,9 +110,9 @@ def capture_response(send: SendRequest) -> NodeResponse:
 def request_expression(request: AskNode, *, netns: bool) -> ast.expr:
     """Return the expression that sends this request from a test that has the `cluster` fixture."""
     timeout = parse_expression(f"{request.within_real_s:g}")
-    if not request.command:
+    if not request.argv:
         return _http_expression(request, timeout)
-    argv = ast.List([_fill_placeholders(argument, request.node) for argument in request.command], ast.Load())
+    argv = ast.List([_fill_placeholders(argument, request.node) for argument in request.argv], ast.Load())
     if netns:
         return _call(f"cluster.host({request.node!r}).run", argv, within_real_s=timeout)
     return _call(

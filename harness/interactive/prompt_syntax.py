@@ -127,7 +127,7 @@ def _parse_ask_fields(arguments: str) -> dict[str, object]:
     if rest.startswith("/"):
         method, path_and_body = "GET", rest
     if method.upper() not in HTTP_METHODS:
-        return {"node": node, "command": shlex.split(rest)}
+        return {"node": node, "argv": shlex.split(rest)}
     path, _, body = path_and_body.strip().partition(" ")
     fields: dict[str, object] = {"node": node, "method": method.upper(), "path": path}
     if body:

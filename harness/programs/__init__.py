@@ -4,10 +4,6 @@ An `ExternalProgram` describes a system under test: how a node is started (`Wsgi
 `Container`), when it is ready (`TcpOpen`, `HttpOk`, `LogLine` or a predicate), and how its state is read.
 """
 
-from typing import TYPE_CHECKING
-
-from cutheal import lazy_types
-from cutheal._compat.fallback import attributes_of_former_module
 from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.forms import Command, Function, Wsgi
@@ -16,15 +12,10 @@ from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Capability, File, Program, ProgramError, Unsupported
 from cutheal.harness.programs.readiness import HttpOk, LogLine, TcpOpen
 
-if TYPE_CHECKING:
-    from cutheal.lazy_types import Compose, Container
-
 __all__ = [
     "ApiError",
     "Capability",
     "Command",
-    "Compose",
-    "Container",
     "ExternalProgram",
     "File",
     "Function",
@@ -40,10 +31,3 @@ __all__ = [
     "Wsgi",
     "program_named",
 ]
-
-
-def __getattr__(name: str) -> object:
-    """Import `Compose` and `Container` on first use, because containers are an optional part."""
-    if name in ("Compose", "Container"):
-        return getattr(lazy_types, name)
-    return attributes_of_former_module(__name__)(name)

@@ -23,7 +23,7 @@ from cutheal.harness.machine.containers.engine import NoContainers, run_captured
 from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.programs.compose_project import Project
 from cutheal.harness.programs.compose_service import containers_of
-from cutheal.harness.programs.external import ScaledTimeProgram
+from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.protocol import Program, ProgramError
 from cutheal.text_files import MAX_SIZE_MIB, MIB, UnreadableFile, check_json_limits
 
@@ -104,7 +104,7 @@ class Compose(Mapping[str, Program]):
         programs: dict[str, Program] = {}
         for service in project.services:
             for node, container in containers_of(project, service).items():
-                programs[node] = ScaledTimeProgram(
+                programs[node] = ExternalProgram(
                     replace(container, outside=self.outside), name=service, boot_real_s=BOOT_REAL_S
                 )
         return programs

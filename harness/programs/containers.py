@@ -151,7 +151,6 @@ class Container:
 
     _is_container: ClassVar[bool] = True  # for `forms.is_container`
     netns: ClassVar[bool] = True
-    own_host: ClassVar[bool] = netns
     has_peer_port: ClassVar[bool] = False
     dials_links: ClassVar[bool] = True
     probe_path: ClassVar[None] = None

@@ -16,7 +16,6 @@ from types import NoneType
 from typing import TYPE_CHECKING, Any, ClassVar, TypeGuard
 
 from cutheal import masking
-from cutheal._compat.own_host import OwnHostAlias, accepts_own_host
 from cutheal.dependencies import require
 from cutheal.harness.machine.processes.users import closed_parent
 from cutheal.harness.programs import placeholders
@@ -64,9 +63,8 @@ class _PythonCode:
         )
 
 
-@accepts_own_host
 @dataclass(frozen=True, slots=True)
-class Wsgi(_PythonCode, OwnHostAlias):
+class Wsgi(_PythonCode):
     """Runs each node as a WSGI application, which waitress serves on one port for both clients and peers.
 
     The server has 8 threads and accepts up to 1,000 connections. After SIGTERM, it finishes the requests
@@ -115,9 +113,8 @@ class Wsgi(_PythonCode, OwnHostAlias):
         check_env(self.env)
 
 
-@accepts_own_host
 @dataclass(frozen=True, slots=True)
-class Function(_PythonCode, OwnHostAlias):
+class Function(_PythonCode):
     """Runs each node as a Python function in its own process. The node exits when the function returns.
 
     Example:
@@ -158,9 +155,8 @@ class Function(_PythonCode, OwnHostAlias):
         return self.peer_port
 
 
-@accepts_own_host
 @dataclass(frozen=True, slots=True)
-class Command(OwnHostAlias):
+class Command:
     """Runs each node as an executable. The node includes every process that the executable starts.
 
     Example:

@@ -8,8 +8,6 @@ from typing import Any
 
 import msgspec
 
-from cutheal._compat.plan import PlanAliases, accepts_released_fields
-
 
 class Address(str):
     """A string of the form `ip:port`, with attributes for both parts.
@@ -47,9 +45,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     doors: Mapping[str, Address] = msgspec.field(default_factory=dict)
 
 
-@accepts_released_fields
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NodePlan(PlanAliases):
+class NodePlan:
     """The settings that a node is started with. All addresses have the form `ip:port`.
 
     Example:

@@ -10,7 +10,6 @@ from enum import StrEnum
 from functools import partial
 from typing import Any, Protocol, TypeGuard, TypeVar
 
-from cutheal._compat.own_host import declared_netns
 from cutheal.coroutines import resolve_awaitable
 from cutheal.errors import CuthealError
 from cutheal.harness.programs.plan import NodePlan
@@ -282,8 +281,8 @@ class Program(Protocol):
         def five_nodes_of(program: Program) -> dict[str, Any]:
             return {"program": program, "nodes": 5}
 
-    A program may also have these attributes: `netns` (or `own_host`) is true if its nodes run in network
-    namespaces, and `default_time_scale` replaces `--cutheal-time-scale` for its clusters.
+    A program may also have these attributes: `netns` is true if its nodes run in network namespaces, and
+    `default_time_scale` replaces `--cutheal-time-scale` for its clusters.
     """
 
     @property
@@ -388,10 +387,7 @@ def advertises_proxy(program: object) -> bool:
 
 def uses_netns(program: object) -> bool:
     """Return whether each of its nodes runs in its own network namespace."""
-    declared = declared_netns(program)
-    if declared is None:
-        declared = declared_netns(getattr(program, "runs", None))
-    return bool(declared)
+    return bool(_optional(program, "netns", default=False))
 
 
 def default_time_scale(program: object) -> float | None:

@@ -77,8 +77,6 @@ class System:
         """Whether each node runs in its own network namespace."""
         return all(map(protocol.uses_netns, self.programs.values()))
 
-    own_host = netns
-
     @property
     def name(self) -> str:
         """The names of all its programs."""

@@ -18,9 +18,9 @@ from cutheal.harness.network.proxies.backends import ServerSearch, ToxiproxyLoca
 from cutheal.systems import BY_NAME, Nodecore, Redis
 
 JSON_NAMES = (
-    "Toxiproxy, Go, Python, pytest-xdist, death with the parent, own hosts, disks, speed, clock skew, "
-    "exact runs, containers, sweeps, open files, processes, cores, memory, ports, temporary files, noise, "
-    "folders of runs, processes of runs"
+    "Toxiproxy, Go, Python, pytest-xdist, process cleanup, network namespaces, disks, time dilation, "
+    "clock skew, deterministic runs, containers, sweeps, open files, processes, cores, memory, ports, "
+    "temporary files, scheduling noise, run directories, leftover processes"
 )
 
 
@@ -45,13 +45,15 @@ def test_json_has_every_check_and_names_the_leftovers_of_killed_runs(tmp_path: P
     seen = {finding["name"]: finding for finding in json.loads(done.stdout)["findings"]}
     assert ", ".join(seen) == ", ".join([JSON_NAMES, *(f"system {name}" for name in BY_NAME)])
     assert all(finding["seen"] for finding in seen.values())
-    assert all(bool(finding["advice"]) == (finding["state"] != "ok") for finding in seen.values())
+    assert all(
+        bool(finding["advice"]) == (finding["state"] not in ("ok", "absent")) for finding in seen.values()
+    )
     assert f"{os.cpu_count()}: " in seen["cores"]["seen"]
-    assert seen["folders of runs"]["seen"] == "0 in use, 1 left by killed runs, 1 kept or without an owner"
-    assert f"the next run removes {dead}; " in seen["folders of runs"]["advice"]
-    assert f"rm -r {unowned}" in seen["folders of runs"]["advice"]
-    assert seen["processes of runs"]["state"] == "problem"
-    assert f"kill -9 {leftover.pid}" in seen["processes of runs"]["advice"]
+    assert seen["run directories"]["seen"] == "0 in use, 1 left by killed runs, 1 kept or without an owner"
+    assert f"the next run removes {dead}; " in seen["run directories"]["advice"]
+    assert f"rm -r {unowned}" in seen["run directories"]["advice"]
+    assert seen["leftover processes"]["state"] == "problem"
+    assert f"kill -9 {leftover.pid}" in seen["leftover processes"]["advice"]
 
 
 @pytest.mark.parametrize(
@@ -92,8 +94,8 @@ def test_a_system_that_cannot_start_is_absent_but_no_problem(
     assert cli.main(["doctor", "--json"]) == 0
     findings = json.loads(capsys.readouterr().out)["findings"]
     assert [(finding["state"], finding["absent"]) for finding in findings] == [
-        ("ok", True),
-        ("ok", not has_namespaces),
+        ("absent", True),
+        (state, not has_namespaces),
     ]
 
 

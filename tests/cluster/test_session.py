@@ -9,8 +9,7 @@ import psutil
 import pytest
 from cutheal.harness.cluster.controls import PROXY_BACKEND_REPLACED
 
-from cutheal import Nodecore
-from cutheal._compat.programs import ForeignProgram
+from cutheal import ExternalProgram, Nodecore
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import ClusterSpec
@@ -133,7 +132,7 @@ def test_dead_proxy_backend_is_replaced_and_its_links_restored(session: Session)
 @pytest.mark.parametrize("session", ["toxiproxy"], indirect=True)
 def test_hung_proxy_backend_is_replaced_and_recorded_as_a_fault(session: Session) -> None:
     """Toxiproxy 2.12 hangs on a cut or heal of a link whose client has stopped reading."""
-    program = ForeignProgram(Function(stream))
+    program = ExternalProgram(Function(stream))
     cluster = session.cluster(ClusterSpec(nodes=2, program=program), owner="test")
     (listen, *_) = (link.listen for link in cluster.links.links if link.target == "s1")
     with socket.create_connection(socket_address(listen)), cluster.record() as recording:

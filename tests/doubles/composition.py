@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from cutheal.harness import Cut
+from cutheal import Cut
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.effects import Effect, EffectKind, Stream
 from cutheal.harness.faults.node_links import Link

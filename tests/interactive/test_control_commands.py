@@ -74,11 +74,11 @@ def test_a_fault_from_a_schedule_is_accepted_as_a_command(client: ControlClient)
     ("command", "error"),
     [
         ({"command": "kill", "node": "s9"}, "KeyError"),
-        ({"command": "kil", "node": "s1"}, "BadOrder"),
-        ({"command": "restart", "node": "s1", "wipe": "no"}, "BadOrder"),
-        ({"command": "heal", "fault": 999}, "BadOrder"),
+        ({"command": "kil", "node": "s1"}, "MalformedCommand"),
+        ({"command": "restart", "node": "s1", "wipe": "no"}, "MalformedCommand"),
+        ({"command": "heal", "fault": 999}, "MalformedCommand"),
         ({"command": "partition", "sides": SIDES, "cut": "holt"}, "ValueError"),
-        ({"command": "lose_power"}, "CannotDo"),
+        ({"command": "lose_power"}, "Unsupported"),
     ],
 )
 def test_an_invalid_command_gets_400_and_changes_nothing(
@@ -97,7 +97,6 @@ def test_every_request_without_the_secret_gets_404(client: ControlClient) -> Non
         "/",
         "/cluster",
         "/events",
-        "/orders",
         "/commands",
         f"/{secret[:-1]}/cluster",
         f"/x{secret}/cluster",

@@ -16,7 +16,6 @@ from cutheal._compat.error_names import released_name
 from cutheal.harness.interactive.console import describe_error
 from cutheal.harness.interactive.node_requests import capture_response
 from cutheal.harness.interactive.request_body import BODY_BYTES_MAX
-from cutheal.harness.load.error_kinds import error_kind
 from cutheal.text_files import MAX_DEPTH
 from tests.interactive.conftest import TIMEOUT_REAL_S, ControlClient
 
@@ -35,20 +34,20 @@ def response_to(
             yield response
 
 
-@pytest.mark.parametrize("route", ["/commands", "/orders"])
-@pytest.mark.parametrize("field", ["command", "order"])
-def test_old_and_new_names_are_interchangeable(client: ControlClient, route: str, field: str) -> None:
-    response = client.post({field: "isolate", "node": "s1"}, route).json()
-    assert (response["command"], response["order"]) == ("isolate", {"order": "isolate", "node": "s1"})
-    assert client.post({field: "heal", "fault": response["fault"]}, route).ok
+@pytest.mark.parametrize(
+    "command", [{"command": "isolate", "node": "s1"}, {"command": "ask", "node": "s1", "argv": ["true"]}]
+)
+def test_the_response_repeats_the_command_as_it_was_sent(client: ControlClient, command: dict) -> None:
+    response = client.post(command, "/commands").json()
+    assert (response["command"], response["order"]) == (command["command"], command)
+    assert client.post({"command": "heal"}, "/commands").ok
     assert client.state()["faults"] == []
 
 
 def test_a_program_may_print_any_bytes(client: ControlClient, tmp_path: Path) -> None:
     argv = ["sh", "-c", rf"touch {tmp_path}/ran; printf 'caf\351'"]
-    for fields in ({"command": "ask", "argv": argv}, {"order": "ask", "command": argv}):
-        response = client.post({"node": "s1"} | fields, "/commands")
-        assert (response.status_code, response.json()["answer"]) == (200, {"status": 0, "text": "caf\\xe9"})
+    response = client.post({"command": "ask", "node": "s1", "argv": argv}, "/commands")
+    assert (response.status_code, response.json()["answer"]) == (200, {"status": 0, "text": "caf\\xe9"})
     assert (tmp_path / "ran").exists()
 
 
@@ -73,7 +72,7 @@ def test_json_from_a_node_that_cannot_be_passed_on_is_returned_as_text(body: str
 )
 def test_malformed_json_gets_400(client: ControlClient, body: bytes) -> None:
     with response_to(client, "POST", "/commands", JSON, body) as response:
-        assert (response.status, json.load(response)["error"]) == (400, "BadOrder")
+        assert (response.status, json.load(response)["error"]) == (400, "MalformedCommand")
 
 
 def test_json_at_the_nesting_limit_is_accepted(client: ControlClient) -> None:
@@ -150,15 +149,11 @@ def test_events_resume_after_the_last_event_id(client: ControlClient) -> None:
         assert response.readline() == b"id: 2\n"
 
 
-@pytest.mark.parametrize(
-    "name", ["CannotDo", "FaultNotInForce", "NoHosts", "NoRoom", "NotReached", "Unsure", "BadSpec"]
-)
-def test_errors_keep_their_released_names_in_json(name: str) -> None:
+@pytest.mark.parametrize("name", ["Unsupported", "FaultNotApplied", "ConditionNotMet", "BadSpec"])
+def test_an_error_is_reported_under_the_name_of_its_class(name: str) -> None:
     error_class = getattr(cutheal, name)
     error = getattr(error_class, "because", error_class)("message")
     assert describe_error(error)["error"] == name
-    # A load counts an AssertionError as a wrong result, not as an error.
-    assert isinstance(error, AssertionError) or error_kind(error) == name
 
 
 def test_an_exception_of_the_user_keeps_its_own_name() -> None:

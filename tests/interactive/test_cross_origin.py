@@ -52,7 +52,7 @@ EVENT_SOURCE_SCRIPT = """url => new Promise(resolve => {
     const events = new EventSource(url)
     events.onopen = events.onerror = event => resolve(event.type)
 })"""
-HEAL = '{"order": "heal"}'
+HEAL = '{"command": "heal"}'
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_another_origin_cannot_send_commands_even_with_the_secret(
 ) -> None:
     client.execute(command="isolate", node="s1")
     browser_page.goto(other_site[0])
-    kind, status = browser_page.evaluate(FETCH_SCRIPT, [f"{client.url}/orders", options])
+    kind, status = browser_page.evaluate(FETCH_SCRIPT, [f"{client.url}/commands", options])
     assert (kind, status) in [("TypeError", 0), ("opaque", 0)], (
         "the page must not be able to read the response"
     )
@@ -95,7 +95,7 @@ def test_dns_rebinding_is_rejected(client: ControlClient, browser_page: "Page") 
     assert response
     assert response.status == 403
     options = {"method": "POST", "body": HEAL, "headers": {"Content-Type": "application/json"}}
-    assert browser_page.evaluate(FETCH_SCRIPT, [f"{rebound_url}/orders", options]) == ["basic", 403]
+    assert browser_page.evaluate(FETCH_SCRIPT, [f"{rebound_url}/commands", options]) == ["basic", 403]
     assert browser_page.evaluate(FETCH_SCRIPT, [f"{rebound_url}/events", {}]) == ["basic", 403]
 
 

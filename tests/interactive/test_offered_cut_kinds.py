@@ -33,7 +33,7 @@ def test_the_prompt_takes_a_port_only_by_name(line: str, command: object) -> Non
     assert parse_line(line) == command
 
 
-@pytest.mark.parametrize("tag", ['"order": "cut"', '"fault": "one-way"'])
+@pytest.mark.parametrize("tag", ['"command": "cut"', '"fault": "one-way"'])
 def test_the_control_api_passes_the_port_to_the_cluster(tag: str) -> None:
     command = parse_json_command(f'{{{tag}, "source": "a", "target": "b", "port": 80}}')
     assert command.call.text() == "cluster.cut('a', 'b', port=80)"

@@ -35,11 +35,11 @@ SIDES = (("web",), ("db", "worker"))
         ("clock web -1h x0.5", SetClock(node="web", wrong="-1h x0.5")),
         ("lose_power seed=7", LosePower(seed=7)),
         ("heal 2", Heal(fault=2)),
-        ('{"order": "heal", "fault": 2}', Heal(fault=2)),
+        ('{"command": "heal", "fault": 2}', Heal(fault=2)),
         ("ask web /orders?n=2", AskNode(node="web", path="/orders?n=2")),
         ('ask web post /a {"b": "tea"}', AskNode(node="web", method="POST", path="/a", json={"b": "tea"})),
         ("ask web PUT /orders/1 a tea", AskNode(node="web", method="PUT", path="/orders/1", body="a tea")),
-        ('ask db psql -c "select 1"', AskNode(node="db", command=("psql", "-c", "select 1"))),
+        ('ask db psql -c "select 1"', AskNode(node="db", argv=("psql", "-c", "select 1"))),
     ],
 )  # fmt: skip
 def test_a_typed_line_is_parsed_into_its_command(line: str, command: ClusterCommand) -> None:
@@ -53,7 +53,7 @@ def test_a_typed_line_is_parsed_into_its_command(line: str, command: ClusterComm
         ("kill", "kill NODE"),
         ("ask web", "ask NODE METHOD /PATH"),
         ("disk web broken", "disk NODE full|slow|fsync"),
-        ('{"order": "kill"}', "node"),
+        ('{"command": "kill"}', "node"),
     ],
 )
 def test_a_malformed_line_gets_a_hint(line: str, hint: str) -> None:

@@ -29,7 +29,7 @@ import json
 
 import requests
 
-from cutheal import ForeignProgram, Wsgi
+from cutheal import ExternalProgram, Wsgi
 
 
 def make_app(node):
@@ -52,7 +52,7 @@ def make_app(node):
     return app
 
 
-STORE = ForeignProgram(Wsgi(make_app))
+STORE = ExternalProgram(Wsgi(make_app))
 '''
 
 
@@ -174,7 +174,7 @@ def test_varying_values_and_error_bodies_are_not_asserted() -> None:
 def test_a_request_may_contain_both_kinds_of_triple_quotes() -> None:
     """They end up in an f-string together with the node's name, which is quoted too."""
     quotes = "'''" + '"""'
-    asks = [AskNode(node="s1", command=("echo", f"{quotes}{{port}}")), AskNode(node="s1", path=f"/{quotes}")]
+    asks = [AskNode(node="s1", argv=("echo", f"{quotes}{{port}}")), AskNode(node="s1", path=f"/{quotes}")]
     test = GeneratedTest("test_found", SETUP, [ExecutedCommand(ask, 0, 0) for ask in asks])
     namespace: dict[str, Any] = {}
     exec(

@@ -21,6 +21,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.nodecore_program.client import Instance, NodeApi
+from cutheal.harness.nodecore_program.keywords import with_variant
 from cutheal.harness.nodecore_program.ownership import owner_of
 
 GOAL = 0.9
@@ -40,7 +41,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     add_cluster_options(parser)
     arguments = parse_arguments(parser, argv)
     with command_session(arguments) as session:
-        cluster = session.cluster(ClusterSpec(nodes=3, cp=True), owner="ephemeral rate")
+        cluster = session.cluster(
+            ClusterSpec(**with_variant({"nodes": 3, "cp": True})), owner="ephemeral rate"
+        )
         before, without, refused = measure(cluster, arguments.seconds)
     rates = {"before_per_s": round(before), "without_quorum_per_s": round(without)}
     document = rates | {"ratio": round(without / before, 3), "persistent_refused": refused}

@@ -49,11 +49,18 @@ def test_every_documented_exception_is_exported() -> None:
     assert {error for error in errors if not hasattr(builtins, error)} <= set(cutheal.__all__)
 
 
-def test_importing_cutheal_loads_only_the_hook_for_moved_modules() -> None:
+def test_every_exported_exception_is_a_cutheal_error() -> None:
+    exports = [getattr(cutheal, name) for name in cutheal.__all__]
+    errors = [export for export in exports if isinstance(export, type) and issubclass(export, Exception)]
+    assert cutheal.ConditionNotMet in errors
+    assert [error for error in errors if not issubclass(error, cutheal.CuthealError)] == []
+
+
+def test_importing_cutheal_loads_none_of_its_modules() -> None:
     """Exported names are loaded lazily."""
     program = "import sys, cutheal; print([name for name in sys.modules if name.startswith('cutheal.')])"
     run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
-    assert run.stdout == "['cutheal._compat', 'cutheal._compat.fallback']\n"
+    assert run.stdout == "[]\n"
 
 
 def test_python_m_cutheal_runs_the_command_and_returns_its_status(tmp_path: Path) -> None:

@@ -114,23 +114,6 @@ def test_cluster(cluster):
 }
 """A project whose directories, option and mark have the same names as those of cutheal."""
 
-RELEASED = {
-    "tests/test_released.py": """
-from harness import Cut
-from harness.client import Instance
-from harness.http_client import ApiError, Unreachable
-from harness.links.matrix import FaultNotApplied
-from harness.waits import ConditionNotMet
-
-def test_cluster(cluster):
-    s1, s2, s3 = cluster.nodes
-    with cluster.cut(s1, s2, cut=Cut.slow(ms=100)):
-        s1.api.register("orders", Instance("127.0.0.1", 8080))
-    cluster.wait_converged(within_s=60)
-"""
-}
-"""Tests that were written for release 0.5."""
-
 
 @pytest.fixture(scope="module")
 def editable(tmp_path_factory: pytest.TempPathFactory) -> Environment:
@@ -169,8 +152,8 @@ def run_tests(environment: Environment, project: Path) -> None:
 
 
 def test_project_directories_with_our_names_are_importable(installed: Environment, tmp_path: Path) -> None:
-    """They have no __init__.py, so a package of the same name would hide them. One test is from 0.5."""
-    write(tmp_path, PROJECT | RELEASED)
+    """They have no __init__.py, so a package of the same name would hide them."""
+    write(tmp_path, PROJECT)
     run_tests(installed, tmp_path)
 
 
@@ -214,7 +197,7 @@ def test_sdist_installs_the_same_files(from_repository: Environment, tmp_path: P
     with ZipFile(wheel_from_sdist(tmp_path)) as wheel:
         files = {name: wheel.read(name) for name in wheel.namelist() if not name.endswith("/RECORD")}
     names = {name.partition("/")[0].partition("-")[0] for name in files}
-    assert names == {"cutheal", "harness", "nodecore"}  # the last two are aliases for release 0.5
+    assert names == {"cutheal"}
     assert "cutheal/py.typed" in files  # type checkers look for it
     assert_licenses_are_declared(files)
     site_packages = from_repository.site_packages

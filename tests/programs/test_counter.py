@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import requests
 
-from cutheal import ForeignProgram, Wsgi
+from cutheal import ExternalProgram, Wsgi
 
 
 def make_app(node):
@@ -33,7 +33,7 @@ def make_app(node):
     return app
 
 
-COUNTER = ForeignProgram(Wsgi(make_app), data="/")
+COUNTER = ExternalProgram(Wsgi(make_app), data="/")
 
 
 def test_both_sides_of_a_partition_keep_counting_and_converge_afterwards(cluster_factory):

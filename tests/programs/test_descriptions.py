@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from cutheal.harness.cluster.spec import ClusterSpec
+from cutheal.harness.nodecore_program.keywords import with_variant
 from cutheal.harness.nodecore_program.program import Nodecore
 from cutheal.harness.programs import (
     Capability,
@@ -108,7 +109,7 @@ def test_an_object_that_is_not_a_program_is_refused(program):
 
 def test_an_external_program_has_no_profiles():
     with pytest.raises(BadSpec, match="corrected"):
-        ClusterSpec(program=external(), profile="corrected")
+        with_variant({"program": external(), "profile": "corrected"})
 
 
 # ---- capabilities ----

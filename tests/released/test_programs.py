@@ -9,14 +9,23 @@ from typing import Any
 
 import numpy as np
 import pytest
-from harness.history import Call, History, HistoryWriter, Kind
-from harness.history_reader import read_history
 
-from cutheal import Cluster, ProcessDied, TcpOpen
+from cutheal import (
+    MODELS,
+    Cluster,
+    Command,
+    ExternalProgram,
+    History,
+    ProcessDied,
+    TcpOpen,
+    Verdict,
+    Wsgi,
+    check_linearizable,
+    read_history,
+)
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
+from cutheal.harness.checkers.history import Call, HistoryWriter, Kind
 from cutheal.harness.programs.protocol import View
-from harness.checkers import MODELS, Verdict, check_linearizable
-from harness.programs import Command, ForeignProgram, Wsgi
 from tests.released import members
 from tests.released.answers import make_app
 
@@ -52,7 +61,7 @@ def test_cp_accepts_1_for_true(cluster: Cluster) -> None:
 @pytest.mark.parametrize("path", ["/packed", "/latin", "/session", "/choosy"])
 def test_data_are_read_as_a_browser_would(cluster_factory: ClusterFactory, path: str) -> None:
     """The response is compressed, is in Latin-1, needs a cookie, or needs an Accept header."""
-    cluster = cluster_factory(nodes=2, program=ForeignProgram(Wsgi(make_app), data=path))
+    cluster = cluster_factory(nodes=2, program=ExternalProgram(Wsgi(make_app), data=path))
     for _ in range(3):  # the first response selects the HTTP client for the others
         assert [view.data for view in cluster.views().values()] == [{"tea": ("thé",)}, {"tea": ("thé",)}]
 
@@ -62,7 +71,7 @@ def test_restart_raises_if_the_node_exits(cluster_factory: ClusterFactory, tmp_p
     broken = tmp_path / "broken"
     program = f"import os, sys\nif os.path.exists({str(broken)!r}): sys.exit('no disk')\n{SERVE}"
     cluster = cluster_factory(
-        nodes=2, program=ForeignProgram(Command([sys.executable, "-c", program, "{port}"]))
+        nodes=2, program=ExternalProgram(Command([sys.executable, "-c", program, "{port}"]))
     )
     broken.touch()
     with pytest.raises(ProcessDied, match="no disk"):
@@ -90,7 +99,7 @@ def test_custom_readiness_check_is_used(cluster_factory: ClusterFactory, check: 
     """The server listens at once, but is ready only when it logs a line."""
     program = f"from threading import Timer; Timer(0.3, print, ['migrated']).start(){SERVE}"
     command = Command([sys.executable, "-uc", program, "{port}"])
-    (node,) = cluster_factory(nodes=1, program=ForeignProgram(command, ready=check)).nodes
+    (node,) = cluster_factory(nodes=1, program=ExternalProgram(command, ready=check)).nodes
     assert "migrated" in node.log.lines()
 
 

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness.checkers import Conclusion, Finding, Verdict
 from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.report.document import build_document
 from tests.report.structure import structure_of, verdicts_of
@@ -44,10 +43,3 @@ def test_the_facts_of_old_faults_are_recovered(bundle: str) -> None:
         ("isolation", ("s3",), "blackhole"),
         ("process", ("s1",), "killed"),
     ]
-
-
-def test_results_keep_their_released_field_names() -> None:
-    finding = Finding(key="k", what="a cycle", operations=(), is_circle=True)
-    result = Conclusion(verdict=Verdict.NO, judged=3, findings=(finding,))
-    assert (finding.is_circle, finding.is_cycle) == (True, True)
-    assert (result.judged, result.checked) == (3, 3)

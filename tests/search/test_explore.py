@@ -148,12 +148,12 @@ def test_a_node_that_exits_cleanly_during_a_restart_makes_the_run_inconclusive(
 ) -> None:
     inner.prepare(
         test="""
-        from cutheal import Command, ForeignProgram
+        from cutheal import Command, ExternalProgram
 
         LISTEN = "exec python3 -m http.server --bind {host} {port}"
-        ONCE = ForeignProgram(Command(["sh", "-c", "[ -e begun ] && exit 0; touch begun; " + LISTEN]))
+        ONCE = ExternalProgram(Command(["sh", "-c", "[ -e begun ] && exit 0; touch begun; " + LISTEN]))
 
-        @pytest.mark.cluster(program=ONCE, nodes=1)
+        @pytest.mark.cluster(program=ONCE, nodes=1, time_scale=0.05)
         def test_it(cluster):
             with cluster.nemesis(for_s=2, dwell_s=1, faults=["kill"]):
                 pass
@@ -287,13 +287,13 @@ def test_a_failure_that_only_occurs_on_a_reused_cluster_is_set_aside(
 ) -> None:
     inner.prepare(
         test="""
-        from cutheal import Command, ForeignProgram
+        from cutheal import Command, ExternalProgram
         from cutheal.harness.search import write_analysis
 
         write_analysis.SAFE_ATTRIBUTES.add("is_quick")
-        FILES = ForeignProgram(Command("python3 -m http.server --bind {host} {port}".split()))
+        FILES = ExternalProgram(Command("python3 -m http.server --bind {host} {port}".split()))
 
-        @pytest.mark.cluster(program=FILES, nodes=1)
+        @pytest.mark.cluster(program=FILES, nodes=1, time_scale=0.05)
         def test_it(cluster):
             with cluster.nemesis(for_s=1, dwell_s=1, faults=["pause"]):
                 assert not cluster.is_quick
@@ -314,13 +314,13 @@ def test_the_first_schedule_is_accelerated_but_the_baseline_is_not(
     """The nodes also must not inherit the bundle directory, because deterministic runs would depend on it."""
     inner.prepare(
         test="""
-        from cutheal import Command, ForeignProgram, LogLine
+        from cutheal import Command, ExternalProgram, LogLine
         from cutheal.harness.search.run_protocol import BUNDLES_VARIABLE
 
         SCRIPT = f"! printenv {BUNDLES_VARIABLE} && echo up && exec sleep 600"
         IDLE = Command(["sh", "-c", SCRIPT], netns=True)
 
-        @pytest.mark.cluster(program=ForeignProgram(IDLE, ready=LogLine("up"), timeout_s=2), time_scale=1)
+        @pytest.mark.cluster(program=ExternalProgram(IDLE, ready=LogLine("up"), timeout_s=2), time_scale=1)
         def test_it(cluster):
             with cluster.nemesis(for_s=0.4, dwell_s=0.1, faults=["pause"]), open("scales", "a") as scales:
                 print(cluster.time_scale, file=scales)

@@ -78,7 +78,7 @@ import pytest
 from noticeboard import BOARD
 
 
-@pytest.mark.cluster(program=BOARD)
+@pytest.mark.cluster(program=BOARD, time_scale=0.05)
 def test_notes(cluster):
     cluster["s2"].pause()
     cluster["s2"].resume()
@@ -156,8 +156,8 @@ def test_inconclusive_runs_are_reported_with_their_cause(
 ) -> None:
     failed = write_bundle(examples, "test_board.py", "blackhole")
     (examples / "noticeboard.py").write_text(
-        "from cutheal import Command, ForeignProgram\n"
-        "BOARD = ForeignProgram(Command(['false']), boot_real_s=5)\n"
+        "from cutheal import Command, ExternalProgram\n"
+        "BOARD = ExternalProgram(Command(['false']), boot_real_s=5)\n"
     )
     assert cli.main(["minimize", str(failed), "-n", "1"]) == ExitCode.INCONCLUSIVE
     stderr = capsys.readouterr().err

@@ -33,7 +33,8 @@ from cutheal.harness.interactive.recorded_session import ClusterSetup
 from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
 from cutheal.harness.nodecore_program.keywords import with_variant
 from cutheal.harness.nodecore_program.program import Nodecore, runs_raft
-from cutheal.harness.programs import Compose, program_named
+from cutheal.harness.programs import program_named
+from cutheal.harness.programs.compose import Compose
 from cutheal.harness.programs.protocol import BadSpec, Capability, Program, ProgramError, require, uses_netns
 from cutheal.harness.programs.system import System, namespace_problem_of, parts_of
 

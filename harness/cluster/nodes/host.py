@@ -8,7 +8,6 @@ from pathlib import Path
 from subprocess import CompletedProcess
 
 from cutheal import lazy_types
-from cutheal._compat.members import with_released_members
 from cutheal.harness.cluster.nodes.host_sockets import enter_host, place_socket
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.machine.launcher.launcher_client import Launcher
@@ -16,7 +15,6 @@ from cutheal.harness.machine.processes import Exit, Launch
 from cutheal.harness.programs.forms import check_argv
 
 
-@with_released_members
 class Host:
     """A network namespace in a cluster, as `Cluster.host` returns it.
 

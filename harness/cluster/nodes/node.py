@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from cutheal import lazy_types
-from cutheal._compat.node import NodeAliases
 from cutheal.clock import monotonic_ns
 from cutheal.harness.cluster.nodes.faults import NodeFaults
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
@@ -36,7 +35,7 @@ _FIRST_GUESSES = {
 }
 
 
-class Node(NodecoreNodeMembers, NodeAliases):
+class Node(NodecoreNodeMembers):
     """One node of a cluster. It keeps its name, ports and links across any number of restarts.
 
     Example:

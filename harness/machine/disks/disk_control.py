@@ -7,7 +7,6 @@ from threading import Lock
 import msgspec
 from msgspec import Struct
 
-from cutheal._compat.disks import OldDiskNames
 from cutheal.excerpt import pluralize
 from cutheal.harness.faults.active import ActiveFault, FaultCallback, record_instant_fault
 from cutheal.harness.faults.catalog import InjectDiskFault
@@ -119,7 +118,7 @@ class DiskFault(ActiveFault):
             self.record_end()
 
 
-class DiskControl(OldDiskNames):
+class DiskControl:
     """Injects faults into one simulated disk. Every method raises OSError if its process does not respond.
 
     Args:

@@ -217,10 +217,7 @@ def test_a_lost_write_stays_lost_when_the_store_stops_responding(cluster: Cluste
 
 
 @pytest.mark.cluster(nodes=1)
-@pytest.mark.parametrize(
-    ("method", "keyword"), [("check", "model"), ("judge", "question"), ("judge", "model")]
-)
-def test_check_also_works_by_its_old_names(cluster: Cluster, method: str, keyword: str) -> None:
-    options: dict[str, Any] = {keyword: "set", "add": lambda *_: None, "read": lambda *_: [], "within_s": 1}
-    with pytest.raises(AssertionError, match="lost"), getattr(cluster, method)(**options) as clients:
+def test_the_model_may_be_passed_by_keyword(cluster: Cluster) -> None:
+    options: dict[str, Any] = {"model": "set", "add": lambda *_: None, "read": lambda *_: [], "within_s": 1}
+    with pytest.raises(AssertionError, match="lost"), cluster.check(**options) as clients:
         cluster.wait_until(lambda: clients.acknowledged, bool, within_s=600)

@@ -109,7 +109,7 @@ def test_raft_calls_without_cp_are_rejected_with_advice(cluster: Cluster) -> Non
     ):
         with pytest.raises(Unsupported, match=in_order(call, "cp=True")):
             attempt()
-    assert s1.plan.raft_address == ""
+    assert "raft" not in s1.plan.ports
 
 
 @pytest.mark.cluster(cp=True, nodes=1)

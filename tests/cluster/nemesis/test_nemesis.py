@@ -5,8 +5,7 @@ from collections import Counter
 
 import pytest
 
-from cutheal import Cluster, FaultNotApplied, Schedule, Wsgi
-from cutheal._compat.programs import ForeignProgram
+from cutheal import Cluster, ExternalProgram, FaultNotApplied, Schedule, Wsgi
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.faults.schedule import (
     AllPower,
@@ -85,7 +84,7 @@ def test_overlapping_faults_last_as_scheduled_and_are_all_healed(cluster: Cluste
 
 def test_the_nemesis_injects_disk_faults_power_loss_and_corruption(cluster_factory: ClusterFactory) -> None:
     """A node that refuses its corrupted files gets the intact ones back, so all nodes run in the end."""
-    cluster = cluster_factory(program=ForeignProgram(Wsgi(make_verifying_app)), disk=True)
+    cluster = cluster_factory(program=ExternalProgram(Wsgi(make_verifying_app)), disk=True, time_scale=0.05)
     planned = schedule(
         Disk(at_s=0, for_s=9, node="s3", trouble="slow", ms=1),
         Power(at_s=1, for_s=3, node="s1", seed=7),
@@ -134,10 +133,10 @@ def test_a_body_that_raises_ends_the_schedule(cluster: Cluster) -> None:
     assert not cut(cluster)
 
 
-WEB = ForeignProgram(Wsgi(make_verifying_app))
+WEB = ExternalProgram(Wsgi(make_verifying_app))
 
 
-ETERNAL = ForeignProgram(Wsgi(make_verifying_app), lacks=[Capability.KILL])
+ETERNAL = ExternalProgram(Wsgi(make_verifying_app), lacks=[Capability.KILL])
 
 
 @pytest.mark.cluster(nodes={"a": WEB, "b": WEB, "c": ETERNAL}, time_scale=0.05)
@@ -160,7 +159,7 @@ def test_an_unsupported_fault_kind_is_rejected_or_left_out_of_the_defaults(
 ) -> None:
     with pytest.raises(Unsupported, match="disk=True"):
         cluster.nemesis(faults=["power"])
-    immortal = ForeignProgram(Wsgi(never_started), lacks=[Capability.KILL])
+    immortal = ExternalProgram(Wsgi(never_started), lacks=[Capability.KILL])
     deployment = cluster.parts.deployment
     monkeypatch.setattr(deployment, "spec", dataclasses.replace(deployment.spec, program=immortal))
     with pytest.raises(Unsupported):

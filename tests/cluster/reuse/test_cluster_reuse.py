@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from cutheal import Command, ForeignProgram
+from cutheal import Command, ExternalProgram
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.reuse import search_reuse
 from cutheal.harness.cluster.reuse.modes import ReuseMode
@@ -13,6 +13,7 @@ from cutheal.harness.cluster.session import Session
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.machine.waits.waiting import wait_for
+from cutheal.harness.nodecore_program.keywords import with_variant
 from cutheal.harness.programs.protocol import Capability
 from tests.integration.registrations import lasting, register
 from tests.programs.test_counter import COUNTER
@@ -128,7 +129,7 @@ def test_node_that_crashed_on_the_last_request_is_reported(session: Session) -> 
 
 def test_cp_cluster_is_not_reused(session: Session) -> None:
     """Its Raft log still contains what the test wrote."""
-    cluster = session.cluster(ClusterSpec(nodes=1, cp=True), owner="me")
+    cluster = session.cluster(ClusterSpec(**with_variant({"nodes": 1, "cp": True})), owner="me")
     assert cluster.leader() is cluster.nodes[0]
     assert session.reuse.keep(cluster) == "its Raft log cannot be reset"
 
@@ -139,7 +140,7 @@ def test_external_program_is_reusable_only_with_both_reset_and_data() -> None:
     assert Capability.RESET not in replace(COUNTER, reset="/forget", data=None).capabilities
 
 
-FILES = ForeignProgram(Command(["python3", "-m", "http.server", "--bind", "{host}", "{port}"]))
+FILES = ExternalProgram(Command(["python3", "-m", "http.server", "--bind", "{host}", "{port}"]))
 """Serves the files in its data directory."""
 
 

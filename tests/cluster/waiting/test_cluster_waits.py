@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 from freezegun import freeze_time
 
-from cutheal import Cluster, ConditionNotMet, ForeignProgram, NodePlan, Wsgi
+from cutheal import Cluster, ConditionNotMet, ExternalProgram, NodePlan, Wsgi
 from tests.messages import says
 from tests.programs.never_ready import match_timeout
 
@@ -44,7 +44,7 @@ def test_a_node_that_is_never_ready_is_reported_with_its_check_and_log(
     cluster_factory: Callable[..., Cluster],
 ) -> None:
     def start(boot_real_s: float) -> None:
-        shop = ForeignProgram(
+        shop = ExternalProgram(
             Wsgi(make_shop), ready=lambda api: int(api.get("/").text.split()[0]), boot_real_s=boot_real_s
         )
         cluster_factory(program=shop, nodes=1)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal import BadSpec, Command, Cut, ForeignProgram, Function, LogLine, WaitTimeout
+from cutheal import BadSpec, Command, Cut, ExternalProgram, Function, LogLine, WaitTimeout
 from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.load.result_table import format_table
@@ -117,7 +117,7 @@ started = time.monotonic()
 assert socket.socket().connect_ex(("function", 1))
 print(time.monotonic() - started)
 """
-NODES = {name: ForeignProgram(form, ready=LogLine("it is")) for name, form in FORMS.items()}
+NODES = {name: ExternalProgram(form, ready=LogLine("it is")) for name, form in FORMS.items()}
 
 
 def test_nodes_faults_and_load_share_one_dilated_time(cluster_factory, load):
@@ -152,7 +152,7 @@ for _ in range(4):
 
 def test_every_thread_of_a_child_process_is_paused_and_terminated(cluster_factory):
     script = Command(["sh", "-c", '"$@"; true', "sh", *PYTHON, BUSY_THREADS], netns=True)
-    [node] = cluster_factory(program=ForeignProgram(script, ready=LogLine("tick")), nodes=1, speed=2).nodes
+    [node] = cluster_factory(program=ExternalProgram(script, ready=LogLine("tick")), nodes=1, speed=2).nodes
     for _ in range(20):
         node.pause()
         paused = node.log.mark()
@@ -173,7 +173,7 @@ while True:
 
 def test_terminate_ends_a_process_that_is_waiting_for_its_tracer(cluster_factory):
     command = Command([*PYTHON, ALWAYS_AT_THE_TRACER], netns=True)
-    program = ForeignProgram(command, ready=LogLine("looping"))
+    program = ExternalProgram(command, ready=LogLine("looping"))
     [node] = cluster_factory(program=program, nodes=1, speed=2).nodes
     for _ in range(10):
         assert node.terminate().signal == signal.SIGTERM
@@ -182,7 +182,7 @@ def test_terminate_ends_a_process_that_is_waiting_for_its_tracer(cluster_factory
 
 def test_failure_during_a_machine_stall_is_inconclusive(cluster_factory, monkeypatch):
     """At speed 10, a stall of half a second lasts five for the nodes, which may mark each other as down."""
-    program = ForeignProgram(FORMS["command"], ready=LogLine("it is"), timeout_s=10)
+    program = ExternalProgram(FORMS["command"], ready=LogLine("it is"), timeout_s=10)
     cluster = cluster_factory(program=program, nodes=1, speed=10)
     patience = cluster.parts.deployment.timeouts
     monkeypatch.setattr(patience, "worst_since", lambda _since: 0.49)
@@ -235,7 +235,7 @@ def test_tcp_retransmission_timeout_is_scaled(cluster_factory):
         {"speed": 0.5, "program": NODES["command"]},
         {"speed": 10, "program": NODES["command"], "time_scale": 1},
         {"speed": 10},
-        {"speed": 10, "program": ForeignProgram(Command(["redis-server"]))},
+        {"speed": 10, "program": ExternalProgram(Command(["redis-server"]))},
     ],
 )
 def test_invalid_speed_is_rejected(arguments):

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from cutheal import Command, ForeignProgram, LogLine
+from cutheal import Command, ExternalProgram, LogLine
 from cutheal.harness.cluster.nodes.clock import MISTIMED_WAITS
 from cutheal.harness.faults.schedule import Clock, Schedule
 from cutheal.harness.machine.clocks import skew
@@ -41,7 +41,7 @@ def minutes_ahead(node):
 
 @pytest.mark.parametrize("netns", [False, True])
 def test_skews_add_up_and_end_with_their_blocks(cluster_factory, netns):
-    (s1,) = cluster_factory(program=ForeignProgram(Command(SERVER, netns=netns)), nodes=1).nodes
+    (s1,) = cluster_factory(program=ExternalProgram(Command(SERVER, netns=netns)), nodes=1).nodes
     with s1.clock("+1h"):
         assert minutes_ahead(s1) == 60
         with s1.clock("-20m"):
@@ -50,7 +50,7 @@ def test_skews_add_up_and_end_with_their_blocks(cluster_factory, netns):
 
 
 def test_a_paused_node_stays_paused_when_its_clock_is_healed(cluster_factory):
-    (s1,) = cluster_factory(program=ForeignProgram(Command(SERVER)), nodes=1).nodes
+    (s1,) = cluster_factory(program=ExternalProgram(Command(SERVER)), nodes=1).nodes
     with s1.clock("+1h"):
         s1.pause()
     assert {psutil.Process(pid).status() for pid in s1.process.live_pids} == {psutil.STATUS_STOPPED}
@@ -59,7 +59,7 @@ def test_a_paused_node_stays_paused_when_its_clock_is_healed(cluster_factory):
 
 
 def test_invalid_skew_is_rejected_and_not_recorded(cluster_factory):
-    cluster = cluster_factory(program=ForeignProgram(Command(SERVER)), nodes=1)
+    cluster = cluster_factory(program=ExternalProgram(Command(SERVER)), nodes=1)
     (s1,) = cluster.nodes
     for invalid in ("-30000d", "+99999999d", "x99999999999", "tomorrow", None):
         with pytest.raises(ValueError, match=re.escape(repr(invalid))):
@@ -70,13 +70,13 @@ def test_invalid_skew_is_rejected_and_not_recorded(cluster_factory):
 
 
 def test_drifting_clock_runs_ahead(cluster_factory):
-    cluster = cluster_factory(program=ForeignProgram(Command(SERVER)), nodes=1)
+    cluster = cluster_factory(program=ExternalProgram(Command(SERVER)), nodes=1)
     with cluster["s1"].clock("x100000"):
         cluster.wait_until(lambda: minutes_ahead(cluster["s1"]), lambda minutes: minutes > 60, within_s=600)
 
 
 def test_restart_and_heal_end_the_skew(cluster_factory):
-    cluster = cluster_factory(program=ForeignProgram(Command(SERVER)), nodes=1, disk=True)
+    cluster = cluster_factory(program=ExternalProgram(Command(SERVER)), nodes=1, disk=True)
     (s1,) = cluster.nodes
     s1.clock("+1h")
     full = s1.disk.full()
@@ -106,7 +106,7 @@ while True:
 @pytest.mark.parametrize(("speed", "offset"), [(None, "+5s"), (10, "-5s")])
 def test_wait_for_an_absolute_deadline_follows_the_skewed_clock(cluster_factory, speed, offset):
     """MariaDB's SLEEP and Java's Condition.awaitUntil wait in this way. It needs namespace mode."""
-    waits = ForeignProgram(
+    waits = ExternalProgram(
         Command([sys.executable, "-c", WAITS_HALF_A_SECOND], netns=True), ready=LogLine("w")
     )
     (s1,) = cluster_factory(program=waits, nodes=1, speed=speed).nodes
@@ -141,7 +141,7 @@ eval(sys.argv[1])
 )
 def test_a_skew_says_whether_it_mistimes_a_wait(cluster_factory, call, netns, is_mistimed):
     command = Command([sys.executable, "-c", WAITS_ONCE, call], netns=netns)
-    cluster = cluster_factory(program=ForeignProgram(command, ready=LogLine("waiting")), nodes=1)
+    cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("waiting")), nodes=1)
     (s1,) = cluster.nodes
     processes = [psutil.Process(pid) for pid in s1.process.live_pids]
     cluster.wait_until(lambda: {each.status() for each in processes}, {psutil.STATUS_SLEEPING}, within_s=60)
@@ -151,7 +151,7 @@ def test_a_skew_says_whether_it_mistimes_a_wait(cluster_factory, call, netns, is
 
 
 def test_nemesis_applies_a_scheduled_skew(cluster_factory):
-    cluster = cluster_factory(program=ForeignProgram(Command(SERVER)), nodes=1)
+    cluster = cluster_factory(program=ExternalProgram(Command(SERVER)), nodes=1, time_scale=0.05)
     scheduled = Clock(node="s1", wrong="-1h", at_s=0, for_s=30)
     with cluster.nemesis(schedule=Schedule(nodes=("s1",), faults=(scheduled,), for_s=40)):
         cluster.wait_until(lambda: minutes_ahead(cluster["s1"]), -60, within_s=20)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cutheal import Command, ForeignProgram, LogLine
+from cutheal import Command, ExternalProgram, LogLine
 
-STORE = ForeignProgram(
+STORE = ExternalProgram(
     Command(["sh", "-c", "echo acknowledged > record; echo stored; exec sleep 99"], netns=True),
     ready=LogLine("stored"),
 )

@@ -7,7 +7,7 @@ from threading import Thread
 
 import pytest
 
-from cutheal import Command, ExternalProgram, ForeignProgram, Function, LogLine, ProcessDied
+from cutheal import Command, ExternalProgram, Function, LogLine, ProcessDied
 from cutheal.harness.faults.schedule import Power
 
 NOTEBOOK = """
@@ -24,7 +24,7 @@ http.server.HTTPServer((sys.argv[1], int(sys.argv[2])), Notebook).serve_forever(
 
 def notebook(**options):
     argv = [sys.executable, "-c", NOTEBOOK.replace("{", "{{").replace("}", "}}"), "{host}", "{port}"]
-    return ForeignProgram(Command(argv, **options))
+    return ExternalProgram(Command(argv, **options))
 
 
 def sync(node):
@@ -188,7 +188,7 @@ def write_note(node):
 
 
 def test_a_function_node_can_have_a_disk(cluster_factory):
-    program = ForeignProgram(Function(write_note), ready=LogLine("written"))
+    program = ExternalProgram(Function(write_note), ready=LogLine("written"))
     cluster = cluster_factory(program=program, nodes=1, disk=True)
     assert (cluster["s1"].data_dir / "note").read_text() == "here"
     assert cluster["s1"].lose_power().names == [("made", "note")]
@@ -210,7 +210,7 @@ def test_the_released_names_rot_and_mend_still_work(cluster_factory):
     (s1,) = cluster_factory(program=notebook(), nodes=1, disk=True, time_scale=1).nodes
     s1.api.get("/aaaa")
     s1.kill()
-    s1.disk.rot("notes", seed=1)
+    s1.disk.try_flip_bit("notes", seed=1)
     assert (s1.data_dir / "notes").read_bytes() != b"aaaa"
-    assert len(s1.disk.mend()) == 1
+    assert len(s1.disk.restore_bits()) == 1
     assert (s1.data_dir / "notes").read_bytes() == b"aaaa"

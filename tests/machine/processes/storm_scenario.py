@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal import Command, ForeignProgram, LogLine
+from cutheal import Command, ExternalProgram, LogLine
 
 IDLE = "while :; do sleep 1000; done"
 TREE = f"""
@@ -15,7 +15,7 @@ wait
 """Three levels of children, daemons that have detached themselves twice, and one that is stopped."""
 
 
-PROGRAM = ForeignProgram(Command(["sh", "-c", TREE]), ready=LogLine("^up$"))
+PROGRAM = ExternalProgram(Command(["sh", "-c", TREE]), ready=LogLine("^up$"))
 
 
 @pytest.fixture

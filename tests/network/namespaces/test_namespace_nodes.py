@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 import requests
 
-from cutheal import Command, Cut, ForeignProgram, Function, ProgramError, Unsupported, Wsgi
+from cutheal import Command, Cut, ExternalProgram, Function, ProgramError, Unsupported, Wsgi
 from tests.doubles.peer import serving
 from tests.network.namespaces import neighbor_server
 from tests.network.namespaces.neighbor_server import NeighborHandler, get_text
 
 SERVER = [sys.executable, neighbor_server.__file__, "{port}"]
-NEIGHBOURS = ForeignProgram(Command(SERVER, netns=True))
+NEIGHBOURS = ExternalProgram(Command(SERVER, netns=True))
 
 
 @pytest.fixture(scope="module")
@@ -120,7 +120,7 @@ def test_a_node_has_its_own_files_and_run_directory_and_keeps_the_uid(cluster_fa
     shell = "id -u; cat port.conf; ls /run/only-here; mkdir /run/only-here; exec " + " ".join(SERVER)
     files = {"port.conf": "{name} serves at {port}\n"}
     command = Command(["sh", "-c", shell], netns=True, port=80, files=files)
-    cluster = cluster_factory(program=ForeignProgram(command), nodes=2)
+    cluster = cluster_factory(program=ExternalProgram(command), nodes=2)
     for node in cluster.nodes:
         assert node.log.path.read_text().startswith(f"{os.getuid()}\n{node.name} serves at 80\n")
         assert cluster.host(node.name).run(["getent", "hosts", node.name]).returncode == 0
@@ -186,13 +186,13 @@ def serve(node):
 
 def test_wsgi_and_function_nodes_support_netns(cluster_factory):
     forms = {"shop": Wsgi(make_app, netns=True), "stock": Function(serve, netns=True)}
-    cluster = cluster_factory(nodes={name: ForeignProgram(form) for name, form in forms.items()})
+    cluster = cluster_factory(nodes={name: ExternalProgram(form) for name, form in forms.items()})
     for node in cluster.nodes:
         assert node.api.get("/").text == node.name
         assert node.terminate().name == node.name
 
 
 def test_mixing_nodes_with_and_without_netns_is_an_error(cluster_factory):
-    without_netns = ForeignProgram(Command(SERVER))
+    without_netns = ExternalProgram(Command(SERVER))
     with pytest.raises(ProgramError, match="shared"):
         cluster_factory(nodes={"own": NEIGHBOURS, "shared": without_netns})

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cutheal.harness import Cut
+from cutheal import Cut
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.verification.matrix import Evidence, FaultNotApplied

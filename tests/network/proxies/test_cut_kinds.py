@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from cutheal.harness import Cut
+from cutheal import Cut
 from cutheal.harness.cluster.secret import cluster_secret
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.faults.topology import groups, one_way

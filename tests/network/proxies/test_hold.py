@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness import Cut
+from cutheal import Cut
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.machine.processes.process import ProcessState

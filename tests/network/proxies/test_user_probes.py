@@ -7,9 +7,8 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from cutheal import ForeignProgram, Function, NodePlan
+from cutheal import Cut, ExternalProgram, Function, NodePlan
 from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
-from cutheal.harness import Cut
 from cutheal.harness.faults.topology import groups, one_way
 from cutheal.harness.network.proxies.links import Links
 from cutheal.harness.network.proxies.verification.matrix import Evidence, FaultNotApplied
@@ -108,7 +107,7 @@ def test_a_greeting_that_the_recorder_missed_does_not_count_as_a_reply(
 ) -> None:
     """This happens if the machine stalls while the probe is recorded."""
     monkeypatch.setattr(_RecordingProxy, "_forward_greeting", lambda *_: 0)
-    program = ForeignProgram(
+    program = ExternalProgram(
         Function(serve_greetings), connect=lambda node: node.address, probe=ping_after_greeting
     )
     cluster = cluster_factory(program=program, nodes=2)

@@ -4,7 +4,7 @@ import json
 from contextlib import suppress
 from urllib.request import Request, urlopen
 
-from cutheal import ForeignProgram, Wsgi
+from cutheal import ExternalProgram, Wsgi
 
 
 def make_app(node):
@@ -28,4 +28,4 @@ def replicate(link, note):
         urlopen(Request(f"http://{link}/", note.encode(), method="PUT"), timeout=0.2).close()
 
 
-BOARD = ForeignProgram(Wsgi(make_app), data="/")
+BOARD = ExternalProgram(Wsgi(make_app), data="/")

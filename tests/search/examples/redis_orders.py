@@ -2,7 +2,7 @@
 
 import redis
 
-from cutheal import Command, ForeignProgram
+from cutheal import Command, ExternalProgram
 
 LISTEN = ["--port", "{port}", "--bind", "{host}"]
 PRIMARY = ["redis-server", *LISTEN, "--dir", "{data_dir}", "--save", "", "--repl-diskless-sync-delay", "0"]
@@ -14,7 +14,7 @@ def is_replicating(api):
     return replication["role"] == "master" or replication["master_link_status"] == "up"
 
 
-REDIS = ForeignProgram(
+REDIS = ExternalProgram(
     Command(REPLICA, argv_of={"s1": PRIMARY}),
     connect=lambda node: redis.Redis(node.host, node.port, decode_responses=True),
     ready=is_replicating,

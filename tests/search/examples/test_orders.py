@@ -4,7 +4,7 @@ import pytest
 from redis_orders import REDIS, fail_over, place_order, stored_orders
 
 
-@pytest.mark.cluster(program=REDIS)
+@pytest.mark.cluster(program=REDIS, time_scale=0.05)
 def test_no_order_is_lost(cluster):
     acknowledged = set()
     with cluster.nemesis(faults=["flaky"], for_s=30) as rounds:

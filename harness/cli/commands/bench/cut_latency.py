@@ -55,8 +55,8 @@ def orders(run: BenchRun) -> None:
     ):
 
         def through_control_api() -> None:
-            client.post("/orders", json={"order": "isolate", "node": "s1"})
-            client.post("/orders", json={"order": "heal"})
+            client.post("/commands", json={"command": "isolate", "node": "s1"})
+            client.post("/commands", json={"command": "heal"})
 
         def through_method_calls() -> None:
             cluster.isolate("s1")

@@ -4,7 +4,6 @@ import argparse
 from collections import Counter
 from collections.abc import Sequence
 
-from cutheal._compat.interfaces import DOCTOR_JSON_NAMES
 from cutheal.harness.cli.commands.doctor import leftovers, limits, systems, tools
 from cutheal.harness.cli.commands.doctor.finding import FindingState, MachineFinding
 from cutheal.harness.cli.commands.doctor.interception import check_sweeps
@@ -42,13 +41,11 @@ def run_checks() -> list[MachineFinding]:
 
 
 def _as_json(finding: MachineFinding) -> dict[str, str | bool]:
-    is_absent = finding.state is FindingState.ABSENT
     return {
-        "name": DOCTOR_JSON_NAMES.get(finding.name, finding.name),
+        "name": finding.name,
         "seen": finding.seen,
-        # Scripts know three states, and take any but "ok" for something to fix.
-        "state": FindingState.OK if is_absent else finding.state,
-        "absent": is_absent,
+        "state": finding.state,
+        "absent": finding.state is FindingState.ABSENT,
         "advice": finding.advice,
     }
 

@@ -2,7 +2,3 @@
 
 Start with `hosts.py`, which also starts the switch and the port forwarder.
 """
-
-from cutheal._compat.fallback import attributes_of_former_module
-
-__getattr__ = attributes_of_former_module(__name__)

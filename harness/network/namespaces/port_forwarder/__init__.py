@@ -2,7 +2,3 @@
 
 Start with `port_forwarder.py`.
 """
-
-from cutheal._compat.fallback import attributes_of_former_module
-
-__getattr__ = attributes_of_former_module(__name__)

@@ -2,7 +2,3 @@
 
 Start with `switch.py`. Other processes talk to it through `switch_control.py`.
 """
-
-from cutheal._compat.fallback import attributes_of_former_module
-
-__getattr__ = attributes_of_former_module(__name__)

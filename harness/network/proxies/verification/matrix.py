@@ -11,7 +11,6 @@ from typing import Any, Self
 
 from msgspec import Struct, field, to_builtins
 
-from cutheal._compat.members import with_released_members
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.faults.topology import Edge
@@ -98,7 +97,6 @@ class RoundTrip(Struct, frozen=True):
 DELIVERED = RoundTrip(StepOutcome.OK, StepOutcome.OK, StepOutcome.OK)
 
 
-@with_released_members
 class Reading(Struct, frozen=True, kw_only=True):
     """What was observed on one link.
 
