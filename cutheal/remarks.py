@@ -52,12 +52,6 @@ class RemarkKind(Enum):
         Display.FIRST,
         "tests whose `cluster` mark has no effect because they do not use the `cluster` fixture",
     )
-    TIMEOUT_IN_QUERY = "timeout_in_query", Display.FIRST, "tests that sent timeout= as a query parameter"
-    JSON_IN_QUERY = (
-        "json_in_query",
-        Display.FIRST,
-        "tests that sent json= as a query parameter, because it was a string",
-    )
     NO_PACKET_DROP = "no_packet_drop", Display.FIRST, "tests whose link could not drop packets"
     TRAFFIC_UNCHECKED = (
         "traffic_unchecked",

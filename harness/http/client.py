@@ -6,11 +6,13 @@ harness itself uses.
 """
 
 import json
+import math
 import re
 from collections.abc import Mapping
 from http import HTTPStatus
 from http.client import HTTPException, HTTPMessage
 from io import BytesIO
+from types import UnionType
 from typing import Any
 from urllib.parse import urlencode
 
@@ -30,13 +32,8 @@ TIMEOUT_REAL_S = 5.0
 NO_HEADERS: Mapping[str, str] = {}
 ACCEPT_ANY = {"Accept": "*/*"}
 
-WHITESPACE_OR_CONTROL = re.compile(r"[\0- \x7f]")
-
 OUTCOME_HEADER = "X-Outcome"
 """Sent with an error: `definite` if the request had no effect, `indefinite` if it may have or may yet."""
-
-KEYWORD_HINTS: dict[str, str] = {}
-"""Maps a keyword of `requests` to the latest call that put it into the URL, for pytest's summary."""
 
 _INTERRUPTED = (HTTPStatus.REQUEST_TIMEOUT, 499)
 """Servers and gateways send these when a running request times out or is canceled."""
@@ -103,7 +100,14 @@ def redirect_error(status: int, headers: Mapping[str, str], url: str) -> ApiErro
 class HttpClient:
     """A keep-alive HTTP client for one node. This is `node.api`, unless the program supplies its own client.
 
-    `get`, `put`, `post` and `delete` take a mapping as `headers=`, in addition to their other keywords.
+    `get`, `put`, `post` and `delete` send their keywords as query parameters, except for these:
+
+    - `json=` is the body, as JSON. `None` means no body, as in `requests`.
+    - `headers=` is a mapping of headers.
+    - `params=` is a mapping of query parameters, whose names may be any of these.
+    - `timeout=` is the timeout of this request, in wall-clock seconds.
+
+    A string as `headers=`, `params=` or `timeout=` is a query parameter of that name.
 
     Example:
         node.api.post("/messages", json={"text": "hello"}, headers={"Authorization": "Token abc"})
@@ -122,8 +126,6 @@ class HttpClient:
         self._timeout_real_s = timeout_real_s
         self._pool = ConnectionPool(url.removeprefix("http://"), timeout_real_s)
         self._requests_session: lazy_types.Session | None = None
-        self._plain_paths: set[str] = set()
-        """The paths whose responses have needed none of the features of `requests`."""
 
     def close(self) -> None:
         """Close all connections."""
@@ -137,25 +139,19 @@ class HttpClient:
         return self._requests_session is not None and bool(self._requests_session.cookies)
 
     def document(self, path: str) -> Any:
-        """Return `get(path).json()`, with less overhead for waits that poll fifty times per second.
+        """Send a GET request, and return the parsed JSON body.
 
-        Once a response has shown that the path needs no cookies, decompression or charset handling, later
-        calls bypass `requests`. This raises the same errors as `call`, and `ApiError` for a redirect.
+        This raises the same errors as `call`, and `ApiError` for a redirect.
 
         Example:
             assert node.api.document("/status")["role"] == "leader"
         """
-        if path in self._plain_paths:
-            reply = self.ask("GET", path, {}, ACCEPT_ANY)
-            if reply.status < HTTPStatus.MULTIPLE_CHOICES and _is_plain(reply.headers):
-                return json.loads(reply.body)
         response = self.get(path)
         if response.status_code >= HTTPStatus.MULTIPLE_CHOICES:
             raise redirect_error(response.status_code, response.headers, f"GET {self.url}{path}")
-        if not _is_plain(response.headers) or self.has_cookies:
-            return response.json()
-        if path.isascii() and not WHITESPACE_OR_CONTROL.search(path):
-            self._plain_paths.add(path)
+        if "charset=" in response.headers.get("Content-Type", "").lower():
+            return json.loads(response.text.removeprefix("\N{BYTE ORDER MARK}"))
+        # `response.json()` would decode text/plain as Latin-1.
         return json.loads(response.content)
 
     def read(self, path: str, parameters: Mapping[str, Any]) -> Any:
@@ -218,42 +214,36 @@ class HttpClient:
         return response
 
     def get(self, path: str, **parameters: Any) -> "lazy_types.Response":
-        """Send a GET request with the keywords as query parameters. See `call` for the errors.
+        """Send a GET request. See `HttpClient` for the keywords, and `call` for the errors.
 
         Example:
-            node.api.get("/messages", limit=10).json()
+            node.api.get("/messages", limit=10, timeout=1).json()
         """
-        _note_timeout_keyword("GET", path, parameters)
-        return self.call("GET", path, parameters)
+        return self._call_with_keywords("GET", path, parameters)
 
     def put(self, path: str, body: str | bytes = b"", **parameters: Any) -> "lazy_types.Response":
-        """Send a PUT request with `body`, `data=` or `json=`. Other keywords are query parameters.
-
-        A string as `json=` is a query parameter too.
+        """Send a PUT request with `body`, `data=` or `json=`. See `HttpClient` for the other keywords.
 
         Example:
-            node.api.put("/keys/color", "blue")
+            node.api.put("/keys/color", json="blue")
         """
-        return self._call_with_body("PUT", path, parameters, body)
+        return self._call_with_keywords("PUT", path, parameters, body, parameters.pop("data", None))
 
     def post(self, path: str, body: str | bytes = b"", **parameters: Any) -> "lazy_types.Response":
-        """Send a POST request with `body`, `data=` or `json=`. Other keywords are query parameters.
-
-        A string as `json=` is a query parameter too.
+        """Send a POST request with `body`, `data=` or `json=`. See `HttpClient` for the other keywords.
 
         Example:
             node.api.post("/messages", json={"text": "hello"})
         """
-        return self._call_with_body("POST", path, parameters, body)
+        return self._call_with_keywords("POST", path, parameters, body, parameters.pop("data", None))
 
     def delete(self, path: str, **parameters: Any) -> "lazy_types.Response":
-        """Send a DELETE request with the keywords as query parameters.
+        """Send a DELETE request. See `HttpClient` for the keywords, and `call` for the errors.
 
         Example:
             node.api.delete("/keys/color")
         """
-        _note_timeout_keyword("DELETE", path, parameters)
-        return self.call("DELETE", path, parameters)
+        return self._call_with_keywords("DELETE", path, parameters)
 
     def call(
         self,
@@ -276,19 +266,21 @@ class HttpClient:
         Raises:
             ApiError: the status is 400 or above.
             Unreachable: the node did not respond.
-            TypeError: a query parameter is a mapping, as in `get(path, params={...})`.
-            ValueError: a header or the path is invalid.
+            TypeError: the value of a query parameter is a mapping.
+            ValueError: a header, the path or the timeout is invalid.
         """
-        if isinstance(parameters.get("headers"), Mapping):  # A string of that name is a query parameter.
-            parameters = dict(parameters)
-            headers = {**(headers or {}), **parameters.pop("headers")}
         learn_from(f"{path} {parameters} {headers}")  # A response or a log may repeat a token.
         for name, value in parameters.items():
             if isinstance(value, Mapping):  # `requests` would silently send only its keys
                 raise TypeError(
                     f"{method} {path}: the query parameter {name} must be a string or a number, got "
-                    f"{value!r}; pass each query parameter as a keyword, and a body with json="
+                    f"{value!r}; pass query parameters with params=, and a body with json="
                 )
+        if timeout_real_s is not None and not 0 < timeout_real_s < math.inf:
+            raise ValueError(
+                f"{method} {path}: expected a timeout above 0 seconds, got {timeout_real_s}; "
+                "pass a query parameter of that name with params="
+            )
         from requests import RequestException  # noqa: PLC0415 - the import takes 0.1 s
 
         note_request()
@@ -299,7 +291,7 @@ class HttpClient:
                 method,
                 self.url + path,
                 params=parameters,
-                data=body.encode() if isinstance(body, str) else body,  # Old releases count characters.
+                data=body.encode() if isinstance(body, str) else body,  # urllib3 1 would use Latin-1.
                 headers=headers,
                 timeout=self._timeout_real_s if timeout_real_s is None else timeout_real_s,
                 allow_redirects=False,
@@ -335,22 +327,24 @@ class HttpClient:
         has_failed = status is None or status >= HTTPStatus.BAD_REQUEST
         self._own_requests.record(since_ns, request, str(status or "no response"), has_failed=has_failed)
 
-    def _call_with_body(
-        self, method: str, path: str, parameters: dict[str, Any], body: str | bytes
+    def _call_with_keywords(
+        self, method: str, path: str, keywords: dict[str, Any], *bodies: Any
     ) -> "lazy_types.Response":
-        """Send `data=` or `json=` as the body. If `json` is a string, it is a query parameter."""
-        _note_timeout_keyword(method, path, parameters)
-        body = body or parameters.pop("data", b"")
-        if not body and isinstance(parameters.get("json"), str):
-            KEYWORD_HINTS["json"] = (
-                f"{method} {path} had an empty body; to send a string as JSON, use "
-                f"node.api.{method.lower()}({path!r}, json.dumps(value), "
-                "headers={'Content-Type': 'application/json'})"
+        """Take the body, the headers and the timeout from the keywords, and send the rest as the query."""
+        headers = _pop_option(keywords, "headers", Mapping) or {}
+        timeout = _pop_option(keywords, "timeout", int | float)
+        params = _pop_option(keywords, "params", Mapping) or {}
+        given = [body for body in bodies if body]
+        if (value := keywords.pop("json", None)) is not None:
+            given.append(json.dumps(value))
+            headers = {"Content-Type": "application/json", **headers}
+        if len(given) > 1:
+            raise TypeError(
+                f"{method} {path}: expected only one of a body, data= and json=; "
+                "pass a query parameter of such a name with params="
             )
-        if body or isinstance(parameters.get("json"), str | None):
-            return self.call(method, path, parameters, body)
-        body = json.dumps(parameters.pop("json"))
-        return self.call(method, path, parameters, body, {"Content-Type": "application/json"})
+        body = given[0] if given else b""
+        return self.call(method, path, {**params, **keywords}, body, headers, timeout_real_s=timeout)
 
     def _session(self) -> "lazy_types.Session":
         if self._requests_session is None:
@@ -369,22 +363,18 @@ def _require_ok(request: str, reply: HttpReply) -> HttpReply:
     return reply
 
 
-def _note_timeout_keyword(method: str, path: str, parameters: Mapping[str, Any]) -> None:
-    """Record a hint for `timeout=`, which is a query parameter here but a timeout in `requests`."""
-    timeout = parameters.get("timeout")
-    if isinstance(timeout, int | float | tuple):  # a string such as "30s" is meant for the server
-        KEYWORD_HINTS["timeout"] = (
-            f"timeout={timeout!r} went into the URL of {method} {path}; to limit the wait, use "
-            f"node.api.call({method!r}, {path!r}, {{}}, timeout_real_s={timeout!r})"
+def _pop_option(keywords: dict[str, Any], name: str, kind: type | UnionType) -> Any:
+    """Remove and return a keyword's value if it has this type. A string stays, as a query parameter."""
+    value = keywords.get(name)
+    if isinstance(value, kind):
+        return keywords.pop(name)
+    if isinstance(value, list | tuple):  # `requests` accepts pairs here, which must not end up in the URL
+        expected = "a mapping" if kind is Mapping else "a number"
+        raise TypeError(
+            f"{name}=: expected {expected}, got a {type(value).__name__}; "
+            f"pass a query parameter of that name with params={{{name!r}: ...}}"
         )
-
-
-def _is_plain(headers: Mapping[str, str]) -> bool:
-    """Return whether a response is uncompressed UTF-8 and sets no cookie."""
-    _, _, charset = headers.get("content-type", "").lower().partition("charset=")
-    is_utf8 = charset.strip(' "') in ("", "utf-8")
-    names = {name.lower() for name in headers}
-    return is_utf8 and names.isdisjoint({"content-encoding", "set-cookie"})
+    return None
 
 
 def _failed_to_connect(error: "lazy_types.RequestException") -> bool:

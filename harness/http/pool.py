@@ -96,7 +96,7 @@ class ConnectionPool:
             OSError: the connection failed or timed out.
             http.client.HTTPException: the request is invalid, or the response is invalid or incomplete.
         """
-        encoded_body = None if body is None else body.encode("latin-1")
+        encoded_body = None if body is None else body.encode()
         connection = self._acquire()
         try:
             connection.request(method, target, encoded_body, headers)

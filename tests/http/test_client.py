@@ -1,5 +1,8 @@
 """`HttpClient` and its pool reuse connections, and distinguish definite from indeterminate failures."""
 
+import gzip
+import json
+import math
 import socket
 import subprocess
 import sys
@@ -176,11 +179,11 @@ def test_the_harness_and_agents_do_not_import_requests() -> None:
 def test_a_mapping_as_a_query_parameter_is_rejected_instead_of_being_sent_in_part():
     with socket.socket() as closed:  # A request to this port would raise Unreachable.
         closed.bind(("127.0.0.1", 0))
-        with client(f"127.0.0.1:{closed.getsockname()[1]}") as node, pytest.raises(TypeError, match="params"):
-            node.get("/orders", params={"shop": "1"})
+        with client(f"127.0.0.1:{closed.getsockname()[1]}") as node, pytest.raises(TypeError, match="where"):
+            node.get("/orders", where={"shop": "1"})
 
 
-def request_sent_by(method, **keywords):
+def request_sent_by(method, *arguments, **keywords):
     requests = []
 
     def note(connection):
@@ -188,7 +191,7 @@ def request_sent_by(method, **keywords):
         connection.sendall(whole(b""))
 
     with peer(note) as address, client(address) as node:
-        getattr(node, method)("/orders", **keywords)
+        getattr(node, method)("/orders", *arguments, **keywords)
     (request,) = requests
     return request
 
@@ -240,3 +243,109 @@ def test_a_timeout_after_sending_is_an_indeterminate_failure() -> None:
         with closing(node), pytest.raises(Unreachable) as caught:
             node.ask("PUT", "/x", {})
     assert not caught.value.is_definite
+
+
+@pytest.mark.parametrize("method", ["get", "put", "post", "delete"])
+@pytest.mark.parametrize("value", ["é€", "", 0, False, [], {}, [None]], ids=repr)
+def test_any_value_is_sent_as_json(method, value):
+    head, _, body = request_sent_by(method, json=value).partition(b"\r\n\r\n")
+    assert b" /orders " in head
+    assert b"application/json" in head
+    assert repr(json.loads(body)) == repr(value)
+
+
+def test_none_for_a_keyword_is_like_its_absence():
+    request = request_sent_by("post", json=None, data=None, headers=None, params=None, timeout=None)
+    assert request.startswith(b"POST /orders ")
+    assert request.endswith(b"\r\n\r\n")
+    assert b"application/json" not in request
+
+
+@pytest.mark.parametrize(
+    ("keywords", "target"),
+    [
+        ({"params": {"json": "a", "timeout": 3, "params": "b"}, "c": 1}, b"?json=a&timeout=3&params=b&c=1"),
+        ({"timeout": 30}, b""),
+        ({"timeout": "30s"}, b"?timeout=30s"),
+        ({"params": "all"}, b"?params=all"),
+        ({"data": "false"}, b"?data=false"),
+    ],
+)
+def test_which_keywords_are_query_parameters(keywords, target):
+    assert request_sent_by("get", **keywords).startswith(b"GET /orders%s " % target)
+
+
+@pytest.mark.parametrize("method", ["get", "put", "post", "delete"])
+def test_a_number_as_timeout_limits_the_wait(method):
+    with (
+        socket.create_server(("127.0.0.1", 0)) as never_accepting,
+        client("{}:{}".format(*never_accepting.getsockname())) as node,
+        pytest.raises(Unreachable, match=r"0\.03125"),
+    ):
+        getattr(node, method)("/x", timeout=0.03125)
+
+
+@pytest.mark.parametrize(
+    ("keywords", "error"),
+    [
+        ({"body": "a", "json": "b"}, TypeError),
+        ({"data": "a", "json": 0}, TypeError),
+        ({"body": "a", "data": "b"}, TypeError),
+        ({"params": [("a", 1)]}, TypeError),
+        ({"timeout": (1, 2)}, TypeError),
+        *(({"timeout": timeout}, ValueError) for timeout in (0, -1, math.inf, math.nan)),
+    ],
+)
+def test_a_request_with_unusable_keywords_is_not_sent(keywords, error):
+    with client(closed_address()) as node, pytest.raises(error, match="params="):
+        node.put("/x", **keywords)
+
+
+def test_text_is_sent_as_utf8():
+    assert request_sent_by("put", "é€").endswith("é€".encode())
+    requests = []
+
+    def note(connection):
+        requests.append(read_request(connection))
+        connection.sendall(whole(b""))
+
+    with peer(note) as address, client(address) as node:
+        node.ask("PUT", "/x", {}, body="é€")
+    assert requests[0].endswith("\r\n\r\né€".encode())
+
+
+TEA = '{"tea": "thé"}'
+
+
+def response_with(header, body):
+    return whole(body).replace(b"\r\n", b"\r\n%s\r\n" % header, 1)
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        response_with(b"Content-Encoding: gzip", gzip.compress(TEA.encode(), mtime=0)),
+        response_with(b"Content-Type: application/json; Charset=iso-8859-1", TEA.encode("latin-1")),
+        response_with(b"Content-Type: application/json; charset=utf-8", TEA.encode("utf-8-sig")),
+        response_with(b"Content-Type: text/plain", TEA.encode()),
+    ],
+    ids=["gzip", "Latin-1", "a byte order mark", "no charset"],
+)
+def test_a_document_is_decoded_as_its_headers_say(response):
+    plain = whole(TEA.encode())
+    with peer(answering(plain, response, response)) as address, client(address) as node:
+        assert [node.document("/x") for _ in range(3)] == [{"tea": "thé"}] * 3
+
+
+def test_every_request_for_a_document_has_an_accept_header_and_the_cookies_so_far():
+    requests = []
+
+    def note(connection):
+        for response in (whole(b"1"), response_with(b"Set-Cookie: guest=1", b"2"), whole(b"3")):
+            requests.append(read_request(connection))
+            connection.sendall(response)
+
+    with peer(note) as address, client(address) as node:
+        assert [node.document("/x") for _ in range(3)] == [1, 2, 3]
+    assert all(b"\r\nAccept: */*\r\n" in request for request in requests)
+    assert [b"\r\nCookie: guest=1\r\n" in request for request in requests] == [False, False, True]
