@@ -1,43 +1,33 @@
-"""Records the Python examples of a release's documentation, because a clone may lack the Git history.
+"""Records the Python examples of the last release's manual, because a clone may lack the Git history.
 
-Each example is kept once, in the file of the first release that had it.
-
-python -m tests.released.pages [COMMIT]
+python -m tests.released.pages
 """
 
 import subprocess
-import sys
 from pathlib import Path
 
 from tests.pages import ROOT, examples, examples_in
 from tests.released import LAST_RELEASE
 
-KEPT = Path(__file__).parent / "examples"
+SNAPSHOT = Path(__file__).parent / "examples" / f"{LAST_RELEASE}.md"
 
 
-def of_releases() -> dict[str, str]:
-    """Return the examples of all releases, each with a name that is a valid file name."""
-    return {
-        text: f"test_of_{path.stem}_{number}"
-        for path in sorted(KEPT.glob("*.md"))
-        for number, text in enumerate(examples(path), 1)
-    }
+def recorded_examples() -> dict[str, str]:
+    """Return the recorded examples, each with a name for its module."""
+    return {text: f"test_of_{LAST_RELEASE}_{number}" for number, text in enumerate(examples(SNAPSHOT), 1)}
 
 
-def of_commit(commit: str) -> dict[str, str]:
-    """Return the examples of a commit, each with its page. The snapshots below `tests/` are not pages."""
-    names = _git("ls-tree", "-r", "--name-only", commit).splitlines()
+def examples_in_git() -> dict[str, str]:
+    """Return the examples of the last release, each with its page. Files below `tests/` are not pages."""
+    names = _git("ls-tree", "-r", "--name-only", LAST_RELEASE).splitlines()
     pages = [name for name in names if name.endswith(".md") and not name.startswith("tests/")]
-    return {text: page for page in pages for text in examples_in(_git("show", f"{commit}:{page}"))}
+    return {text: page for page in pages for text in examples_in(_git("show", f"{LAST_RELEASE}:{page}"))}
 
 
-def keep(commit: str) -> None:
-    """Write the examples that are new in this commit into a file that is named after it."""
-    snapshot = KEPT / f"{commit}.md"
-    known = {text for path in KEPT.glob("*.md") if path != snapshot for text in examples(path)}
-    new = {text: page for text, page in of_commit(commit).items() if text not in known}
-    parts = [f"`{page}`:\n\n```python\n{text}```\n" for text, page in new.items()]
-    snapshot.write_text("\n".join([f"The examples that first appeared in {commit}'s pages.\n", *parts]))
+def record_examples() -> None:
+    """Write the examples of the last release into a file that is named after it."""
+    parts = [f"`{page}`:\n\n```python\n{text}```\n" for text, page in examples_in_git().items()]
+    SNAPSHOT.write_text("\n".join([f"The examples on the pages of {LAST_RELEASE}.\n", *parts]))
 
 
 def _git(*words: str) -> str:
@@ -45,4 +35,4 @@ def _git(*words: str) -> str:
 
 
 if __name__ == "__main__":
-    keep(*sys.argv[1:] or [LAST_RELEASE])
+    record_examples()

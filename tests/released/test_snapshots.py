@@ -1,24 +1,16 @@
-"""The recorded examples are complete, and none is repeated. `tests/fixtures/test_pages.py` runs them."""
+"""The recorded examples are complete. `tests/fixtures/test_pages.py` runs them."""
 
 import subprocess
 
 import pytest
 
 from tests.pages import examples
-from tests.released import LAST_RELEASE
-from tests.released.pages import KEPT, of_commit, of_releases
-
-SNAPSHOTS = sorted(KEPT.glob("*.md"))
+from tests.released.pages import SNAPSHOT, examples_in_git
 
 
-def test_each_example_is_kept_once() -> None:
-    assert [text for path in SNAPSHOTS for text in examples(path)] == list(of_releases())
-
-
-def test_the_snapshots_hold_exactly_the_examples_of_the_released_pages() -> None:
-    releases = {LAST_RELEASE, *(path.stem for path in SNAPSHOTS)}
+def test_the_snapshot_holds_exactly_the_examples_of_the_released_pages() -> None:
     try:
-        released = {text for commit in releases for text in of_commit(commit)}
+        released = examples_in_git()
     except subprocess.CalledProcessError:
         pytest.skip("this clone lacks a release: git fetch --unshallow brings it")
-    assert set(of_releases()) == released
+    assert examples(SNAPSHOT) == list(released)
