@@ -1,14 +1,13 @@
 """Classifies the exception of a failed request, such as "refused" or "503", so that errors can be counted.
 
 The informative exception is rarely the outermost one: requests wraps urllib3's, which wraps the socket's.
-The kinds are stored in result files and must not change.
+Tests and result files name the kinds, so the constants below must not change.
 """
 
 from collections.abc import Iterator
 
 import requests
 
-from cutheal._compat.error_names import released_name
 from cutheal.harness.http.client import ApiError
 
 TIMED_OUT = "timed out"
@@ -41,7 +40,7 @@ def error_kind(error: BaseException) -> str:
     for types, kind in _KINDS_BY_TYPE:
         if any(isinstance(cause, types) for cause in chain):
             return kind
-    return released_name(error)
+    return type(error).__name__
 
 
 def _wrapped_errors(error: BaseException) -> Iterator[BaseException]:
