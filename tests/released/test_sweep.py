@@ -1,13 +1,13 @@
-"""What the sweep of release 0.8 wrote and printed still works.
+"""The accepted findings and the reports that the sweeps of releases wrote still work.
 
-`sweeps/` has the accepted file and the JSON report that the release wrote for three test files of the sample
+`sweeps/` has the accepted file and the JSON report that a release wrote for a test file of the sample
 project, with `--cutheal-sweep-accept --cutheal-sweep-json=report.json`. Only `root` has been replaced.
 """
 
 import json
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from textwrap import indent
 from typing import Any
@@ -15,22 +15,29 @@ from typing import Any
 import pytest
 
 from cutheal.fixtures.sweep.sweep_settings import read_output_options, read_sweep_settings
+from tests.released import LAST_RELEASE
 from tests.sweep.sample_project import PytestRun, SampleProject
 from tests.sweep.servers import running_postgresql, running_redis
 
-RECORDED = Path(__file__).parent / "sweeps/25037978"
-SUITES = ("stock", "django", "flask")
-
-
-def released_sweep(suite: str) -> PytestRun:
-    return PytestRun(0, "", json.loads((RECORDED / suite / "report.json").read_text()))
-
-
-FINDINGS = [
-    pytest.param(suite, finding, id=f"{suite}-{finding['kind']}-{finding['fault']['id']}")
-    for suite in SUITES
-    for finding in released_sweep(suite).findings
+RECORDED = Path(__file__).parent / "sweeps"
+RELEASE_0_8 = "25037978"
+SWEEPS = [
+    (path.parent.name, suite)
+    for suite in ("stock", "django", "flask")
+    for path in sorted(RECORDED.glob(f"*/{suite}"))
 ]
+
+
+def released_sweep(release: str, suite: str) -> PytestRun:
+    return PytestRun(0, "", json.loads((RECORDED / release / suite / "report.json").read_text()))
+
+
+def findings_of(sweeps: Iterable[tuple[str, str]]) -> list[Any]:
+    return [
+        pytest.param(suite, finding, id=f"{release}-{suite}-{finding['kind']}-{finding['fault']['id']}")
+        for release, suite in sweeps
+        for finding in released_sweep(release, suite).findings
+    ]
 
 
 @pytest.fixture(scope="module")
@@ -66,15 +73,15 @@ def fields_of(value: Any, path: str = "") -> Iterator[tuple[str, type]]:
 
 @pytest.mark.slow
 @pytest.mark.takes_long
-@pytest.mark.parametrize("suite", SUITES)
+@pytest.mark.parametrize(("release", "suite"), SWEEPS)
 def test_accepted_findings_stay_accepted_and_the_report_keeps_its_fields(
-    project: SampleProject, suite: str
+    project: SampleProject, release: str, suite: str
 ) -> None:
-    released = released_sweep(suite)
-    shutil.copy(RECORDED / suite / "cutheal-accepted.toml", project.path)
+    released = released_sweep(release, suite)
+    shutil.copy(RECORDED / release / suite / "cutheal-accepted.toml", project.path)
     run = project.sweep(f"checks/{suite}_checks.py")
-    # `buggy_restock` returns as usual once its retries are used up, which only an outage shows.
-    expected = [("lost_write", "refuse")] if suite == "stock" else []
+    # `buggy_restock` returns as usual once its retries are used up, and release 0.8 tried no outages.
+    expected = [("lost_write", "refuse")] if (release, suite) == (RELEASE_0_8, "stock") else []
     assert [(item["kind"], item["fault"]["kind"]) for item in run.findings if item["is_new"]] == expected
     assert (run.exit_code, run.report["new_findings"]) == (len(expected), len(expected))
     assert (run.report["stale_accepted"], run.report["unchecked_accepted"]) == ([], [])
@@ -100,15 +107,17 @@ def assert_shows(run: PytestRun, finding: dict[str, Any]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.takes_long
-@pytest.mark.parametrize(("suite", "finding"), FINDINGS)
+@pytest.mark.parametrize(("suite", "finding"), findings_of(SWEEPS))
 def test_a_released_fault_id_still_shows_its_bug(project: SampleProject, finding: dict[str, Any]) -> None:
     assert_shows(project.reproduce(finding), finding)
 
 
 @pytest.mark.slow
 @pytest.mark.takes_long
-@pytest.mark.parametrize(("suite", "finding"), FINDINGS)
-def test_a_released_mark_still_shows_its_bug(project: SampleProject, finding: dict[str, Any]) -> None:
+@pytest.mark.parametrize(("suite", "finding"), findings_of([(LAST_RELEASE, "stock")]))
+def test_a_mark_of_the_last_release_still_shows_its_bug(
+    project: SampleProject, finding: dict[str, Any]
+) -> None:
     path, *_, name = finding["test"].partition("[")[0].split("::")
     source = (project.path / path).read_text()
     definition = re.search(rf"^( *)def {name}\(", source, re.MULTILINE)

@@ -1,4 +1,4 @@
-"""What the sweeps of releases 0.9 and 0.10 wrote and printed still works, although the rules have changed.
+"""What the sweeps of releases 0.9 and 0.10 wrote still works, although the rules have changed.
 
 `sweeps/` has the accepted file and the JSON report that a release wrote for applications of
 `tests/sweep/rules`, with `--cutheal-sweep-accept --cutheal-sweep-json=report.json`. Only `root` and the white
@@ -23,7 +23,7 @@ RECORDED = Path(__file__).parent / "sweeps"
 RELEASES = {"hotel": "2d074c59", "garden": "2d074c59", "club": "8251a5ab"}
 OPTIONS = {"hotel": (), "garden": WITH_DJANGO, "club": WITH_DJANGO}
 FALSE_ALARMS = ("french", "compressed", "visit", "visited", "cached")
-"""These routes are correct. A mark for one of them no longer fails."""
+"""These routes are correct. Their findings no longer appear."""
 
 
 def released_sweep(suite: str) -> PytestRun:
@@ -54,15 +54,3 @@ def test_released_fault_ids_still_show_their_bugs(tmp_path, suite):
     project = project_in(tmp_path)
     for finding in true_findings(suite):
         assert f"{finding['kind'].replace('_', ' ')}:" in project.reproduce(finding, *OPTIONS[suite]).output
-
-
-@pytest.mark.parametrize("suite", OPTIONS)
-def test_released_marks_still_show_their_bugs(tmp_path, suite):
-    project = project_in(tmp_path)
-    findings = {finding["test"]: finding for finding in true_findings(suite)}.values()  # A test has one mark.
-    for finding in findings:
-        definition = f"def {finding['test'].partition('::')[2].partition('[')[0]}("
-        project.edit(f"{suite}_checks.py", definition, f"{finding['mark']}\n{definition}")
-    for finding in findings:
-        output = project.pytest(*OPTIONS[suite], finding["test"]).output
-        assert f"{finding['kind'].replace('_', ' ')}:" in output

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Sequence
 from contextlib import redirect_stdout
 from io import StringIO
 from pathlib import Path
@@ -36,10 +37,10 @@ def structure_of(document: dict[str, Any]) -> Any:
     return json.loads(json.dumps(structure))  # Turns tuples into lists.
 
 
-def verdicts_of(history: Path) -> dict[str, Any]:
+def verdicts_of(history: Path, models: Sequence[str] = MODELS) -> dict[str, Any]:
     """Return the exit code, the verdict and the measurements of `cutheal check` for each model."""
     verdicts = {}
-    for model in MODELS:
+    for model in models:
         with redirect_stdout(StringIO()) as output:
             exit_code = cli.main(["check", str(history), "--model", model, "--json"])
         result = json.loads(output.getvalue())

@@ -19,7 +19,8 @@ The `three_members_*` directories belong to the second of three members, 127.0.0
 db has no health checks, and one instance for each port from 1000 to 1029, whose metadata `n` counts up from
 0. The zeros after the end of each journal were cut off. In `three_members_11c6a6d9_gap`, the member was
 killed between saving the leader's snapshot and clearing its journal, and received the last writes after a
-restart.
+restart. A directory with a `members.json` has the addresses in that file, and comes from
+`python -m tests.released.recorder`.
 """
 
 import json
@@ -80,10 +81,13 @@ def test_node_serves_the_data_of_the_first_release(tmp_path: Path, name: str) ->
 
 def stored_instances(path: Path) -> dict[int, str]:
     """Open the second member's directory, and return the metadata `n` of each instance by port."""
-    migrate(FILES, path, SECOND, ())
-    directory, stored = open_data_directory(FILES, path, SECOND)
+    group = {"address": SECOND, "members": THREE_MEMBERS}
+    if (path / "members.json").exists():
+        group = json.loads((path / "members.json").read_text())
+    migrate(FILES, path, group["address"], ())
+    directory, stored = open_data_directory(FILES, path, group["address"])
     directory.close()
-    assert stored.snapshot.members == THREE_MEMBERS
+    assert stored.snapshot.members == tuple(group["members"])
     machine, lists = StateMachine(LogWriter("s2", "info")), GatedLists()
     machine.add([lists])
     if stored.snapshot.data:
@@ -99,9 +103,9 @@ def stored_instances(path: Path) -> dict[int, str]:
 ALL_INSTANCES = {1000 + number: str(number) for number in range(30)}
 
 
-@pytest.mark.parametrize("release", ["cab698f", "13e696d", "11c6a6d9", "11c6a6d9_gap"])
-def test_directory_of_a_released_member_opens_with_all_its_data(tmp_path: Path, release: str) -> None:
-    path = shutil.copytree(RELEASED_DATA / f"three_members_{release}", tmp_path / "data")
+@pytest.mark.parametrize("name", sorted(path.name for path in RELEASED_DATA.glob("three_members_*")))
+def test_directory_of_a_released_member_opens_with_all_its_data(tmp_path: Path, name: str) -> None:
+    path = shutil.copytree(RELEASED_DATA / name, tmp_path / "data")
     assert stored_instances(path) == ALL_INSTANCES
     assert stored_instances(path) == ALL_INSTANCES, "the first start has damaged the directory"
 
