@@ -5,7 +5,6 @@ from dataclasses import KW_ONLY, dataclass
 from urllib.parse import quote
 
 from cutheal import ProgramError
-from cutheal._compat.system_fields import naming_collision
 from cutheal.masking import learn_settings
 from cutheal.systems.ready_made import ReadyMade
 
@@ -35,8 +34,7 @@ class WithAccount(ReadyMade):
         learn_settings({"password": self.password})
         super().__post_init__()
         if problem := self._account_problem():
-            with naming_collision(self, problem.partition(":")[0]):
-                raise ProgramError(f"{type(self).__name__}: {problem}")
+            raise ProgramError(f"{type(self).__name__}: {problem}")
 
     def _account_problem(self) -> str | None:
         for argument, name in (("user", self.user), ("database", self.database)):

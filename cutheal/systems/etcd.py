@@ -98,7 +98,7 @@ class Etcd(ReadyMade):
         "initial-cluster-state",
     )
 
-    def _cutheal_takes_none(self, name: str) -> bool:
+    def _takes_none(self, name: str) -> bool:
         return False
 
     def _settings_problem(self) -> str | None:
@@ -165,7 +165,7 @@ class Etcd(ReadyMade):
             return majority_problem("etcd members", _voters(old), others)
         return majority_problem("etcd members", self._names(old.name.rpartition("etcd")[0], "etcd"), others)
 
-    def _cutheal_wipe_problem(self, node: Node, others: Sequence[Node]) -> str | None:
+    def wipe_problem(self, node: Node, others: Sequence[Node]) -> str | None:
         """Return why `after_wipe` could never succeed. The node still has its data."""
         if not others or type(self).after_wipe is not Etcd.after_wipe:
             return None

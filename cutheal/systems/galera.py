@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from cutheal import SQL, Clients, Command, ExternalProgram, File, HostPort, Node, NodePlan, ReplicatedStore
-from cutheal._compat.system_hooks import call_hook
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.sql_tools import MariaDbCli
 from cutheal.systems.mysql_dialects import (
@@ -142,7 +141,7 @@ class Galera(MySqlServer):
         return dict.fromkeys(names, self._program(command, connect, ready=_is_synced, timeout_s=5))
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return str(call_hook(self, "primary_url", address=addresses[0]))
+        return self.primary_url(addresses[0])
 
     def primary_url(self, address: HostPort) -> str:
         return f"mysql://{self._userinfo('root')}{address}/{self._database}"
@@ -160,12 +159,12 @@ class Galera(MySqlServer):
             state, size = status.get("wsrep_local_state_comment"), status.get("wsrep_cluster_size")
             if (state, size) != ("Synced", str(len(nodes))):
                 return f"{node.name} is {state} in a cluster of {size}"
-        self._cutheal_admit_root(nodes[0])
+        self._admit_root(nodes[0])
         for node in nodes:
             node.api.query("SET wsrep_sync_wait = 1; SELECT count(*) FROM mysql.user")
         return None
 
-    def _cutheal_admit_root(self, node: Node) -> None:
+    def _admit_root(self, node: Node) -> None:
         """Let root connect from any host. This happens only once, as a crash during a GRANT can damage it."""
         if node.api.query("SELECT 1 FROM mysql.user WHERE User = 'root' AND Host = '%' AND Grant_priv = 'Y'"):
             return
@@ -194,7 +193,7 @@ class Galera(MySqlServer):
         return f"only {others[0].name} would be left, which is no majority; {BRING_BACK}, or use more nodes"
 
     @property
-    def _cutheal_partition_losses(self) -> dict[str, str]:
+    def _partition_losses(self) -> dict[str, str]:
         """The entry of `known_losses` for options with which both sides of a partition accept writes."""
         options = " and ".join(IGNORES_QUORUM.findall(str(self._setting("wsrep_provider_options", ""))))
         problem = "both sides of a partition accept writes, and Galera cannot merge them"
@@ -225,7 +224,7 @@ class Galera(MySqlServer):
             functions={name: partial(_on_own_copy, function) for name, function in SQL["eventual"].items()},
             conflicts="latest",
             ruled_out={"empty_node_meets_stale_node": NO_WAY_BACK_TO_QUORUM},
-            known_losses=self._cutheal_crash_losses | self._cutheal_partition_losses,
+            known_losses=self._crash_losses | self._partition_losses,
             crash_problem=_why_no_primary_component,
         )
         return Clients(connect=connect, store={"set": SQL["set"]}, replicated=replicated)

@@ -93,7 +93,7 @@ class MongoReplicaSet(ReadyMade):
         return None
 
     @property
-    def _cutheal_outage_loss(self) -> str | None:
+    def outage_loss(self) -> str | None:
         if (engine := self._setting("storage.engine")) in ("inMemory", "ephemeralForTest"):
             return f"{self.name} is configured to keep nothing on disk (storage.engine: {engine})"
         return None
@@ -193,7 +193,7 @@ class MongoReplicaSet(ReadyMade):
             },
             connect=partial(connect, read_concern="local"),  # A secondary serves no linearizable read.
             conflicts="latest",
-            durable=self._cutheal_outage_loss is None,
+            durable=self.outage_loss is None,
             left_out=[WEAKER_WRITES],
         )
         return Clients(connect=connect, store={"set": elements, "register": register}, replicated=replicated)

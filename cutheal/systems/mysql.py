@@ -167,9 +167,7 @@ class MySQL(MySqlServer, Operated):
             },
             env={
                 "FIRST": names[0],
-                "AS_REPLICA": f"--loose-{self._cutheal_primary_switch}=OFF"
-                if self._cutheal_primary_switch
-                else "",
+                "AS_REPLICA": f"--loose-{self._primary_switch}=OFF" if self._primary_switch else "",
                 "FOLLOW": self._follow_statements("PRIMARY", port),
                 "INSTALL": dialect.install,
                 "INSTALLER": found.tool(dialect.installer),
@@ -251,7 +249,7 @@ class MySQL(MySqlServer, Operated):
         replicated = ReplicatedStore(
             functions=SQL["eventual"],
             conflicts="latest",
-            known_losses={"failover": LOSS_IN_FAILOVER + dialect.semisync, **self._cutheal_crash_losses},
+            known_losses={"failover": LOSS_IN_FAILOVER + dialect.semisync, **self._crash_losses},
         )
         return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 
@@ -260,30 +258,30 @@ class MySQL(MySqlServer, Operated):
         return MARIADB if self.installation().server.resolve().name == "mariadbd" else MYSQL
 
     @property
-    def _cutheal_crash_losses(self) -> dict[str, str]:
-        losses, is_default_safe = super()._cutheal_crash_losses, self._dialect is MYSQL
+    def _crash_losses(self) -> dict[str, str]:
+        losses, is_default_safe = super()._crash_losses, self._dialect is MYSQL
         syncs_binary_log = str(self._setting("sync_binlog", int(is_default_safe))) == "1"
         if not (syncs_binary_log and is_on(self._setting("relay_log_recovery", is_default_safe))):
             losses["power_loss"] = f"{losses.get('power_loss', '')} {LOSS_OF_LOGS}".lstrip()
         return losses
 
     @property
-    def _cutheal_semisync_switch(self) -> str | None:
+    def _semisync_switch(self) -> str | None:
         """The setting that makes commits wait for a replica, if it is on."""
         return next((name for name in SEMISYNC_SWITCHES if is_on(self._setting(name))), None)
 
     @property
-    def _cutheal_primary_switch(self) -> str | None:
+    def _primary_switch(self) -> str | None:
         """That setting, if its timeout is so long that a replica must not wait for replicas of its own."""
-        if switch := self._cutheal_semisync_switch:
+        if switch := self._semisync_switch:
             timeout_ms = as_count(self._setting(switch.replace("enabled", "timeout"), 0))
             if timeout_ms is None or timeout_ms > SEMISYNC_DEFAULT_TIMEOUT_MS:  # It may have a suffix.
                 return switch
         return None
 
-    def _cutheal_switch_semisync(self, node: Node, state: str) -> None:
-        if self._cutheal_primary_switch:
-            node.api.query(f"SET GLOBAL {self._cutheal_primary_switch} = {state}")
+    def _switch_semisync(self, node: Node, state: str) -> None:
+        if self._primary_switch:
+            node.api.query(f"SET GLOBAL {self._primary_switch} = {state}")
 
     @property
     def _user(self) -> str:
@@ -329,23 +327,23 @@ class MySQL(MySqlServer, Operated):
             if (status := _replica_status(node)) and "has read all relay log" not in status:
                 raise ServerError(f"{node.name} has not applied all that it has received")
         best = max(candidates, key=self._position)
-        self._cutheal_switch_semisync(best, "ON")
+        self._switch_semisync(best, "ON")
         best.api.query("STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = OFF")
         return best
 
     def _follow(self, replica: Node, primary: Node) -> None:
-        self._cutheal_switch_semisync(replica, "OFF")
+        self._switch_semisync(replica, "OFF")
         replica.api.query(self._follow_statements(route(replica, primary), primary.port))
 
     def _depose(self, node: Node, primary: Node) -> None:
         (node.data_dir / "replaced").touch()
         if not node.is_running:
             return
-        limit = "SET lock_wait_timeout = 1; " if self._cutheal_semisync_switch else ""
+        limit = "SET lock_wait_timeout = 1; " if self._semisync_switch else ""
         try:
             node.api.query(f"{limit}SET GLOBAL read_only = ON")
         except ServerError as error:
-            if not self._cutheal_semisync_switch or "Lock wait timeout" not in str(error):
+            if not self._semisync_switch or "Lock wait timeout" not in str(error):
                 raise
             # Its commits wait for a replica that has left it. To release them would acknowledge them.
             set_primary(node, primary)

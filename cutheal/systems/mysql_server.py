@@ -39,9 +39,9 @@ LIST_TIME_ZONES = r"""list_time_zones() {{
 class MySqlServer(WithAccount):
     """The base class of systems that consist of MySQL or MariaDB servers."""
 
-    def _cutheal_is_reserved(self, name: str) -> bool:
+    def _is_reserved(self, name: str) -> bool:
         switched_off = REPLICATION_OFF.fullmatch(comparable(name))
-        return super()._cutheal_is_reserved(switched_off[1] if switched_off else name)
+        return super()._is_reserved(switched_off[1] if switched_off else name)
 
     def _setting(self, name: str, default: object = None) -> Any:
         """Return the value of an option. One without a value is on, and a prefix such as skip- negates it."""
@@ -68,7 +68,7 @@ class MySqlServer(WithAccount):
         return all_problems(*problems)
 
     @property
-    def _cutheal_crash_losses(self) -> dict[str, str]:
+    def _crash_losses(self) -> dict[str, str]:
         """The entry of `known_losses` for a log of InnoDB that is not written and synced at each commit."""
         level = str(self._setting("innodb_flush_log_at_trx_commit", 1))
         event, cause = {"0": ("restart", "A crash"), "2": ("power_loss", "A power loss")}.get(level, ("", ""))
@@ -80,7 +80,7 @@ class MySqlServer(WithAccount):
         return str(self.database or "test")
 
     @property
-    def _cutheal_outage_loss(self) -> str | None:
+    def outage_loss(self) -> str | None:
         engine = str(self._setting("default_storage_engine")).upper()
         if engine in ("MEMORY", "HEAP"):
             return f"{self.name} is configured to keep no rows on disk (default_storage_engine={engine})"

@@ -73,9 +73,9 @@ class Nats(ReadyMade):
         "jetstream.store_dir",
     )
     takes_lists = True
-    _cutheal_main_signal = signal.SIGINT  # This is the ExecStop of Debian's unit.
+    _main_signal = signal.SIGINT  # This is the ExecStop of Debian's unit.
 
-    def _cutheal_takes_none(self, name: str) -> bool:
+    def _takes_none(self, name: str) -> bool:
         return False
 
     def _settings_problem(self) -> str | None:

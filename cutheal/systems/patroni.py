@@ -164,12 +164,12 @@ class Patroni(PostgresServer):
     max_speed = 1
     why_no_faster = "Patroni compares PostgreSQL's start time with the real one in /proc"
     takes_lists = True
-    _cutheal_main_signal = signal.SIGTERM  # Its unit has KillMode=process.
+    _main_signal = signal.SIGTERM  # Its unit has KillMode=process.
 
-    def _cutheal_takes_none(self, name: str) -> bool:
+    def _takes_none(self, name: str) -> bool:
         return _is_dynamic(name) and name.partition(".")[0] in NULLABLE_SETTINGS
 
-    def _cutheal_crash_problem(self, nodes: Sequence[Node]) -> str | None:
+    def _crash_problem(self, nodes: Sequence[Node]) -> str | None:
         for node in nodes:
             with suppress(FileNotFoundError):
                 if not (node.data_dir / "data" / "postmaster.pid").stat().st_size:
@@ -219,7 +219,7 @@ class Patroni(PostgresServer):
             )
         return None
 
-    def _cutheal_synchronous_setting(self) -> str | None:
+    def _synchronous_setting(self) -> str | None:
         # Without the strict mode, a primary whose standbys are away commits alone.
         missing = (
             name for name in ("synchronous_mode", "synchronous_mode_strict") if not self._dynamic.get(name)
@@ -326,11 +326,7 @@ class Patroni(PostgresServer):
 
     def failover_problem(self, old: Node, others: Sequence[Node], key: str | None) -> str | None:
         servers = [node for node in others if self.serves_clients(node.name)]
-        if (
-            not old.is_running
-            and servers
-            and self._cutheal_lacks_synchronous_standby(_members_among(servers))
-        ):
+        if not old.is_running and servers and self._lacks_synchronous_standby(_members_among(servers)):
             return "in synchronous_mode, Patroni promotes only a synchronous standby, and there is none"
         store = list(self._etcd().programs(old.name.rpartition("pg")[0]))
         return majority_problem("etcd members", store, others) or super().failover_problem(old, others, key)
@@ -353,11 +349,11 @@ class Patroni(PostgresServer):
         running = [member for member in members if member.get("state") in ("running", "streaming")]
         if len(running) < len(servers):
             return f"Patroni lists {len(running)} of {len(servers)} members as running"
-        if len(servers) > 1 and self._cutheal_lacks_synchronous_standby(members):
+        if len(servers) > 1 and self._lacks_synchronous_standby(members):
             return "Patroni has not chosen a synchronous standby"
         return None
 
-    def _cutheal_lacks_synchronous_standby(self, members: Sequence[Mapping[str, Any]]) -> bool:
+    def _lacks_synchronous_standby(self, members: Sequence[Mapping[str, Any]]) -> bool:
         roles = {member["role"] for member in members}
         return bool(self._dynamic.get("synchronous_mode")) and not roles & {"sync_standby", "quorum_standby"}
 
@@ -370,7 +366,7 @@ class Patroni(PostgresServer):
 
     def _postgres(self) -> Installation:
         return find_with_extensions(
-            POSTGRES, self._bin_dir_of(POSTGRES), self._named_postgres, self._cutheal_extensions
+            POSTGRES, self._bin_dir_of(POSTGRES), self._named_postgres, self.extensions
         )
 
     def _etcd(self) -> etcd.Etcd:

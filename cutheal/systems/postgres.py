@@ -102,9 +102,9 @@ class Postgres(PostgresServer, EitherMode):
     name = "PostgreSQL"
     rejection = REJECTION
     stop_signal = signal.SIGINT  # This is a fast shutdown, in which the standbys get the whole log.
-    _cutheal_main_signal = signal.SIGINT
+    _main_signal = signal.SIGINT
 
-    def _cutheal_takes_none(self, name: str) -> bool:
+    def _takes_none(self, name: str) -> bool:
         return False
 
     def _settings_problem(self) -> str | None:
@@ -113,7 +113,7 @@ class Postgres(PostgresServer, EitherMode):
         )
 
     def installation(self) -> Installation:
-        return find_with_extensions(SOFTWARE, self.bin_dir, self._named_version, self._cutheal_extensions)
+        return find_with_extensions(SOFTWARE, self.bin_dir, self._named_version, self.extensions)
 
     def programs(self, prefix: str) -> Mapping[str, ExternalProgram]:
         names, port, found = self._names(prefix, "pg"), free_port(5432), self.installation()
@@ -160,16 +160,14 @@ class Postgres(PostgresServer, EitherMode):
         server = self._program(command, connect, ready=self._responds, leader=Psql.is_primary, timeout_s=60)
         return dict.fromkeys(names, server)
 
-    def _cutheal_known_losses(self) -> dict[str, str]:
-        return super()._cutheal_known_losses() | (
-            {} if self._cutheal_raises_kept_log else {"backlog": LOSS_OF_STANDBY}
-        )
+    def _known_losses(self) -> dict[str, str]:
+        return super()._known_losses() | ({} if self._raises_kept_log else {"backlog": LOSS_OF_STANDBY})
 
-    def _cutheal_left_out(self) -> list[str]:
-        return [RAISED_KEPT_LOG] if self._cutheal_raises_kept_log else []
+    def _left_out(self) -> list[str]:
+        return [RAISED_KEPT_LOG] if self._raises_kept_log else []
 
     @property
-    def _cutheal_raises_kept_log(self) -> bool:
+    def _raises_kept_log(self) -> bool:
         return self._parameters.keys().isdisjoint(KEPT_LOG_SETTINGS)
 
     def _responds(self, api: Psql) -> bool:

@@ -3,10 +3,9 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from cutheal import SQL, Clients, File, HostPort, Node, ProgramError, Refused, ReplicatedStore, Unreplicated
-from cutheal._compat.system_fields import accept_argument
 from cutheal.systems import libpq
 from cutheal.systems.accounts import WithAccount
 from cutheal.systems.admin.errors import ServerError
@@ -72,10 +71,7 @@ class PostgresServer(WithAccount):
 
     nodes: int = 2
     _: KW_ONLY
-    _cutheal_extensions: Sequence[str] = ()
-    """The argument `extensions`. A subclass may use that name for a member of its own."""
-    if TYPE_CHECKING:
-        extensions: Sequence[str] = ()
+    extensions: Sequence[str] = ()
 
     client_errors = ("psycopg:Error", "psycopg2:Error", "asyncpg:PostgresError", "asyncpg:InterfaceError")
     # A session ends with FATAL too, so these are only the words of a server that cannot start.
@@ -88,15 +84,10 @@ class PostgresServer(WithAccount):
     _highest_minor = 29
     reserved = ("port", "listen_addresses", "data_directory", "hba_file", "primary_conninfo")
 
-    def __new__(cls, *_arguments: object, **_keywords: object) -> Self:
-        """Make the class accept `extensions=` before its first instance is initialized."""
-        accept_argument(cls, "extensions")
-        return super().__new__(cls)
-
     def __post_init__(self) -> None:
         super().__post_init__()
         try:
-            object.__setattr__(self, "_cutheal_extensions", parse_extensions(self._cutheal_extensions))
+            object.__setattr__(self, "extensions", parse_extensions(self.extensions))
         except ValueError as error:
             raise ProgramError(f"{type(self).__name__}: extensions: {error}") from None
 
@@ -164,7 +155,7 @@ class PostgresServer(WithAccount):
     def upgrade_problem(self, new: Self) -> str | None:
         if initdb_options(new.settings) != initdb_options(self.settings):
             return "the locale is fixed when the data directory is created; keep it the same"
-        if dropped := sorted({*self._cutheal_extensions} - {*new._cutheal_extensions}):
+        if dropped := sorted({*self.extensions} - {*new.extensions}):
             return f"the data may need the extension {dropped[0]}; keep that in extensions="
         old_major, new_major = self._postgres_version()[0], new._postgres_version()[0]
         if old_major == new_major:
@@ -198,17 +189,17 @@ class PostgresServer(WithAccount):
                 functions=SQL["eventual"],
                 connect=partial(libpq.connect_with_timeout, psycopg, **account),
                 conflicts="latest",
-                known_losses=self._cutheal_known_losses(),
+                known_losses=self._known_losses(),
                 housekeeping=lambda node: node.api.query(OWN_RULES + "CHECKPOINT"),
-                left_out=self._cutheal_left_out(),
-                crash_problem=self._cutheal_crash_problem,
+                left_out=self._left_out(),
+                crash_problem=self._crash_problem,
             ),
         )
 
-    def _cutheal_crash_problem(self, nodes: Sequence[Node]) -> str | None:
+    def _crash_problem(self, nodes: Sequence[Node]) -> str | None:
         return None
 
-    def _cutheal_known_losses(self) -> dict[str, str]:
+    def _known_losses(self) -> dict[str, str]:
         losses = {}
         level = self._parameters.get("synchronous_commit")
         if is_off(level):
@@ -220,7 +211,7 @@ class PostgresServer(WithAccount):
             losses["power_loss"] = (
                 f"A power loss can lose commits, and corrupt the files. The setting {remedy} prevents that."
             )
-        remedies = [self._cutheal_synchronous_setting()]
+        remedies = [self._synchronous_setting()]
         if is_off(level) or str(level).lower() == "local":
             remedies.append('"synchronous_commit": "on"')
         if remedy := " with ".join(filter(None, remedies)):
@@ -230,11 +221,11 @@ class PostgresServer(WithAccount):
             )
         return losses
 
-    def _cutheal_left_out(self) -> list[str]:
+    def _left_out(self) -> list[str]:
         """Return the entries of `ReplicatedStore.left_out`."""
         return []
 
-    def _cutheal_synchronous_setting(self) -> str | None:
+    def _synchronous_setting(self) -> str | None:
         """Return the setting that makes a commit wait for a standby, unless it has that already."""
         if self._parameters.get("synchronous_standby_names"):
             return None

@@ -24,7 +24,6 @@ from cutheal import (
     NodePlan,
     NotInstalled,
 )
-from cutheal._compat.system_hooks import call_hook
 from cutheal.systems.accounts import WithAccount, literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.transport import TIMEOUT_REAL_S, connection, receive, send
@@ -201,9 +200,9 @@ class RabbitMQ(WithAccount):
         "default_pass",
         "default_vhost",
     )
-    _cutheal_main_signal = signal.SIGTERM  # As with `rabbitmqctl stop`, the server stops before epmd does.
+    _main_signal = signal.SIGTERM  # As with `rabbitmqctl stop`, the server stops before epmd does.
 
-    def _cutheal_takes_none(self, name: str) -> bool:
+    def _takes_none(self, name: str) -> bool:
         return False
 
     def _settings_problem(self) -> str | None:
@@ -254,7 +253,7 @@ class RabbitMQ(WithAccount):
         return dict.fromkeys(names, node)
 
     def url(self, addresses: Sequence[HostPort]) -> str:
-        return str(call_hook(self, "primary_url", address=addresses[0]))
+        return self.primary_url(addresses[0])
 
     def primary_url(self, address: HostPort) -> str:
         user, password, virtual_host = (quote(part, safe="") for part in self._login)

@@ -12,18 +12,19 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from cutheal import Command, DistributedSystem, ExternalProgram, Node, NodePlan, ProgramError, Unsupported
-from cutheal._compat.system_fields import (
-    admit_subclass,
-    has_own_version,
-    naming_collision,
-    store_version,
-)
-from cutheal._compat.system_settings import spell_out_none
 from cutheal.masking import learn_settings
 from cutheal.systems.admin.errors import NO_ANSWER
 from cutheal.systems.downloads import NotFetched
 from cutheal.systems.environment import environment_for
-from cutheal.systems.settings import all_problems, comparable, flattened, has_none, reserved_problem, unquoted
+from cutheal.systems.settings import (
+    all_problems,
+    comparable,
+    flattened,
+    has_none,
+    reserved_problem,
+    unquoted,
+    with_none_spelled_out,
+)
 from cutheal.systems.software import Installation, Software
 from cutheal.systems.versions import NamedVersion, parse_version
 
@@ -50,14 +51,14 @@ UNPRIVILEGED_USER = "nobody"
 class Service(ExternalProgram):
     """A server whose service manager signals only its main process, which then stops the others."""
 
-    _cutheal_signal: int = signal.SIGTERM
-    _cutheal_executable: str = ""
+    unit_signal: int = signal.SIGTERM
+    executable: str = ""
 
     @property
-    def _cutheal_main_signal(self) -> int | None:
+    def main_signal(self) -> int | None:
         """It is None if a subclass has wrapped the command, because the wrapper may pass on no signal."""
-        is_own = isinstance(self.runs, Command) and self.runs.argv[0] == self._cutheal_executable
-        return self._cutheal_signal if is_own else None
+        is_own = isinstance(self.runs, Command) and self.runs.argv[0] == self.executable
+        return self.unit_signal if is_own else None
 
 
 @dataclass(frozen=True)
@@ -98,15 +99,11 @@ class ReadyMade(DistributedSystem):
     """A regular expression for the cause that a server logs when it gives up on its start."""
     takes_lists: ClassVar[bool] = False
     """Whether the server's file has a notation for a Python list."""
-    _cutheal_main_signal: ClassVar[int | None] = None
+    _main_signal: ClassVar[int | None] = None
     """The signal that the server's service sends to its main process. With None, all get SIGTERM."""
     _needs_netns: ClassVar[bool] = True
     _highest_minor: ClassVar[int] = 19
     """How high the second number of its versions goes. The float 3.1 may have been written as 3.10."""
-
-    def __init_subclass__(cls, **keywords: Any) -> None:
-        super().__init_subclass__(**keywords)
-        admit_subclass(cls)
 
     def __post_init__(self) -> None:
         system = type(self).__name__
@@ -119,15 +116,14 @@ class ReadyMade(DistributedSystem):
         if not isinstance(settings, Mapping) or not all(isinstance(name, str) for name in settings):
             raise ProgramError(f"{system}: settings: expected a dict of names and values, got {settings!r}")
         learn_settings(flattened(self.settings))
-        spell_out_none(self)
+        object.__setattr__(self, "settings", with_none_spelled_out(self.settings))
         bin_dir: object = self.bin_dir
         if bin_dir is not None and not isinstance(bin_dir, str | Path):
             raise ProgramError(f"{system}: bin_dir: expected a directory, got {bin_dir!r}")
-        with naming_collision(self, "netns"):
-            self._settle_netns()
-        with naming_collision(self, "version"):
-            store_version(self, self._named_version)
-        self._cutheal_check_settings()
+        self._settle_netns()
+        if named := self._named_version:  # As text, 16 equals "16".
+            object.__setattr__(self, "version", str(named))
+        self._check_settings()
         if self.settings and self.last_words:  # It starts with the defaults, so the settings are the cause.
             object.__setattr__(self, "rejection", f"{self.rejection}|{self.last_words}")
 
@@ -158,15 +154,13 @@ class ReadyMade(DistributedSystem):
         if self._named_version is None:
             return
         try:
-            with naming_collision(self, "version"):
-                self._named_installation()
+            self._named_installation()
         except NotFetched as missing:
             download = missing.download
         else:
             return
         try:
-            with naming_collision(self, "version"):
-                download.fetch(tell)
+            download.fetch(tell)
         except ProgramError as error:
             raise error.with_traceback(None) from None  # The message says it all, and the frames have URLs.
 
@@ -188,7 +182,7 @@ class ReadyMade(DistributedSystem):
 
     @property
     def _named_version(self) -> NamedVersion | None:
-        if has_own_version(self) or self.version is None:
+        if self.version is None:
             return None
         try:
             return parse_version(self.version, self._highest_minor)
@@ -199,10 +193,10 @@ class ReadyMade(DistributedSystem):
         """Return the installation of a server that its arguments select."""
         return software.find(self.bin_dir, self._named_version)
 
-    def _cutheal_check_settings(self) -> None:
+    def _check_settings(self) -> None:
         """Raise one ProgramError that names all refused settings."""
         given = flattened(self.settings)
-        reserved = [name for name in given if self._cutheal_is_reserved(name)]
+        reserved = [name for name in given if self._is_reserved(name)]
         problems, bare = [reserved_problem(reserved)], []
         for name, value in given.items():
             if name in reserved:
@@ -210,17 +204,17 @@ class ReadyMade(DistributedSystem):
             if isinstance(value, set | bytes) or (isinstance(value, list | tuple) and not self.takes_lists):
                 expected = "the value as a string, as the server's own file has it"
                 problems.append(f"{name}: expected {expected}, got {value!r}")
-            elif has_none(value) and not self._cutheal_takes_none(name):
+            elif has_none(value) and not self._takes_none(name):
                 bare.append(name)
         if bare:
             problems.append(f"{', '.join(bare)}: expected a value, got None; give one, or leave the name out")
         if problem := all_problems(*problems, self._settings_problem()):
             raise ProgramError(f"{type(self).__name__}: settings: {problem}")
 
-    def _cutheal_is_reserved(self, name: str) -> bool:
+    def _is_reserved(self, name: str) -> bool:
         return comparable(name) in map(comparable, self.reserved)
 
-    def _cutheal_takes_none(self, name: str) -> bool:
+    def _takes_none(self, name: str) -> bool:
         """Return whether the server's own file can have this setting without a value."""
         return True
 
@@ -265,9 +259,9 @@ class ReadyMade(DistributedSystem):
         }
         isolated = replace(command, env={**environment, **command.env}, inherit_env=False)
         # The program carries the signal, because a system may also have other servers, or the user's own.
-        if self._cutheal_main_signal is None:
+        if self._main_signal is None:
             return ExternalProgram(isolated, connect=connect, **defaults | options)
-        defaults |= {"_cutheal_signal": self._cutheal_main_signal, "_cutheal_executable": command.argv[0]}
+        defaults |= {"unit_signal": self._main_signal, "executable": command.argv[0]}
         return Service(isolated, connect=connect, **defaults | options)
 
 

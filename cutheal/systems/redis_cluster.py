@@ -169,7 +169,7 @@ class RedisCluster(RedisServer):
             primary = cluster.get_redis_connection(cluster.get_node_from_key(key))
             add_and_wait(self.nodes // SHARDS - 1, primary, key, value)
 
-        replicated = self._cutheal_replicated(
+        replicated = self._replicated(
             ShardClient.call,
             {"failover": LOSS_IN_FAILOVER, "restart": LOSS_IN_RESTART},
             connect=partial(ShardClient, redis, self.password),

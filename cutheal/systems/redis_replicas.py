@@ -115,10 +115,10 @@ class Redis(RedisServer, Operated):
 
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
         # No replica copies an empty primary, because cutheal promotes one first.
-        replicated = self._cutheal_replicated(
+        replicated = self._replicated(
             call_or_refuse,
             {"failover": LOSS_IN_FAILOVER},
-            left_out=[] if self._cutheal_appends else [EMPTY_PRIMARY],
+            left_out=[] if self._appends else [EMPTY_PRIMARY],
         )
         return Clients(connect=connect, store={"set": elements}, replicated=replicated)
 

@@ -170,7 +170,7 @@ class RedisSentinel(RedisServer):
             return f"the quorum is {quorum}, but only {len(sentinels)} sentinels can vote; {remedy}"
         if all(node.api.info("replication").get("slave_priority") == "0" for node in replicas):
             return "Sentinel promotes no replica whose replica-priority is 0; set a higher one"
-        for directive in self._cutheal_directives("rename-command"):
+        for directive in self._directives("rename-command"):
             if directive.arguments and directive.arguments[0].upper() in PROMOTING_COMMANDS:
                 return f"Sentinel needs {directive.arguments[0]} to promote a replica; remove rename-command"
         return self._missing_replicas(len(replicas) - 1)
@@ -215,7 +215,7 @@ class RedisSentinel(RedisServer):
 
         no_retry = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
         elements: Functions = {"add": partial(add_and_wait, self.nodes - 1), "read": read_from_primary}
-        replicated = self._cutheal_replicated(
+        replicated = self._replicated(
             call_or_refuse,
             {"failover": LOSS_IN_FAILOVER, "restart": LOSS_IN_RESTART, "wipe": LOSS_IN_WIPE},
             connect=lambda server: open_at(server.host, server.port),

@@ -91,7 +91,7 @@ class RedisServer(WithAccount):
     def installation(self) -> Installation:
         return self._find(SOFTWARE)
 
-    def _cutheal_takes_none(self, name: str) -> bool:
+    def _takes_none(self, name: str) -> bool:
         return False
 
     def _settings_problem(self) -> str | None:
@@ -109,20 +109,20 @@ class RedisServer(WithAccount):
             problems.append(
                 "protected-mode has to stay off, because the nodes connect to each other from other hosts"
             )
-        return all_problems(*problems, *self._cutheal_include_problems())
+        return all_problems(*problems, *self._include_problems())
 
-    def _cutheal_include_problems(self) -> Iterator[str | None]:
+    def _include_problems(self) -> Iterator[str | None]:
         refused: dict[str, list[str]] = {}
         for directive in directives_of(self.settings):
             if directive.is_cycle:
                 yield f"include: {' '.join(directive.arguments)} includes itself"
-            is_reserved = directive.includes and self._cutheal_is_reserved(directive.name)
-            if is_reserved and not self._cutheal_is_harmless(directive):
+            is_reserved = directive.includes and self._is_reserved(directive.name)
+            if is_reserved and not self._is_harmless(directive):
                 refused.setdefault(directive.includes[-1], []).append(directive.name)
         for file, names in refused.items():
             yield reserved_problem(list(dict.fromkeys(names)), f" in {file}")
 
-    def _cutheal_is_harmless(self, directive: Directive) -> bool:
+    def _is_harmless(self, directive: Directive) -> bool:
         """Return whether a refused setting in an included file has a value with which the nodes work."""
         value = " ".join(directive.arguments)
         verdicts = {
@@ -137,22 +137,22 @@ class RedisServer(WithAccount):
         }
         return verdicts.get(directive.name, False)
 
-    def _cutheal_directives(self, name: str) -> list[Directive]:
+    def _directives(self, name: str) -> list[Directive]:
         """Return the lines of its configuration that have a name. The last one overrides the others."""
         return [directive for directive in directives_of(self.settings) if directive.has_name(name)]
 
     def _setting(self, name: str, default: object = None) -> Any:
         """Return the value that a setting has in the end, which may come from an included file."""
-        directives = self._cutheal_directives(name)
+        directives = self._directives(name)
         return " ".join(directives[-1].arguments) if directives else default
 
-    def _cutheal_is_unknown(self, name: str) -> bool:
+    def _is_unknown(self, name: str) -> bool:
         """Return whether a file that cutheal cannot read may have the last word on a setting."""
         candidates = [line for line in directives_of(self.settings) if line.is_unread or line.has_name(name)]
         return bool(candidates) and candidates[-1].is_unread
 
     @property
-    def _cutheal_appends(self) -> bool:
+    def _appends(self) -> bool:
         return is_on(self._setting("appendonly"))
 
     def _account_problem(self) -> str | None:
@@ -170,11 +170,11 @@ class RedisServer(WithAccount):
         return int(self.database or 0)
 
     @property
-    def _cutheal_outage_loss(self) -> str | None:
+    def outage_loss(self) -> str | None:
         at_stop = str(self._setting("shutdown-on-sigterm")).lower().split()
-        if self._cutheal_appends or "save" in at_stop:
+        if self._appends or "save" in at_stop:
             return None
-        is_unknown = any(map(self._cutheal_is_unknown, ("appendonly", "save", "shutdown-on-sigterm")))
+        is_unknown = any(map(self._is_unknown, ("appendonly", "save", "shutdown-on-sigterm")))
         doubt = UNREAD_FILE if is_unknown else ""
         if not self._setting("save", "3600 1"):
             return f'{self.name} is configured to keep nothing on disk (save "", appendonly no){doubt}'
@@ -182,7 +182,7 @@ class RedisServer(WithAccount):
             return f"{self.name} is configured not to save at a stop (shutdown-on-sigterm nosave){doubt}"
         return None
 
-    def _cutheal_replicated(
+    def _replicated(
         self,
         call: Callable[..., Any],
         losses: Mapping[str, str],
@@ -190,10 +190,10 @@ class RedisServer(WithAccount):
         **options: Any,
     ) -> ReplicatedStore:
         """Return the store for replication checks. `call` sends the words of a command over a connection."""
-        is_durable = self._cutheal_appends
+        is_durable = self._appends
         if is_durable:
             losses = {event: text for event, text in losses.items() if event != "restart"}
-        elif self._cutheal_is_unknown("appendonly"):
+        elif self._is_unknown("appendonly"):
             left_out = [*left_out, UNKNOWN_DURABILITY]
         if str(self._setting("appendfsync")).lower() != "always":
             events = ("restart", "power_loss") if is_durable else ("power_loss",)
@@ -241,7 +241,7 @@ class RedisServer(WithAccount):
             return api.call("PING") == "PONG"
 
     def _redis(self, command: Command, *, database: int = 0, **options: Any) -> ExternalProgram:
-        self._cutheal_check_settings()  # A fixture may have written an included file only just now.
+        self._check_settings()  # A fixture may have written an included file only just now.
         tool = self.installation().tool("redis-cli", "valkey-cli")
         connect = partial(RedisCli, tool, password=self.password, database=database)
         return self._program(command, connect, ready=self._has_loaded, **options)

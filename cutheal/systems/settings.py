@@ -4,6 +4,21 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+TAKE_THE_WORD_NONE = {
+    # PostgreSQL
+    "log_statement",
+    "stats_fetch_consistency",
+    "track_functions",
+    # MySQL and MariaDB
+    "binlog_checksum",
+    "innodb_change_buffering",
+    "innodb_checksum_algorithm",
+    "innodb_compression_algorithm",
+    "log_output",
+    "slave_parallel_mode",
+}
+"""The settings that have the word "none" among their values."""
+
 
 def flattened(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return nested settings under dotted names: `{"a": {"b": 1}}` becomes `{"a.b": 1}`."""
@@ -31,6 +46,14 @@ def nested(settings: Mapping[str, Any], innermost: Collection[str] = ()) -> dict
         else:
             branch[rest] = value
     return tree
+
+
+def with_none_spelled_out(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings with the word "none" in place of None, where a setting has that value."""
+    return {
+        name: "none" if value is None and comparable(name) in TAKE_THE_WORD_NONE else value
+        for name, value in settings.items()
+    }
 
 
 def as_text(value: object, yes: str = "true", no: str = "false") -> str:

@@ -21,7 +21,6 @@ API_PAGE = "reference/api.md"
 FIRST_CELL = re.compile(r"^\| `[^|]*\|", re.MULTILINE)
 NAME = re.compile(r"`(\w+)`")
 LAZY_PREFIX = re.compile(r'<span class="n">lazy_types</span><span class="o">\.</span>')
-PRIVATE_PARAMETER = re.compile(r'^ +<span class="n">_cutheal_\w+</span>.*,</span>\n', re.MULTILINE)
 
 PARTLY_PUBLIC = ("Cluster", "Node", "Host")
 """Classes that also have members for cutheal's own use. Only those that the manual mentions are shown."""
@@ -99,8 +98,8 @@ def on_page_markdown(markdown: str, *, page: "Page", **_: object) -> str:
 
 
 def on_page_content(html: str, **_: object) -> str:
-    """Remove from each signature its private parameters, and the module that imports a type lazily."""
-    return PRIVATE_PARAMETER.sub("", LAZY_PREFIX.sub("", html))
+    """Remove from each signature the module that imports a type lazily."""
+    return LAZY_PREFIX.sub("", html)
 
 
 def shown_members(name: str) -> list[str] | None:

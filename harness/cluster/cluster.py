@@ -860,9 +860,8 @@ class Cluster(NodecoreClusterMembers):
                 scaled seconds. A late write gets a quarter of this time to appear on the first node, and all
                 of it on each further node.
             no_answer: Further exceptions after which the outcome of an operation is unknown.
-            conflicts: For "eventual", as in `check_replication`. The default is "any", or a system's own if
-                the call has neither a store nor functions.
-            durable: For "eventual", as in `check_replication`. A system's default applies in the same case.
+            conflicts: For "eventual", as in `check_replication`.
+            durable: For "eventual", as in `check_replication`.
             functions: Your own operations. Each takes a connection, a key and, if it writes, a value:
                 `add=lambda db, key, value: ...`. `setup` takes a connection and all keys, and is called once
                 before the clients start.

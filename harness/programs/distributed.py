@@ -52,7 +52,7 @@ class Clients:
         connect: Opens a connection to one node.
         store: The functions for each model, by its name.
         is_log: Whether a read replays all data. The clients then only write, to one key, until the end.
-        replicated: What `cluster.check_replication` uses, if the system is a store of keys.
+        replicated: What replication checks and the model "eventual" use, if the system is a store of keys.
     """
 
     connect: Callable[[NodePlan], Any]
@@ -222,6 +222,23 @@ class DistributedSystem(ABC):
             return lambda: leader.api.call("CLIENT", "UNPAUSE")
         """
         return False
+
+    @property
+    def outage_loss(self) -> str | None:
+        """Why its servers return from a clean stop without their data, if they do. A drill says this.
+
+        Example:
+            return None if self.persistent else "it keeps its data only in memory; pass persistent=True"
+        """
+        return None
+
+    def wipe_problem(self, node: Any, others: Sequence[Any]) -> str | None:  # noqa: ARG002 - subclasses use them
+        """Return why a node could never join the running `others` again without its data, or None.
+
+        Example:
+            return None if others else "no node is left from which it could copy the data"
+        """
+        return None
 
     def after_wipe(self, node: Any, others: Sequence[Any]) -> None:  # noqa: B027 - most systems need nothing
         """Prepare the running `others` for a node that is about to start with an empty data directory.

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from cutheal._compat.system_hooks import call_hook, refuse_methods_as_attributes
 from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.distributed import DistributedSystem, HostPort
@@ -27,7 +26,6 @@ class Part:
     def __init__(
         self, key: str, system: DistributedSystem, programs: Mapping[str, Program] | None = None
     ) -> None:
-        refuse_methods_as_attributes(system)
         self.key = key
         self.system = system
         self._prefix = f"{key}-" if key else ""
@@ -53,16 +51,6 @@ class Part:
         """Whether each of its shards, partitions or queues has a leader of its own."""
         return type(self.system).default_key is not DistributedSystem.default_key
 
-    @property
-    def outage_loss(self) -> str | None:
-        """A clause that says why its servers return from a clean stop without their data, if they do."""
-        return getattr(self.system, "_cutheal_outage_loss", None)
-
-    def wipe_problem(self, node: object, others: Sequence[object]) -> str | None:
-        """Return why a node could never join the running `others` again without its data, if it could not."""
-        find_problem = getattr(self.system, "_cutheal_wipe_problem", None)
-        return find_problem(node, others) if find_problem else None
-
     def serves_clients(self, name: str) -> bool:
         """Return whether a node is among the addresses that its clients get."""
         return resolve_awaitable(self.system.serves_clients(name))
@@ -83,8 +71,7 @@ class Part:
 
     def primary_url(self, address: HostPort) -> str | None:
         """Return the URL for its primary address, or None if it has none."""
-        url: str | None = call_hook(self.system, "primary_url", address=address)
-        return url
+        return resolve_awaitable(self.system.primary_url(address))
 
     def client_addresses(self, addresses: Mapping[str, str]) -> list[HostPort]:
         """Return those of some nodes' addresses that its clients use, in the same order."""

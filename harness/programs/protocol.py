@@ -409,7 +409,7 @@ def version_of(program: object) -> str | None:
 
 def main_signal_of(program: object) -> int | None:
     """Return the signal that stops a ready-made server, if its service sends it only to the main process."""
-    return getattr(program, "_cutheal_main_signal", None)
+    return getattr(program, "main_signal", None)
 
 
 def names_of_container(program: object) -> Sequence[str]:

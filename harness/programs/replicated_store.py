@@ -14,9 +14,7 @@ LOSS_EVENTS = ("failover", "restart", "wipe", "power_loss", "partition", "backlo
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicatedStore:
-    """What `cluster.check_replication` uses on a system, unless the test says otherwise.
-
-    `cluster.check("eventual")` uses it too, if neither the test nor the `Clients` have such a store.
+    """What `cluster.check_replication` and `cluster.check("eventual")` use, unless the test says otherwise.
 
     Example:
         replicated = ReplicatedStore(functions=REDIS["eventual"], durable=False)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from cutheal._compat.system_hooks import call_hook
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.faults.node_links import SAFE_NAME
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.distributed import DistributedSystem, imported_client_errors
@@ -180,7 +180,8 @@ def prepare_systems(described: object, tell: Callable[[str], None]) -> None:
     __tracebackhide__ = True
     for value in described.values() if isinstance(described, Mapping) else [described]:
         if isinstance(value, DistributedSystem):
-            call_hook(value, "prepare", tell=tell)
+            prepare: Callable[..., object] = value.prepare  # It may be a coroutine function.
+            resolve_awaitable(prepare(tell))
 
 
 def parts_of(program: Program) -> Mapping[str, Part]:

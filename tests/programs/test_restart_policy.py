@@ -1,7 +1,6 @@
 """`ExternalProgram(restart=)` starts a node again when it exits by itself, and never undoes a fault."""
 
 import sys
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -175,18 +174,6 @@ def test_an_exit_without_a_policy_names_the_argument(cluster_factory: Any, tmp_p
 def test_an_unknown_policy_is_refused(value: Any) -> None:
     with pytest.raises(ProgramError, match=r"^restart: .*on-failure"):
         ExternalProgram(Command([sys.executable]), restart=value)
-
-
-def test_a_subclass_keeps_its_own_member_of_that_name() -> None:
-    class WithMethod(ExternalProgram):
-        def restart(self) -> int:
-            return 5
-
-    @dataclass(frozen=True)
-    class WithField(ExternalProgram):
-        restart: int = 5
-
-    assert WithMethod(Command(["true"])).restart() == WithField(Command(["true"])).restart == 5
 
 
 SHARED = """

@@ -60,3 +60,8 @@ def test_a_wrong_name_is_an_error_that_is_never_skipped(extensions):
     with pytest.raises(ProgramError, match=r"^.*extensions: .*$") as raised:
         replace(require(Postgres(version=POSTGRES[0])), extensions=extensions).prepare(pytest.fail)
     assert not isinstance(raised.value, NotInstalled)
+
+
+@pytest.mark.parametrize("system", [Postgres, Patroni])
+def test_extensions_are_an_attribute_that_a_copy_keeps(system):
+    assert tuple(replace(system(extensions=["pg_trgm"]), nodes=3).extensions) == ("pg_trgm",)

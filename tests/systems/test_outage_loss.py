@@ -2,7 +2,6 @@
 
 import pytest
 
-from cutheal.harness.programs.part import Part
 from cutheal.systems import Galera, MySQL, Redis
 from tests.systems.contract import require, within_s
 
@@ -33,7 +32,7 @@ def test_redis_predicts_the_loss_of_its_keys(cluster_factory, settings):
     cluster.leader().api.call("SET", "color", "red")
     stop_and_start(cluster)
     is_kept = cluster.leader().api.call("GET", "color") == "red"
-    assert (Part("", system).outage_loss is None) is is_kept
+    assert (system.outage_loss is None) is is_kept
 
 
 def test_mysql_predicts_the_loss_of_its_rows(cluster_factory):
@@ -42,5 +41,5 @@ def test_mysql_predicts_the_loss_of_its_rows(cluster_factory):
     cluster.leader().api.query("CREATE TABLE orders (id int); INSERT INTO orders VALUES (1)")
     stop_and_start(cluster)
     assert cluster.leader().api.query("SELECT * FROM orders") == []
-    assert "MEMORY" in Part("", system).outage_loss
-    assert Part("", require(Galera())).outage_loss is None
+    assert "MEMORY" in system.outage_loss
+    assert require(Galera()).outage_loss is None

@@ -3,7 +3,6 @@
 import pytest
 
 from cutheal import ProgramError, Unsupported
-from cutheal.harness.programs.part import Part
 from cutheal.systems import Redis, RedisCluster, RedisSentinel
 from cutheal.systems.redis_server import UNKNOWN_DURABILITY, UNREAD_FILE
 from tests.systems.contract import require
@@ -89,7 +88,7 @@ def test_a_scenario_that_such_a_file_rules_out_says_so(cluster_factory, write):
 @pytest.mark.parametrize(("path", "is_in_doubt"), [("own.conf", True), ("DIR/a", False)])
 def test_the_prediction_of_an_outage_admits_that_a_file_was_not_read(write, path, is_in_doubt):
     settings = write({"a": ""}, {"save": "", "include": path})
-    loss = Part("", require(Redis(settings=settings, netns=False))).outage_loss
+    loss = require(Redis(settings=settings, netns=False)).outage_loss
     assert (UNREAD_FILE in loss) is is_in_doubt
 
 
@@ -104,7 +103,7 @@ def test_a_file_may_name_a_log_and_protect_servers_that_are_reached_on_loopback(
 @pytest.mark.parametrize(("last", "is_lost"), [('save ""', True), ("save 60 1", False)])
 def test_an_outage_is_predicted_from_an_included_file(write, last, is_lost):
     settings = write({"a": f'save 900 1\nsave ""\n{last}'}, {"include": "DIR/a"})
-    assert (Part("", require(Redis(settings=settings, netns=False))).outage_loss is not None) is is_lost
+    assert (require(Redis(settings=settings, netns=False)).outage_loss is not None) is is_lost
 
 
 @pytest.mark.parametrize("system", [Redis, RedisSentinel, RedisCluster])

@@ -200,12 +200,12 @@ class RedisWithTwoStores(Redis):
     [
         (Etcd(), None, ("latest", True)),
         (Redis(nodes=3), None, ("latest", False)),
-        (Redis(nodes=3), REDIS, ("any", True)),
-        (RedisWithTwoStores(nodes=3), None, ("any", True)),
+        (Redis(nodes=3), REDIS, ("any", False)),
+        (RedisWithTwoStores(nodes=3), None, ("any", False)),
     ],
     ids=["etcd", "redis", "store_of_the_test", "store_of_the_clients"],
 )
-def test_the_model_eventual_takes_the_declared_store_only_if_it_has_no_other(
+def test_the_model_eventual_takes_the_declared_durability_with_any_store(
     cluster_factory, system, store, expected
 ):
     cluster = cluster_factory(program=require(system))

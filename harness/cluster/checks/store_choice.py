@@ -4,16 +4,17 @@
 
 | Rule | If                                                    | Functions                | Connection    |
 | ---- | ----------------------------------------------------- | ------------------------ | ------------- |
-| 1    | The system declares a `ReplicatedStore`               | Its own, then the test's | That store's  |
+| 1    | "eventual" on a system with a `ReplicatedStore`       | Its own, then the test's | That store's  |
 | 2    | "eventual" on nodecore, without functions             | nodecore's               | The program's |
 | 3    | No system with `Clients`, or functions and `connect=` | The test's               | The program's |
 | 4    | A store, or functions for a model that `Clients` lack | The test's               | The system's  |
 | 5    | The system's `Clients` have the model                 | Those, then the test's   | The system's  |
 
-Where there are two sets of functions, the test's replace those of the same name. If they replace all of
-`write`, `delete` and `read` under rule 1, the store's `setup` is left out too. These calls are examples:
+The model of a replication check is "eventual". `connect=` always replaces the connection. Where there are two
+sets of functions, the test's replace those of the same name. If they replace all of `write`, `delete` and
+`read` under rule 1, the store's `setup` is left out too. These calls are examples:
 
-1. `check_replication("partition")` and `check("eventual")` on `Etcd`
+1. `check_replication("partition")` and `check("eventual", REDIS)` on `Redis`
 2. `check_replication("partition")` on the default cluster
 3. `check("register", http_route("/keys/{key}"))` on `Wsgi` nodes
 4. `check("set", REDIS)` on `RedisSentinel`
@@ -21,22 +22,12 @@ Where there are two sets of functions, the test's replace those of the same name
 
 A *system* is a `DistributedSystem`, such as `Etcd`, whose nodes in a cluster are a `Part`. Its `Clients` have
 a connection, functions for some models, and perhaps a `ReplicatedStore`. nodecore is the default program.
-
-`connect=` always replaces the connection. Rule 1 has three exceptions, in which the later rules decide:
-
-- `check("eventual", REDIS)`, or any `check` for which a later rule finds functions. Released tests rely on
-  such a call assuming a durable store in which any write may win, whatever the system declares.
-- `check_replication("partition", connect=..., write=..., ...)` if the system's client library is not
-  installed. The declaration cannot be read then, and the test does not need it.
-- `check_replication("partition")` on a subclass of `Redis` that has replaced the functions or the connection
-  of its `Clients`. It was written before systems declared stores, and has merely inherited the declaration.
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from cutheal._compat.system_clients import has_overridden_store
 from cutheal.coroutines import resolve_awaitable
 from cutheal.excerpt import join_words
 from cutheal.harness.checkers.model_registry import EVENTUAL
@@ -47,7 +38,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.roster import Roster
 from cutheal.harness.cluster.systems.failover import several_systems
-from cutheal.harness.programs.distributed import Clients
+from cutheal.harness.programs.distributed import Clients, NotInstalled
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Unsupported
@@ -63,7 +54,7 @@ REPLICATION_CALL = "check_replication"
 
 
 class StoreArguments(NamedTuple):
-    """The arguments with which a test describes its store. `is_replication` tells the two calls apart."""
+    """The arguments with which a test describes its store. `is_replication` selects the messages."""
 
     model: str
     store: Store | None
@@ -156,7 +147,8 @@ def choose_store(roster: Roster, arguments: StoreArguments) -> StoreChoice:
     clients = _clients_of(part, arguments) if part else None
     program_connect = connect or roster.spec.program.connect
 
-    if part and clients and _uses_declared_store(part, clients, arguments):  # Rule 1
+    if model == EVENTUAL and part and clients and clients.replicated:  # Rule 1
+        arguments = _with_clients_of_subclass(part, clients, arguments)
         return _declared_choice(roster, part, clients, named, arguments)
 
     own_store = roster.spec.variant.store or variant_of(targets[0].program).store
@@ -203,40 +195,37 @@ def _system_of(roster: Roster, nodes: Sequence[Node], *, has_test_functions: boo
 
 
 def _clients_of(part: Part, arguments: StoreArguments) -> Clients | None:
-    """Return a system's clients, or None under the second exception to rule 1."""
+    """Return a system's clients. A test with a client of its own does not need their library."""
     has_own_client = arguments.connect and arguments.all_functions
-    if has_own_client and not arguments.is_replication:
+    if has_own_client and arguments.model != EVENTUAL:
         return None
     try:
         return resolve_awaitable(part.system.clients())
-    except Exception:
+    except NotInstalled:
         if has_own_client:
             return None
         raise
 
 
-def _uses_declared_store(part: Part, clients: Clients, arguments: StoreArguments) -> bool:
-    """Return whether rule 1 applies."""
-    if not isinstance(clients.replicated, ReplicatedStore):  # An older subclass may have such a field.
-        return False
-    if arguments.is_replication:
-        return not _has_subclass_replaced_store(part, clients, arguments)
-    return arguments.model == EVENTUAL and not _do_later_rules_find_functions(clients, arguments)
+def _with_clients_of_subclass(part: Part, clients: Clients, arguments: StoreArguments) -> StoreArguments:
+    """Return the arguments with the store and the connection that a subclass of a ready-made system has set.
+
+    Such a subclass returns `replace(super().clients(), ...)`, and so inherits the `ReplicatedStore`. What it
+    has replaced counts as if the test had passed it. Its connection is only for functions of its own or the
+    test's, because the inherited ones may need another kind.
+    """
+    declared = clients.replicated
+    if not (is_ready_made(part.system) and declared and _is_built_in(declared.functions["read"])):
+        return arguments
+    if EVENTUAL in clients.store and not arguments.store:
+        arguments = arguments._replace(store=clients.store)
+    if arguments.all_functions and not arguments.connect and not _is_built_in(clients.connect):
+        return arguments._replace(connect=clients.connect)
+    return arguments
 
 
-def _do_later_rules_find_functions(clients: Clients, arguments: StoreArguments) -> bool:
-    """Return whether the first exception to rule 1 applies. A `setup` alone does not make a store."""
-    test_operations = arguments.all_functions.keys() - {"setup"}
-    return bool(arguments.store or test_operations or EVENTUAL in clients.store)
-
-
-def _has_subclass_replaced_store(part: Part, clients: Clients, arguments: StoreArguments) -> bool:
-    """Return whether the third exception to rule 1 applies."""
-    # With `connect=`, the test's functions do not depend on the connection that a subclass has replaced.
-    functions_need_its_connection = bool(arguments.all_functions) and not arguments.connect
-    return is_ready_made(part.system) and has_overridden_store(
-        clients, functions_need_its_connection=functions_need_its_connection
-    )
+def _is_built_in(function: object) -> bool:
+    return str(getattr(getattr(function, "func", function), "__module__", "")).startswith("cutheal.")
 
 
 def _declared_choice(

@@ -44,7 +44,7 @@ from cutheal.harness.machine.processes.users import hand_over, login_variables
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs import placeholders, protocol
 from cutheal.harness.programs.container_status import ContainerReport
-from cutheal.harness.programs.external import ExternalProgram, readiness_of
+from cutheal.harness.programs.external import ExternalProgram
 from cutheal.harness.programs.files import write_files
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import Observed, Program, ProgramError, View, version_of
@@ -391,7 +391,7 @@ class NodeLifecycle:
         program = self._node.program
         with outside_hosts():
             if self.awaits_forming and not with_data and isinstance(program, ExternalProgram):
-                return protocol.read_or_reason(program, partial(readiness_of, program, self._observed))
+                return protocol.read_or_reason(program, partial(program.readiness, self._observed))
             return protocol.view_or_reason(program, self._observed, with_data=with_data)
 
     def _launch_plan(self) -> NodePlan:

@@ -2,9 +2,8 @@
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import TypeVar
 
-from cutheal._compat.system_hooks import call_hook
 from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
@@ -59,17 +58,11 @@ class Formation:
     def log_positions(self, leader: Node, key: str | None) -> Mapping[Node, int]:
         """Return how much of the leader's log it has itself, and each replica that it can reach."""
         others = [node for node in self._leaders.reachable_from(leader, self.nodes) if node.is_running]
-        positions: Mapping[Node, int] = self._call_hook(
-            "log_positions", leader=leader, others=others, key=key
-        )
-        return positions
+        return self._call(lambda: self.part.system.log_positions(leader, others, key))
 
     def failover_problem(self, old: Node, key: str | None) -> str | None:
         """Return why no successor of a node could accept writes, or None if one can."""
-        problem: str | None = self._call_hook(
-            "failover_problem", old=old, others=self.survivors(old), key=key
-        )
-        return problem
+        return self._call(lambda: self.part.system.failover_problem(old, self.survivors(old), key))
 
     def promote(self, old: Node) -> None:
         """Replace a leader that has been removed, unless the system does that itself."""
@@ -77,8 +70,7 @@ class Formation:
 
     def hand_over(self, old: Node, key: str | None) -> bool:
         """Make the leader step down, and return whether the server has a procedure for that."""
-        has_procedure: bool = self._call_hook("hand_over", old=old, others=self.survivors(old), key=key)
-        return has_procedure
+        return self._call(lambda: self.part.system.hand_over(old, self.survivors(old), key))
 
     def hold_writes(self, leader: Node) -> bool | Callable[[], object]:
         """Make the leader leave writes unanswered before a kill or a silence, and return whether it can.
@@ -86,8 +78,7 @@ class Formation:
         A server that holds a write before applying it returns a function that lets the held writes be
         applied. Call that function after the replies have been cut off.
         """
-        hold: bool | Callable[[], object] = self._call_hook("hold_writes", leader=leader)
-        return hold
+        return self._call(lambda: self.part.system.hold_writes(leader))
 
     def primary(self, current: str | None) -> str | None:
         """Return the node for the primary address: the leader or, without one, a node that is healthy."""
@@ -123,10 +114,6 @@ class Formation:
         if survey.leader not in running:
             raise NotYet(f"there is no leader{survey.details}")
         return running[survey.leader]
-
-    def _call_hook(self, name: str, **arguments: object) -> Any:
-        """Call a method whose name a system from before release 0.11 may use for something else."""
-        return self._call(lambda: call_hook(self.part.system, name, **arguments))
 
     def _call(self, method: Callable[[], T]) -> T:
         """Call a method of the system. A node that does not respond is a reason to call it again."""

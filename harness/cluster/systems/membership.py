@@ -1,5 +1,6 @@
 """Brings a node back into its whole system after a wipe or an upgrade."""
 
+from cutheal.coroutines import resolve_awaitable
 from cutheal.harness.cluster.nodes.host_sockets import outside_hosts
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
@@ -26,7 +27,8 @@ class SystemMembership:
         """Raise Unsupported if this node could never join again without its data."""
         others = [node for node in self._roster.nodes_of(self._part) if node is not self._node]
         with outside_hosts(), maintenance():
-            problem = self._part.wipe_problem(self._node, [node for node in others if node.is_running])
+            running = [node for node in others if node.is_running]
+            problem = resolve_awaitable(self._part.system.wipe_problem(self._node, running))
         if problem:
             raise Unsupported(problem, call=f"{self._node.name}.restart(wipe=True)")
 

@@ -183,7 +183,7 @@ class Stage:
             away=away,
             old=target.name,
             new=new.name,
-            data_loss=self._system.outage_loss,
+            data_loss=self._system.system.outage_loss,
         )
 
     def _start_again(self, wait_for_all: Callable[[ClusterParts, Part], None]) -> tuple[Node, float]:

@@ -1,4 +1,4 @@
-"""What a test of 0.13 could do to the servers of a ready-made system by itself."""
+"""What a test can do to the servers of a ready-made system by itself."""
 
 import pytest
 

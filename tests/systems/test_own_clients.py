@@ -1,10 +1,10 @@
-"""A replication check uses the clients that a test or a subclass of 0.13 has prepared for it."""
+"""A replication check uses the clients that a test or a subclass has prepared for it."""
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import pytest
 
-from cutheal import REDIS, SQL, Clients
+from cutheal import SQL, NotInstalled
 from cutheal.systems import Galera, Postgres, Redis
 from tests.systems.contract import require
 
@@ -99,25 +99,11 @@ def test_a_check_uses_the_store_of_a_subclass(cluster_factory):
     assert int(cluster["redis3"].api.call("HLEN", "settings")) > 0
 
 
-@dataclass(frozen=True, kw_only=True)
-class DescribedClients(Clients):
-    replicated: bool = True
-
-
-class RedisWithDescribedClients(Redis):
-    def clients(self):
-        return DescribedClients(connect=super().clients().connect, store=REDIS)
-
-
-def test_a_subclass_of_clients_may_have_its_own_field_replicated(cluster_factory):
-    check(cluster_factory(program=require(RedisWithDescribedClients(nodes=3, settings=DURABLE))))
-
-
 class RedisWithoutClients(Redis):
     def clients(self):
-        raise RuntimeError("pass connect= and functions")
+        raise NotInstalled("redis is missing")
 
 
-def test_a_test_with_its_own_clients_needs_none_of_the_system(cluster_factory):
+def test_a_test_with_its_own_clients_does_not_need_the_library_of_the_system(cluster_factory):
     cluster = cluster_factory(program=require(RedisWithoutClients(nodes=3, settings=DURABLE)))
     check(cluster, connect=Redis().clients().connect, **HASH)
