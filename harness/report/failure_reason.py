@@ -9,7 +9,6 @@ import ast
 import re
 from textwrap import dedent
 
-from cutheal._compat.moved import RENAMED
 from cutheal.failure_facts import FailureFacts, TimedOutWait
 
 MAX_LENGTH = 160
@@ -22,7 +21,15 @@ _CHAIN_SEPARATOR = re.compile(r"^(?:During handling of|The above exception was).
 _MODULE_PREFIX = re.compile(r"^(?:[A-Za-z_]\w*\.)+(?=[A-Z]\w*(?::|$))")
 """The module that pytest prints in front of the name of an exception."""
 
-_SELF_EXPLANATORY = ("ConditionNotMet", "NotRecovered", "NodeDied", "ProcessDied", "Failed", "AssertionError")
+_SELF_EXPLANATORY = (
+    "AssertionError",
+    "ConditionNotMet",
+    "Failed",
+    "NodeDied",
+    "NotReached",  # Early bundles have `ConditionNotMet` under this name.
+    "NotRecovered",
+    "ProcessDied",
+)
 """Exceptions whose name adds nothing to their message."""
 
 _CHECKER_CALL = re.compile(
@@ -93,7 +100,7 @@ def exception_message(error: str) -> list[str]:
     first, *rest = (line.strip() for line in lines)
     first = _MODULE_PREFIX.sub("", first)
     class_name, separator, text = first.partition(": ")
-    if separator and RENAMED.get(class_name, class_name) in _SELF_EXPLANATORY:
+    if separator and class_name in _SELF_EXPLANATORY:
         first = text
     return [first, *rest]
 

@@ -10,9 +10,10 @@ from msgspec.structs import replace
 
 from cutheal.excerpt import join_words
 from cutheal.harness.faults.cut import CutKind
+from cutheal.harness.faults.description_parser import INHERITED_SUFFIX
 from cutheal.harness.faults.facts import NO_NEW_VERSION, FaultFacts, FaultKind, process_facts
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.report.run_record import INHERITED_SUFFIX, RunRecord, Span
+from cutheal.harness.report.run_record import RunRecord, Span
 
 MAX_DESCRIBED = 3
 """How many faults a sentence describes. The rest are counted."""

@@ -14,7 +14,6 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from cutheal._compat import prose
 from cutheal.clock import Pace, monotonic_ns, wall_ns
 from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
 from cutheal.harness.cluster import Cluster
@@ -25,6 +24,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.snapshot import versions_run
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
+from cutheal.harness.faults.description_parser import INHERITED_SUFFIX, fault_facts, fault_name
 from cutheal.harness.faults.facts import NO_FACTS, FaultFacts
 from cutheal.harness.link.injector import CLIENT
 from cutheal.harness.link.proxy.commands import Fate, Message
@@ -33,6 +33,7 @@ from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.process_errors import ProcessDied
 from cutheal.harness.machine.waits.waiting import WaitTimeout, WithDifferences, with_first_line
 from cutheal.harness.network.forwarding.preview import preview
+from cutheal.harness.report.early_failures import parse_failure
 from cutheal.harness.report.failure_reason import exception_message
 from cutheal.masking import masked_data
 from cutheal.text_files import read_json_text
@@ -40,9 +41,6 @@ from cutheal.text_files import read_json_text
 RUN_FILE = "run.json"
 MAX_FILE_MIB = 256
 """The size limit for the JSON files of a bundle. A `run.json` usually has a few kilobytes."""
-
-INHERITED_SUFFIX = ", since before this test"
-"""Follows the description of a fault that an earlier test injected."""
 
 MAINTENANCE_CAUSE = "by cutheal, as the system's operator"
 
@@ -331,7 +329,7 @@ def read_record(bundle: Path) -> RunRecord | None:
     record = msgspec.json.decode(read_json_text(path, max_mib=MAX_FILE_MIB), type=RunRecord)
     failure = record.failure
     if failure is None:
-        failure = prose.failure_facts(exception_message(record.error))
+        failure = parse_failure(exception_message(record.error))
     return replace(record, failure=failure, faults=tuple(map(_with_facts, record.faults)))
 
 
@@ -341,9 +339,9 @@ def _with_facts(span: Span) -> Span:
         return span
     return replace(
         span,
-        fault=prose.fault_facts(span.what),
-        name=prose.fault_name(span.what),
-        is_inherited=prose.is_inherited(span.what),
+        fault=fault_facts(span.what),
+        name=fault_name(span.what),
+        is_inherited=span.what.endswith(INHERITED_SUFFIX),
     )
 
 

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Self
 
 import cutheal
-from cutheal._compat.signatures import modern_signature
 from cutheal.harness.search.syntax_trees import statement_at
 from cutheal.masking import masked
 
@@ -21,6 +20,17 @@ _KEY_SEPARATOR = ": "
 
 CRASH_ERRORS = frozenset({"NodeDied", "ProcessDied"})
 """A node's exit raises the first in a wait or a nemesis block, and the second in `restart()`."""
+
+RETIRED_NAMES = {
+    "BadOrder": "MalformedCommand",
+    "CannotDo": "Unsupported",
+    "FaultNotInForce": "FaultNotApplied",
+    "NoHosts": "NamespacesUnavailable",
+    "NoRoom": "NoFreeSlots",
+    "NotReached": "ConditionNotMet",
+    "Unsure": "Indeterminate",
+}
+"""The names that exceptions have in the signatures of stored bundles, and their current names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +63,18 @@ class FailureSignature:
 
     def matches(self, other: "FailureSignature") -> bool:
         """Return whether two signatures describe the same failure, whichever releases recorded them."""
-        return modern_signature(self.key) == modern_signature(other.key)
+        return _with_current_names(self.key) == _with_current_names(other.key)
 
     def has_same_error_type(self, other: "FailureSignature") -> bool:
         """Return whether the same exception was raised, possibly by different statements."""
-        error_types = {modern_signature(self.error_type), modern_signature(other.error_type)}
+        error_types = {_with_current_names(self.error_type), _with_current_names(other.error_type)}
         return len(error_types) == 1 or error_types <= CRASH_ERRORS
+
+
+def _with_current_names(text: str) -> str:
+    """Replace retired names in a signature, so that a stored bundle still matches its upgraded test."""
+    text = re.sub(r"\w+", lambda word: RETIRED_NAMES.get(word[0], word[0]), text)
+    return re.sub(r"\.judge\b", ".check", text)
 
 
 def _is_user_code(filename: str) -> bool:

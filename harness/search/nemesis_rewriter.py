@@ -11,7 +11,6 @@ from contextlib import suppress
 from itertools import product
 from typing import NamedTuple, TypeVar, cast
 
-from cutheal._compat.signatures import CHECK_METHODS
 from cutheal.harness.faults.catalog import AddNode, AtLogLine, LosePower, UpgradeNode
 from cutheal.harness.faults.model import Fault, NodeFault
 from cutheal.harness.search.cut_nesting import CodeStep, nest_cuts
@@ -279,7 +278,7 @@ def _clients_name(function: ast.FunctionDef) -> str | None:
     for node in ast.walk(function):
         if not isinstance(node, ast.withitem):
             continue
-        if called_method(node.context_expr) in CHECK_METHODS and isinstance(node.optional_vars, ast.Name):
+        if called_method(node.context_expr) == "check" and isinstance(node.optional_vars, ast.Name):
             return node.optional_vars.id
     return None
 

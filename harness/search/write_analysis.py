@@ -9,8 +9,6 @@ import inspect
 import textwrap
 from collections.abc import Callable, Iterable, Iterator
 
-from cutheal._compat.signatures import CHECK_METHODS
-
 _QUERIES = {"nodes", "topology", "minority", "majority", "names", "name", "time_scale", "acknowledged"}
 _WAITS = {"wait_until", "wait_ready", "wait_leader", "leader", "run_for", "is_active", "stop"}
 _NETWORK_FAULTS = {"nemesis", "grudge", "partition", "isolate", "cut", "heal"}
@@ -51,9 +49,8 @@ def writes_only_through_check(test: Callable[..., object]) -> bool:
 
 def _nodes_outside_check(trees: Iterable[ast.AST]) -> Iterator[ast.AST]:
     """Yield all syntax nodes except those within a call of `cluster.check(...)`."""
-    check_calls = [f"cluster.{method}" for method in CHECK_METHODS]
     for tree in trees:
-        if not (isinstance(tree, ast.Call) and ast.unparse(tree.func) in check_calls):
+        if not (isinstance(tree, ast.Call) and ast.unparse(tree.func) == "cluster.check"):
             yield tree
             yield from _nodes_outside_check(ast.iter_child_nodes(tree))
 

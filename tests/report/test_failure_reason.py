@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal._compat import prose
+from cutheal.harness.report.early_failures import parse_failure
 from cutheal.harness.report.failure_reason import exception_message, failure_reason
 
 WAITED = "E   cutheal.harness.cluster.waiting.waits.ConditionNotMet: waited 2.016 s for"
@@ -50,5 +50,5 @@ def test_the_reason_is_condensed_from_the_error_and_the_statement(
     error: str, statement: str, expected: str
 ) -> None:
     """The last exception of a chain counts, unless it is a long wrapper around the first."""
-    facts = prose.failure_facts(exception_message(error))  # These errors are worded as in release 0.8.
+    facts = parse_failure(exception_message(error))  # These errors are worded as in release 0.8.
     assert failure_reason(error, facts, statement) == expected

@@ -6,14 +6,13 @@ from types import SimpleNamespace as Namespace
 
 import pytest
 
-from cutheal._compat import prose
 from cutheal.clock import REAL_PACE
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.faults.active import ActiveFault, block_exit_time
+from cutheal.harness.faults.description_parser import INHERITED_SUFFIX, fault_facts, fault_name
 from cutheal.harness.report.fault_timeline import active_at, describe_faults, faults_at_loss
 from cutheal.harness.report.plain_text import summary
 from cutheal.harness.report.run_record import (
-    INHERITED_SUFFIX,
     RunRecord,
     Span,
     read_record,
@@ -26,7 +25,7 @@ from tests.report.bundles import S
 
 def fault(description: str, since_ns: int, until_ns: int | None = None) -> Span:
     """Return a fault with the facts that a description in the wording of release 0.8 stands for."""
-    facts, name = prose.fault_facts(description), prose.fault_name(description)
+    facts, name = fault_facts(description), fault_name(description)
     return Span(description, since_ns, until_ns, fault=facts, name=name)
 
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from cutheal._compat.moved import RENAMED
 from cutheal.clock import monotonic
 from cutheal.harness.cli.commands.minimize import choose_test
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.faults.schedule import Kill, Pause, Schedule
 from cutheal.harness.search.failure_rate import FailureRate
+from cutheal.harness.search.failure_signature import RETIRED_NAMES
 from cutheal.harness.search.minimizer import Minimizer
 from cutheal.harness.search.replay_case import ReplayCase
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
@@ -61,7 +61,7 @@ def test_a_variant_that_fails_only_once_is_rejected(tmp_path: Path, lanes: int) 
     assert sum(not request.schedules[0].faults for request in runs.requests if request.schedules) <= 1
 
 
-@pytest.mark.parametrize(("old_name", "name"), RENAMED.items())
+@pytest.mark.parametrize(("old_name", "name"), RETIRED_NAMES.items())
 def test_minimize_recognizes_the_failure_in_a_bundle_of_an_earlier_release(
     tmp_path: Path, old_name: str, name: str
 ) -> None:

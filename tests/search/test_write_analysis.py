@@ -11,7 +11,6 @@ from cutheal.harness.search.write_analysis import writes_only_through_check
 @pytest.mark.parametrize(
     ("test", "is_alone"),
     [
-        ("with cluster.judge('set', SQL, add=lambda shop, *_: shop.put()), cluster.nemesis(): pass", True),
         ("with cluster.check('set', SQL, add=lambda shop, *_: shop.put()), cluster.nemesis(): pass", True),
         ("with cluster.nemesis(): helpers.check(cluster.nodes)", False),
         ("with cluster.nemesis(): cluster.nodes[0].api.put('/')", False),

@@ -11,12 +11,12 @@ from typing import TypeVar
 
 import msgspec
 
-from cutheal._compat import prose
 from cutheal.clock import REAL_PACE, Pace
 from cutheal.harness.checkers.formatting import format_value
 from cutheal.harness.checkers.history import DATA_LOSS, FAULT, PROMISES, SPEED, FaultSpan, Json, Kind
 from cutheal.harness.checkers.operation import BadOperation, Value, frozen
 from cutheal.harness.checkers.promises import DataLoss, Promises
+from cutheal.harness.faults.description_parser import fault_facts
 from cutheal.harness.faults.facts import FaultFacts
 
 T = TypeVar("T")
@@ -71,7 +71,7 @@ class FaultEvents:
 
     def _begin(self, key: Value, description: str, time_ns: int, facts: FaultFacts | None = None) -> None:
         if facts is None:
-            facts = prose.fault_facts(description)
+            facts = fault_facts(description)
         self._active[key] = FaultSpan(
             description=description, since_ns=time_ns, until_ns=None, facts=facts, name=description
         )

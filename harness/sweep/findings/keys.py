@@ -1,10 +1,14 @@
 """The keys that tell findings apart. Users store them in the file of accepted findings."""
 
-from cutheal._compat.sweep_keys import released_causes, released_keys_after_commit, released_place_keys
 from cutheal.harness.faults.sweep_faults import ERROR_STATUSES
 from cutheal.harness.sweep.checks.suspects import Suspect
 from cutheal.harness.sweep.effects.exemptions import entry_for
 from cutheal.harness.sweep.recording.call_sites import project_callers, stable_key
+from cutheal.harness.sweep.recording.released_keys import (
+    released_causes,
+    released_keys_after_commit,
+    released_place_keys,
+)
 from cutheal.harness.sweep.results import FindingKind
 from cutheal.harness.sweep.workers.messages import BODY
 

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass, replace
 
-from cutheal._compat.sweep_keys import released_site_keys
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.interception.records import CONNECT_LABEL
 from cutheal.harness.sweep.recording.call_sites import own_layer, project_callers, statement_of
+from cutheal.harness.sweep.recording.released_keys import released_site_keys
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.results import Frame
 

@@ -1,4 +1,4 @@
-"""The keys that earlier releases gave to call sites and findings, which users have in IDs and accepted files.
+"""The keys that earlier releases gave to call sites and findings, as accepted files and reports store them.
 
 Release 0.8 had no sites of an endpoint's own, except for the first write after each commit. It inferred the
 commits from the text of the requests, so this module offers a key for every place where one could have been.

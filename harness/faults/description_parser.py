@@ -1,19 +1,18 @@
-"""Recovers structured facts from the English text in files that releases up to 0.8 wrote.
+"""Derives the facts of a fault from its description, for files that have nothing else.
 
-Those releases stored only the description of a fault and the message of an exception. This is the only module
-that parses such text. Its patterns match frozen wording, so never adapt them to today's messages.
-Hand-written histories whose fault lines have no `fault` field are read the same way.
+Those are Jepsen's histories, histories that are written by hand, and the histories and bundles of release 0.8
+and earlier. The patterns match the wording of those releases, so never adapt them to today's messages.
 """
 
 import re
-from collections.abc import Sequence
 
 from msgspec import structs
 
-from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait
 from cutheal.harness.faults.facts import FaultFacts, FaultKind, process_facts
 
-_INHERITED_SUFFIX = ", since before this test"
+INHERITED_SUFFIX = ", since before this test"
+"""Follows the description of a fault that an earlier test injected."""
+
 _SIDE = re.compile(r"\{([^{}]*)\}")
 _NETWORK = re.compile(r"(?P<target>.*) \((?P<cut>[a-z_]+(?:\([\d,]*\))?)\)")
 _PROCESS = re.compile(r"(\S+) (paused|killed|terminated|removed|crashed|without power)")
@@ -23,20 +22,10 @@ _TRUNCATION = re.compile(r"on the disk of (\S+) cut off at (.*)")
 _DISK = re.compile(r"the disk of (\S+) (?:(full)|failing (fsync)|(\S+ ms) slower)")
 _CLOCK = re.compile(r"the clock of (\S+) (.*)")
 
-_WAIT = re.compile(r"waited (?P<seconds>[\d.]+) s for (?P<condition>.*?); last seen: ?(?P<seen>.*)")
-_DATA_DIFFERENCE = re.compile(r"\S+: \S+ has ")
-_NODE_EXIT = re.compile(r"a node ended by itself: (\S+) \(pid \d+\) (.*)")
-_CLIENT_ERRORS = re.compile(r"[\d,]+ operations? ended with: ")
-
-
-def is_inherited(description: str) -> bool:
-    """Return whether the description says that an earlier test injected the fault."""
-    return description.endswith(_INHERITED_SUFFIX)
-
 
 def fault_name(description: str) -> str:
     """Return a description without the remarks that were appended to it, such as ": met 7 packets"."""
-    return description.removesuffix(_INHERITED_SUFFIX).partition(": met ")[0]
+    return description.removesuffix(INHERITED_SUFFIX).partition(": met ")[0]
 
 
 def fault_facts(description: str) -> FaultFacts:
@@ -87,19 +76,3 @@ def _network_fault(name: str) -> FaultFacts:
     if one_way := re.fullmatch(r"cut (\S+) -> (\S+)", target):
         return FaultFacts(FaultKind.ONE_WAY, one_way.groups(), cut=cut)
     return FaultFacts(FaultKind.GRUDGE, cut=cut)
-
-
-def failure_facts(message: Sequence[str]) -> FailureFacts:
-    """Parse the lines of an exception's message, the first of them without the name of the exception."""
-    first, *rest = message or [""]
-    wait = divergence = node_exit = None
-    if match := _WAIT.match(first):
-        wait = TimedOutWait(match["condition"], float(match["seconds"]), match["seen"])
-        if wait.condition == "wait_converged":
-            differences = [line.partition(" (for ")[0] for line in rest]
-            about_data = list(filter(_DATA_DIFFERENCE.match, differences))
-            divergence = next(iter(about_data or differences), "the nodes do not agree")
-    elif match := _NODE_EXIT.match(first):
-        node_exit = NodeExit(match[1], f"{match[1]} {match[2]}")
-    client_errors = next(filter(_CLIENT_ERRORS.match, rest), None)
-    return FailureFacts(wait, divergence, node_exit, client_errors)
