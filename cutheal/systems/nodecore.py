@@ -29,8 +29,8 @@ SOFTWARE = Software(
     name="nodecore",
     executables=["python", "python3"],
     install="pip install path/to/cutheal",
-    oldest=(0, 9),
-    version_arguments=("-P", "-c", "from cutheal.nodecore import __version__; print(__version__)"),
+    oldest=(0, 15),
+    version_arguments=("-P", "-c", "from cutheal.version import __version__; print(__version__)"),
 )
 
 LOOPBACK = IPv4Address("127.0.0.1")

@@ -37,18 +37,16 @@ def full_view(state: Json, *, runs_raft: bool) -> View:
     data = {key: list(map(_summary, instances)) for key, instances in state["services"].items()}
     persistent = {key: list(map(_summary, instances)) for key, instances in _persistent_lists(state).items()}
     lines = (f"{key}: {', '.join(entries) or '-'}" for key, entries in (data | persistent).items())
-    view = replace(
+    return replace(
         outline,
         data=data,
         digest=state["digest"],
         lines=(*outline.lines, *lines),
         status_lines=outline.lines,
         pending_for=state.get("pending_for"),
+        details={key: list(_entries(instances)) for key, instances in state["services"].items()},
+        log=_log_view(state) if runs_raft else None,
     )
-    if runs_raft and "raft" not in state:  # This is an earlier release, as in a rolling upgrade.
-        return replace(view, log=LogView(is_reported=False))
-    details = {key: list(_entries(instances)) for key, instances in state["services"].items()}
-    return replace(view, details=details, log=_log_view(state) if "raft" in state else None)
 
 
 def _log_view(state: Json) -> LogView:
@@ -70,7 +68,7 @@ def _log_view(state: Json) -> LogView:
 
 
 def _persistent_lists(state: Json) -> dict[str, Sequence[Json]]:
-    return {f"{key} (persistent)": instances for key, instances in state.get("persistent", {}).items()}
+    return {f"{key} (persistent)": instances for key, instances in state["persistent"].items()}
 
 
 def _summary(instance: Json) -> str:

@@ -64,9 +64,9 @@ class VerifyDigest(Struct, frozen=True, kw_only=True):
     settled: int = 0
     """The version number up to which all members are known to have every write."""
     members: tuple[str, ...] = ()
-    """The members that `settled` refers to. Older releases send none."""
+    """The members that `settled` refers to."""
     began: int = 0
-    """The start time of the sender's process, which identifies its incarnation. Older releases send 0."""
+    """The start time of the sender's process, which identifies its incarnation."""
 
 
 class ListDigests(Struct, frozen=True):

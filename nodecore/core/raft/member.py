@@ -83,8 +83,8 @@ class Raft:
         effects, state.effects = state.effects, []
 
         # A leader may replicate entries while it writes them to its own disk (section 10.2.1), but not if it
-        # commits them alone. It also stores a new configuration first, because members of earlier releases
-        # do not campaign after they have received their own removal.
+        # commits them alone. It also stores a new configuration first, because that may leave it as the only
+        # member.
         replicate_first = len(old_members) > 1 and state.members == old_members
         effects = _in_safe_order(effects, replicate_first=replicate_first)
         if state.hard_state != old_hard_state:

@@ -57,8 +57,7 @@ def decode_json(value_type: type[_Value], body: bytes | str | msgspec.Raw, name:
 def decode_json_entries(value_type: type[_Value], body: bytes, name: str) -> Iterator[tuple[str, _Value]]:
     """Decode a JSON object entry by entry, so that only one value of a large object is decoded at a time."""
     for key, raw_value in decode_json(dict[str, msgspec.Raw], body, name).items():
-        if key:  # Nodes of release 0.5 add a private entry under the empty key.
-            yield key, decode_json(value_type, raw_value, key)
+        yield key, decode_json(value_type, raw_value, key)
 
 
 def to_metadata(json_object: Mapping[str, Any] | None, name: str) -> Metadata:

@@ -135,7 +135,7 @@ def _is_versioned(response: HttpResponse) -> bool:
 
 
 def _max_version_number(response: HttpResponse) -> int:
-    # Nacos and older releases of nodecore do not send this header.
+    # Nacos does not send this header.
     return parse_integer_header(WRITTEN_HEADER, response.headers.get(WRITTEN_HEADER.lower(), "0"))
 
 

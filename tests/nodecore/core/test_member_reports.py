@@ -122,7 +122,7 @@ def test_member_that_reported_during_the_load_gets_a_report() -> None:
     assert [call.target for call, _ in driver.take_calls(Report)] == [S1, S3]
 
 
-def test_report_from_an_older_release_does_not_prove_that_it_has_loaded() -> None:
+def test_report_from_a_member_that_verifies_by_checksums_does_not_prove_that_it_has_loaded() -> None:
     driver = Driver()
     driver.load_from(S2)
     driver.respond(driver.take_calls(Report, S3)[0][0], NotLoadedAnswer())

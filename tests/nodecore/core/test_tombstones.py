@@ -111,7 +111,7 @@ def test_restarted_member_is_ignored_until_it_has_settled_as_far() -> None:
     driver.ask(deregister(A0))
     confirm_digest(driver, [S2, S3])
     driver.run(5.0)
-    settled = replace(driver.take_calls(VerifyDigest)[0][1], began=7, members=())
+    settled = replace(driver.take_calls(VerifyDigest)[0][1], began=7, members=(S1, S2, S3))
     behind = replace(settled, settled=0)
     assert driver.receive(S2, behind) == DigestAnswer(agrees=False, is_behind=True)
     assert driver.receive(S2, settled) == DigestAnswer(agrees=True)
@@ -160,10 +160,10 @@ def test_nodes_with_different_member_lists_do_not_settle_together() -> None:
     driver.ask(deregister(A0))
     driver.run(5.0)
     digest = driver.take_calls(VerifyDigest)[0][1]
-    for members, agrees in ((S1, S2, S3), True), ((S1, S2), False), ((), True):
+    for members, agrees in ((S1, S2, S3), True), ((S1, S2), False), ((), False):
         answer = driver.receive(S2, replace(digest, members=members))
         assert isinstance(answer, DigestAnswer)
-        assert (answer.agrees, answer.buckets) == (agrees, ()), "an older release sends no members"
+        assert (answer.agrees, answer.buckets) == (agrees, ())
     for members, is_remembered in ((S1, S2), True), ((S1, S2, S3), False):
         driver.receive(S2, replace(digest, members=members, settled=digest.written))
         assert bool(versions_of(driver, A0).entries) == is_remembered

@@ -73,11 +73,11 @@ SUMMARY = VerifyDigest(listed=("a", "b"), gone=("c", "d"), written=12, settled=5
 def test_a_datum_is_read_leniently() -> None:
     """Numeric strings become numbers, nulls become defaults, and metadata values become strings.
 
-    Unknown fields, lastBeat and the extra entry that release 0.5 sends are ignored.
+    Unknown fields and lastBeat are ignored.
     """
     fields = {"ip": "10.0.0.1", "port": "8080", "weight": None, "app": None, "lastBeat": "?", "tenant": None}
     fields |= {"metadata": {"b": True, "a": 1.5, "c": None}, "instanceHeartBeatInterval": 5000}
-    body = {"": [{"key": KEY}], KEY: {"value": {"instanceList": [fields]}, "timestamp": "7"}}
+    body = {KEY: {"value": {"instanceList": [fields]}, "timestamp": "7"}}
     (datum,) = decode_datums(json.dumps(body).encode())
     expected = replace(INSTANCE, metadata=(("a", "1.5"), ("b", "true")))
     assert datum == Datum(key=KEY, value=Instances((expected,)), timestamp=7)
