@@ -3,7 +3,6 @@
 Users annotate this file, so cutheal only ever appends to it. Removing an entry is left to them.
 """
 
-import codecs
 import os
 from collections.abc import Iterable
 from pathlib import Path
@@ -11,9 +10,9 @@ from pathlib import Path
 import msgspec
 
 from cutheal.excerpt import printable
-from cutheal.harness.sweep.output.files import UnwritableFile, write_file
+from cutheal.harness.sweep.output.files import UnwritableFile, append_to_file
 from cutheal.harness.sweep.results import SweepFinding
-from cutheal.text_files import UnreadableFile, read_bytes, read_text, read_toml
+from cutheal.text_files import UnreadableFile, read_text, read_toml
 
 DEFAULT_NAME = "cutheal-accepted.toml"
 MAX_SIZE_MIB = 16
@@ -84,16 +83,19 @@ def add_accepted(path: Path, findings: Iterable[SweepFinding]) -> list[AcceptedF
     entries = sorted(missing.values(), key=lambda entry: (entry.at, entry.request, entry.key))
     if not entries:
         return []
-    old_bytes = read_bytes(path) if path.exists() else b""
-    text = read_text(path) if old_bytes else _HEADER
-    text = text.removesuffix("\n") + "\n" + "".join(map(_as_toml, entries))
+    if path.suffix == ".gz":
+        raise UnwritableFile(f"cannot extend {path}: decompress it first")
+    old_text = read_text(path) if path.exists() else ""
+    addition = "".join(map(_as_toml, entries))
+    if not old_text:
+        addition = _HEADER + addition
+    elif not old_text.endswith("\n"):
+        addition = "\n" + addition
     try:
-        msgspec.toml.decode(text)
+        msgspec.toml.decode(old_text + addition)
     except msgspec.DecodeError:
         raise UnwritableFile(f"cannot extend {path}: write its entries as [[accepted]] tables") from None
-    # Keeping the mark and the line endings limits the diff to the new entries.
-    mark = "\ufeff" if old_bytes.startswith(codecs.BOM_UTF8) else ""
-    write_file(path, mark + (text.replace("\n", "\r\n") if b"\r\n" in old_bytes else text))
+    append_to_file(path, addition)
     return entries
 
 

@@ -3,6 +3,7 @@
 import os
 import secrets
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 from cutheal.errors import CuthealError
@@ -39,6 +40,27 @@ def write_file(path: Path, text: str) -> None:
             path.write_bytes(content)
         else:
             _replace(Path(os.path.realpath(path)), content)
+    except OSError as error:
+        raise UnwritableFile(f"cannot write {path}: {error.strerror or error}") from None
+
+
+def append_to_file(path: Path, text: str) -> None:
+    """Add text to the end of a file, and create the file and its directory if necessary.
+
+    Raises:
+        UnwritableFile: The file cannot be written. Its earlier content is unchanged.
+
+    """
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        size = path.stat().st_size if path.exists() else 0
+        try:
+            with path.open("a", encoding="utf-8") as file:
+                file.write(text)
+        except OSError:
+            with suppress(OSError):
+                os.truncate(path, size)  # A full disk may have taken a part of the text.
+            raise
     except OSError as error:
         raise UnwritableFile(f"cannot write {path}: {error.strerror or error}") from None
 

@@ -1,7 +1,9 @@
 """The file of accepted findings: what it suppresses, what it survives, and when an entry is stale."""
 
 import codecs
+import gzip
 import json
+import resource
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -57,11 +59,31 @@ def test_accepting_appends_to_the_users_text(path: Path, mark: bytes, newline: b
     path.write_bytes(original)
     path.chmod(0o640)
     add_accepted(path, [RESERVE, RELEASE])
-    assert path.read_bytes().startswith(original + newline)
-    assert path.read_bytes().count(b"\n") == path.read_bytes().count(newline)
+    assert path.read_bytes().startswith(original + b"\n")
     assert path.stat().st_mode & 0o777 == 0o640
     reasons = {key: entry.reason for key, entry in read_accepted(path).items()}
     assert reasons == {RESERVE.key: "a cache", RELEASE.key: ""}
+
+
+def test_a_write_that_fails_halfway_leaves_the_file_as_it_was(path: Path) -> None:
+    add_accepted(path, [RESERVE])
+    original = path.read_bytes()
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (len(original) + 20, limits[1]))
+    try:
+        with pytest.raises(UnwritableFile, match=path.name):
+            add_accepted(path, [RELEASE])
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    assert path.read_bytes() == original
+
+
+def test_a_compressed_file_is_read_but_not_damaged_by_appending(tmp_path: Path) -> None:
+    path = tmp_path / "accepted.toml.gz"
+    path.write_bytes(gzip.compress(b"[[accepted]]\nkey = 'a'\n"))
+    with pytest.raises(UnwritableFile):
+        add_accepted(path, [RESERVE])
+    assert list(read_accepted(path)) == ["a"]
 
 
 def test_accepting_nothing_creates_no_file(path: Path) -> None:
