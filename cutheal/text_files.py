@@ -1,146 +1,90 @@
 """Reads the files that users supply: histories, schedules, member lists, settings and earlier results.
 
-The same text can be saved with a byte-order mark, in UTF-16, with CRLF line endings or compressed with gzip.
-Callers see the same lines in every case. A file that is not text, or that exceeds a limit on its size or
-nesting, is refused with a one-line `UnreadableFile` before it can exhaust memory or the stack.
+Text is UTF-8, with or without a byte order mark, and with any line ending. A file whose name ends in `.gz` is
+decompressed. Any other content, and a file that exceeds a limit on its size or nesting, is refused with a
+one-line `UnreadableFile`.
 """
 
-import codecs
 import gzip
 import json
 import re
 import tomllib
 import zlib
-from array import array
 from collections.abc import Iterator
 from contextlib import contextmanager
 from io import BufferedReader, BytesIO, TextIOWrapper
-from itertools import accumulate
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
 from cutheal.errors import CuthealError
 
 MIB = 2**20
+GIB_IN_MIB = 1024
 MAX_SIZE_MIB = 64
-"""The default size limit. Text is measured in characters after decompression, whatever its encoding."""
+"""The default size limit. It also applies after decompression."""
 MAX_DEPTH = 100
 """The default limit on nested arrays, objects and tables."""
 MAX_DIGITS = 4300
-"""The limit on the length of a number. It is also Python's limit for converting a string to an integer."""
+"""Python's limit for converting a string to an integer, which the parsers enforce."""
+MAX_EXPANSION = 100
+"""A compressed file may grow to this multiple of its size, or to 1 GiB, so that a bomb is refused quickly."""
 
-_GZIP_MAGIC = b"\x1f\x8b"
-_BINARY_FORMATS = {
-    b"PK\x03\x04": "a zip archive",
-    b"BZh": "compressed with bzip2",
-    b"\xfd7zXZ": "compressed with xz",
-    b"(\xb5/\xfd": "compressed with zstd",
-    b"JEPSEN": "Jepsen's binary store (use the history.edn beside it)",
-}
-_BYTE_ORDER_MARKS = {  # UTF-32 comes first, because its mark begins with that of UTF-16
-    codecs.BOM_UTF8: "utf-8-sig",
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
-_UNDECODED = re.compile("[\udc80-\udcff]")
-"""Matches what `surrogateescape` substitutes for a byte that is not valid UTF-8."""
+_JSON_STRUCTURE = json.JSONDecoder(object_pairs_hook=lambda pairs: [value for _, value in pairs])
+"""Parses an object as the list of its values, because a dictionary would hide those of a repeated name."""
 
-# The closing quotes are optional, so that an unterminated string is scanned once and not once per quote.
-_JSON_STRING = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
-_TOML_STRING_OR_COMMENT = re.compile(
-    r'''"""(?:[^"\\]++|\\.|"(?!""))*+"{0,5}'''
-    r"""|'''(?:[^']++|'(?!''))*+'{0,5}"""
-    r'|"(?:[^"\\\n]++|\\.)*+"?'
-    r"|'[^'\n]*+'?"
-    r"|#[^\n]*+",
-    re.DOTALL,
-)
-_TOML_DOTTED_KEY = re.compile(r"(?:\.[ \t]*+[\w-]++[ \t]*+)++")
-_BRACKET_TO_STEP = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")  # +1 and -1 as signed bytes
-_NOT_BRACKETS = bytes(set(range(256)) - set(b"[{]}"))
-_DIGIT_TO_ZERO = bytes.maketrans(b"123456789", b"000000000")
+_TOO_MANY_KEY_PARTS = rf"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){{{MAX_DEPTH}}}"""
+"""tomllib reads a dotted key without recursion, but with quadratic time and memory."""
 
 
 class UnreadableFile(CuthealError, ValueError):
     """A file cannot be read, is malformed or exceeds a limit. The one-line message names the file."""
 
 
-def text_lines(path: Path, comment: str = "", *, max_line_mib: int = MAX_SIZE_MIB) -> Iterator[str]:
-    r"""Yield the lines of a text file of any size. Each ends with "\n", except perhaps the last.
-
-    Args:
-        path: The file to read.
-        comment: The character that starts a comment. Comments may be in any encoding.
-        max_line_mib: The limit on the length of one line.
+def text_lines(path: Path, *, max_mib: int = MAX_SIZE_MIB) -> Iterator[str]:
+    r"""Yield the lines of a text file. Each ends with "\n", except perhaps the last.
 
     Raises:
-        UnreadableFile: The file is missing, is not UTF-8, UTF-16 or UTF-32, or a line is too long.
+        UnreadableFile: The file is missing, is not UTF-8, or is larger than `max_mib`.
 
     """
-    with _opened(path) as file, _decoded(file, str(path)) as text:
-        number = 0
-        while line := text.readline(max_line_mib * MIB + 1):
-            number += 1
-            if len(line) > max_line_mib * MIB:
-                raise _too_large(f"{path}, line {number}", max_line_mib)
-            if not line.isascii():
-                _check_encoding(line, number, str(path), comment)
+    with _opened(path, max_mib) as file, _decoded(file, str(path)) as text:
+        remaining = max_mib * MIB  # The size of a pipe is not known in advance.
+        while line := text.readline(remaining + 1):
+            remaining -= len(line)
+            if remaining < 0:
+                raise _too_large(str(path), max_mib)
             yield line
 
 
-def read_text(path: Path, comment: str = "", *, max_mib: int = MAX_SIZE_MIB) -> str:
+def read_text(path: Path, *, max_mib: int = MAX_SIZE_MIB) -> str:
     """Return the content of a text file, decoded as by `text_lines`.
 
     Raises:
-        UnreadableFile: The file is missing, is not text, or is larger than `max_mib`.
+        UnreadableFile: The file is missing, is not UTF-8, or is larger than `max_mib`.
 
     """
-    with _opened(path) as file:
-        return _read_all(file, str(path), comment, max_mib)
+    with _opened(path, max_mib) as file:
+        return _read_all(file, str(path), max_mib)
 
 
-def text_of(data: bytes, where: str, comment: str = "", *, max_mib: int = MAX_SIZE_MIB) -> str:
-    """Decode a file that was received over the network, like `read_text`. Errors call it `where`."""
-    return _read_all(BufferedReader(BytesIO(data)), where, comment, max_mib)
-
-
-def read_bytes(path: Path, *, max_mib: int = MAX_SIZE_MIB) -> bytes:
-    """Return the content of a binary file.
-
-    Raises:
-        UnreadableFile: The file is missing or is larger than `max_mib`.
-
-    """
-    chunks: list[bytes] = []
-    with _opened(path) as file:
-        while chunk := file.read(MIB):
-            if len(chunks) == max_mib:
-                raise _too_large(str(path), max_mib)
-            chunks.append(chunk)
-    return b"".join(chunks)
+def text_of(data: bytes, where: str, *, max_mib: int = MAX_SIZE_MIB) -> str:
+    """Decode the content of a file like `read_text`. Errors call it `where`."""
+    return _read_all(BufferedReader(BytesIO(data)), where, max_mib)
 
 
 def read_json_text(path: Path, *, max_mib: int = MAX_SIZE_MIB, max_depth: int = MAX_DEPTH) -> str:
-    """Return the text of a JSON file that is within the limits, for callers that decode it with msgspec."""
-    text = read_text(path, max_mib=max_mib)
-    check_json_limits(text, str(path), max_depth=max_depth)
-    return text
-
-
-def read_json(path: Path, *, max_mib: int = MAX_SIZE_MIB, max_depth: int = MAX_DEPTH) -> Any:
-    """Return the parsed content of a JSON file.
+    """Return the text of a JSON file that is within the limits, for callers that decode it with msgspec.
 
     Raises:
         UnreadableFile: The file cannot be read, is not JSON, or exceeds a limit.
 
     """
-    text = read_json_text(path, max_mib=max_mib, max_depth=max_depth)
+    text = read_text(path, max_mib=max_mib)
     try:
-        return json.loads(text)
-    except ValueError as error:
+        check_json_limits(text, str(path), max_depth=max_depth)
+    except json.JSONDecodeError as error:
         raise UnreadableFile(f"{path} is not valid JSON: {error}") from None
+    return text
 
 
 def read_toml(path: Path, *, max_mib: int = 1) -> dict[str, Any]:
@@ -151,100 +95,117 @@ def read_toml(path: Path, *, max_mib: int = 1) -> dict[str, Any]:
 
     """
     text = read_text(path, max_mib=max_mib)
-    structure = _TOML_STRING_OR_COMMENT.sub("_", text)
-    _check_structure(structure, str(path), MAX_DEPTH)
-    # A dotted key nests tables without brackets, and costs tomllib quadratic time and memory.
-    if any(key.count(".") >= MAX_DEPTH for key in _TOML_DOTTED_KEY.findall(structure)):
-        raise _too_deep(str(path), MAX_DEPTH)
+    if re.search(_TOO_MANY_KEY_PARTS, text):
+        raise too_deep(str(path))
     try:
-        return tomllib.loads(text)
-    except ValueError as error:
+        document = tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
         raise UnreadableFile(f"{path}: {error}") from None
+    except RecursionError:
+        raise too_deep(str(path)) from None
+    except ValueError:
+        raise too_many_digits(str(path)) from None
+    if is_deeper(document, MAX_DEPTH + 1):  # The document itself is no level.
+        raise too_deep(str(path))
+    return document
 
 
 def check_json_limits(text: str, where: str, *, max_depth: int = MAX_DEPTH) -> None:
-    """Refuse JSON that is nested too deeply or has too long a number, without parsing it.
-
-    The check takes linear time, and almost none for a short text, so it can be applied to each line of a
-    JSON Lines file. Errors call the text `where`.
+    """Parse JSON, to refuse it before other code recurses over it. Errors call the text `where`.
 
     Raises:
         UnreadableFile: The text exceeds `max_depth` or `MAX_DIGITS`.
+        json.JSONDecodeError: The text is not JSON.
 
     """
-    if len(text) > MAX_DIGITS or text.count("[") + text.count("{") > max_depth:
-        _check_structure(_JSON_STRING.sub("_", text), where, max_depth)
+    try:
+        structure = _JSON_STRUCTURE.decode(text)
+    except json.JSONDecodeError:
+        raise
+    except RecursionError:
+        raise too_deep(where, max_depth) from None
+    except ValueError:
+        raise too_many_digits(where) from None
+    # How deep the parser gets depends on the version of Python, and on the caller's stack.
+    if is_deeper(structure, max_depth):
+        raise too_deep(where, max_depth)
 
 
-def _check_structure(text_without_strings: str, where: str, max_depth: int) -> None:
-    data = text_without_strings.encode("ascii", errors="replace")
-    steps = array("b", data.translate(_BRACKET_TO_STEP, delete=_NOT_BRACKETS))
-    if max_depth + 1 in accumulate(steps):
-        raise _too_deep(where, max_depth)
-    if b"0" * (MAX_DIGITS + 1) in data.translate(_DIGIT_TO_ZERO):
-        raise UnreadableFile(f"{where} has a number that is longer than the limit of {MAX_DIGITS} digits")
+def is_deeper(value: object, max_depth: int) -> bool:
+    """Return whether a value has more than `max_depth` levels of lists and dictionaries."""
+    level = [value] if isinstance(value, list | dict) else []
+    for _ in range(max_depth):
+        if not level:
+            break
+        members = (parent.values() if isinstance(parent, dict) else parent for parent in level)
+        level = [child for children in members for child in children if type(child) in (list, dict)]
+    return bool(level)
 
 
-def _too_large(where: str, max_mib: int) -> UnreadableFile:
-    return UnreadableFile(f"{where} is larger than the limit of {max_mib} MiB")
-
-
-def _too_deep(where: str, max_depth: int) -> UnreadableFile:
+def too_deep(where: str, max_depth: int = MAX_DEPTH) -> UnreadableFile:
+    """Return the error for input that is nested too deeply."""
     return UnreadableFile(f"{where} is nested deeper than the limit of {max_depth} levels")
 
 
-def _read_all(file: BufferedReader, where: str, comment: str, max_mib: int) -> str:
+def too_many_digits(where: str) -> UnreadableFile:
+    """Return the error for input with too long a number."""
+    return UnreadableFile(f"{where} has a number that is longer than the limit of {MAX_DIGITS} digits")
+
+
+def _too_large(where: str, max_mib: int) -> UnreadableFile:
+    limit = f"{max_mib} MiB" if max_mib % GIB_IN_MIB else f"{max_mib // GIB_IN_MIB} GiB"
+    return UnreadableFile(f"{where} is larger than the limit of {limit}")
+
+
+def _not_utf8(where: str, byte: int) -> UnreadableFile:
+    return UnreadableFile(
+        f"{where} has to be text in UTF-8, but has the byte 0x{byte:02x}; "
+        "save it as UTF-8, or end its name in .gz if it is compressed with gzip"
+    )
+
+
+def _read_all(file: BufferedReader | gzip.GzipFile, where: str, max_mib: int) -> str:
     chunks: list[str] = []
     with _decoded(file, where) as stream:
         while chunk := stream.read(MIB):
             if len(chunks) == max_mib:
                 raise _too_large(where, max_mib)
             chunks.append(chunk)
-    text = "".join(chunks)
-    if not text.isascii() and _UNDECODED.search(text):
-        for number, line in enumerate(text.split("\n"), start=1):
-            _check_encoding(line, number, where, comment)
-    return text
-
-
-def _check_encoding(line: str, number: int, where: str, comment: str) -> None:
-    content = line.partition(comment)[0] if comment else line
-    if undecoded := _UNDECODED.search(content):
-        byte = ord(undecoded[0]) - 0xDC00
-        raise UnreadableFile(
-            f"{where}, line {number}: expected text in UTF-8, got the byte 0x{byte:02x} "
-            f"at column {undecoded.start() + 1}"
-        )
+    return "".join(chunks)
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[BufferedReader]:
+def _opened(path: Path, max_mib: int) -> Iterator[BufferedReader | gzip.GzipFile]:
+    """Open the decompressed bytes of a file. A regular file that is too large is refused up front."""
     try:
-        with path.open("rb") as file:
+        if path.stat().st_size > max_mib * MIB:
+            raise _too_large(str(path), max_mib)
+        is_compressed = path.suffix == ".gz"
+        if is_compressed and path.is_file():
+            _check_decompressed_size(path, max_mib)
+        with gzip.open(path) if is_compressed else path.open("rb") as file:
             yield file
-    except OSError as error:
-        raise UnreadableFile(f"{path} cannot be read: {error.strerror or error}") from None
+    except (OSError, EOFError, zlib.error) as error:
+        raise UnreadableFile(f"{path} cannot be read: {getattr(error, 'strerror', None) or error}") from None
+
+
+def _check_decompressed_size(path: Path, max_mib: int) -> None:
+    expanded_mib = max(GIB_IN_MIB, MAX_EXPANSION * path.stat().st_size // MIB)
+    limit_mib = min(max_mib, expanded_mib)
+    with gzip.open(path) as file:
+        for _ in range(limit_mib + 1):
+            if not file.read(MIB):
+                return
+    error = _too_large(f"{path}, once decompressed,", limit_mib)
+    raise error if limit_mib == max_mib else UnreadableFile(f"{error}; decompress it first")
 
 
 @contextmanager
-def _decoded(file: BufferedReader, where: str) -> Iterator[IO[str]]:
-    """Open the decompressed and decoded text of a file."""
+def _decoded(file: BufferedReader | gzip.GzipFile, where: str) -> Iterator[TextIOWrapper]:
+    if 0 in file.peek(1)[:64]:  # ASCII characters in UTF-16 are also valid UTF-8, with a null beside each.
+        raise _not_utf8(where, 0)
     try:
-        binary = gzip.GzipFile(fileobj=file) if file.peek(8).startswith(_GZIP_MAGIC) else file
-        with TextIOWrapper(binary, _detect_encoding(binary.peek(8)), errors="surrogateescape") as text:
+        with TextIOWrapper(file, encoding="utf-8-sig") as text:
             yield text
-    except (EOFError, zlib.error, gzip.BadGzipFile, UnicodeError) as error:
-        raise UnreadableFile(f"{where} cannot be read: {error}") from None
-
-
-def _detect_encoding(start: bytes) -> str:
-    for magic, description in _BINARY_FORMATS.items():
-        if start.startswith(magic):
-            raise UnicodeError(f"expected text, got a file that is {description}")
-    for mark, encoding in _BYTE_ORDER_MARKS.items():
-        if start.startswith(mark):
-            return encoding
-    # UTF-16 without a mark is recognized by the zero byte in an ASCII character.
-    if len(start) > 1 and 0 in start[:2]:
-        return "utf-16-be" if start[0] == 0 else "utf-16-le"
-    return "utf-8"
+    except UnicodeDecodeError as error:
+        raise _not_utf8(where, error.object[error.start]) from None

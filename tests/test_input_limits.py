@@ -11,21 +11,22 @@ from cutheal.nodecore import settings
 from cutheal.nodecore.runtime.cluster_conf import LookupFailed
 from cutheal.nodecore.runtime.member_lookup import LookupKind, MembersFile
 
-CONTENTS = {
-    "arrays": b"a = " + b"[" * 100_000,
-    "long number": b"a = " + b"9" * 5000,
-    "compressed": gzip.compress(b" " * 2**20) * 300,
-}
+CONTENTS = {"arrays": b"[" * 100_000, "long number": b"9" * 5000}
 
 
-@pytest.fixture(params=[*CONTENTS, "huge"])
+@pytest.fixture(params=[*CONTENTS, "compressed", "huge"])
 def oversized(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    with (tmp_path / "input").open("wb") as file:
+    """Return the path of a file that exceeds a limit. It is TOML for a test of the config, or else JSON."""
+    path = tmp_path / ("input.gz" if request.param == "compressed" else "input")
+    start = b"a = " if "config" in request.function.__name__ else b'{"a": '
+    with path.open("wb") as file:
         if request.param == "huge":
             file.truncate(2**40)  # sparse
+        elif request.param == "compressed":
+            file.write(gzip.compress(b" " * 2**20) * 300)
         else:
-            file.write(CONTENTS[request.param])
-    return str(tmp_path / "input")
+            file.write(start + CONTENTS[request.param])
+    return str(path)
 
 
 @pytest.mark.parametrize("command", ["compare FILE FILE", "bench cut --compare FILE"])
@@ -54,7 +55,6 @@ def test_a_members_file_past_the_size_limit_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_schedule_past_a_limit_is_refused(oversized: str, capsys: pytest.CaptureFixture[str]) -> None:
-    schedule = Path(oversized).rename(Path(oversized).with_name("schedule.json"))
-    assert cli.main(["replay", str(schedule.parent)]) == ExitCode.USAGE_ERROR
+    assert cli.main(["replay", oversized]) == ExitCode.USAGE_ERROR
     [line] = capsys.readouterr().err.splitlines()
     assert "the limit of" in line

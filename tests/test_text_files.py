@@ -1,22 +1,23 @@
-"""One text, however it was saved; and what is no text is named."""
+"""UTF-8 is read however it was saved. Anything else, and input past a limit, is refused in one line."""
 
 import bz2
 import gzip
 import json
-import zipfile
+import os
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from cutheal import Schedule, text_files
 from cutheal.text_files import (
     MAX_DEPTH,
     MAX_DIGITS,
     MIB,
     UnreadableFile,
     check_json_limits,
-    read_bytes,
-    read_json,
+    read_json_text,
     read_text,
     read_toml,
     text_lines,
@@ -25,24 +26,30 @@ from cutheal.text_files import (
 TEXT = "größe = 1\n数据 = 2\n"
 
 
-SAVED = {
-    "UTF-8": TEXT.encode(),
-    "with a mark": TEXT.encode("utf-8-sig"),
-    "UTF-16 with a mark": TEXT.encode("utf-16"),
-    "UTF-16, little end first": TEXT.encode("utf-16-le"),
-    "UTF-16, big end first": TEXT.encode("utf-16-be"),
-    "UTF-32": TEXT.encode("utf-32"),
-    "with the line ends of Windows": TEXT.replace("\n", "\r\n").encode(),
-    "packed": gzip.compress(TEXT.encode("utf-16")),
-}
+def read_lines(path: Path, **limits: int) -> str:
+    return "".join(text_lines(path, **limits))
 
 
-@pytest.mark.parametrize("how", SAVED)
-def test_the_same_text_is_read_however_it_was_saved(tmp_path: Path, how: str) -> None:
-    """With a mark or without, with the line ends of any system, packed or not."""
-    (tmp_path / "file").write_bytes(SAVED[how])
-    assert read_text(tmp_path / "file") == TEXT
-    assert list(text_lines(tmp_path / "file")) == TEXT.splitlines(keepends=True)
+def saved(path: Path, content: bytes) -> Path:
+    path.write_bytes(gzip.compress(content) if path.suffix == ".gz" else content)
+    return path
+
+
+@pytest.mark.parametrize("name", ["file", "file.gz"])
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_the_same_text_is_read_however_it_was_saved(
+    tmp_path: Path, name: str, newline: str, encoding: str
+) -> None:
+    file = saved(tmp_path / name, TEXT.replace("\n", newline).encode(encoding))
+    assert read_text(file) == TEXT
+    assert list(text_lines(file)) == TEXT.splitlines(keepends=True)
+
+
+def test_a_schedule_may_begin_with_a_byte_order_mark() -> None:
+    schedule = Schedule.from_json('{"nodes": ["s1"], "for_s": 1, "faults": []}')
+    text = "\ufeff" + schedule.to_json()
+    assert Schedule.from_json(text) == Schedule.from_json(text.encode()) == schedule
 
 
 def test_an_empty_file_has_no_lines(tmp_path: Path) -> None:
@@ -51,56 +58,78 @@ def test_an_empty_file_has_no_lines(tmp_path: Path) -> None:
     assert list(text_lines(tmp_path / "file")) == []
 
 
-def test_what_is_no_text_is_named(tmp_path: Path) -> None:
-    """A legacy code page with its byte, an archive by its kind, half a file, a directory, no file."""
-    zipped = tmp_path / "zipped"
-    with zipfile.ZipFile(zipped, "w") as archive:
-        archive.writestr("a", TEXT)
-    named = {
-        "latin": ("a\ngröße".encode("latin-1"), "0xf6"),
-        "zipped": (zipped.read_bytes(), "zip"),
-        "bz": (bz2.compress(b"a"), "bzip2"),
-        "half": (gzip.compress(TEXT.encode())[:-9], "half"),
-    }
-    for name, (content, said) in named.items():
+NOT_UTF8 = {
+    **{name: "\na = 1\n".encode(name) for name in ("utf-16", "utf-16-le", "utf-16-be", "utf-32")},
+    "latin-1": "a\ngröße".encode("latin-1"),
+    "late": b"a\n" * 50_000 + b"\xf6\n",
+    "gzip": gzip.compress(TEXT.encode()),
+    "bzip2": bz2.compress(TEXT.encode()),
+}
+
+
+@pytest.mark.parametrize("read", [read_text, read_lines, read_json_text, read_toml])
+@pytest.mark.parametrize("name", NOT_UTF8)
+def test_anything_but_utf8_is_refused_in_one_line(
+    tmp_path: Path, name: str, read: Callable[[Path], object]
+) -> None:
+    file = saved(tmp_path / name, NOT_UTF8[name])
+    with pytest.raises(UnreadableFile, match="UTF-8") as refusal:
+        read(file)
+    [line] = str(refusal.value).splitlines()
+    assert str(file) in line
+
+
+def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
+    packed = gzip.compress(TEXT.encode())
+    damaged = {"half.gz": packed[:-9], "plain.gz": TEXT.encode(), "corrupt.gz": packed[:10] + b"\xff" * 30}
+    for name, content in damaged.items():
         (tmp_path / name).write_bytes(content)
-        with pytest.raises(UnreadableFile) as problem:
+    for name in (*damaged, ".", "missing"):
+        with pytest.raises(UnreadableFile) as refusal:
             read_text(tmp_path / name)
-        assert said in str(problem.value)
-        assert "\n" not in str(problem.value)
-    for missing in (tmp_path, tmp_path / "none"):
-        with pytest.raises(UnreadableFile):
-            read_text(missing)
+        [line] = str(refusal.value).splitlines()
+        assert str(tmp_path / name) in line
 
 
-@pytest.mark.parametrize("pack", [bytes, gzip.compress])
-def test_size_limit_applies_to_the_decompressed_text(tmp_path: Path, pack: Callable[[bytes], bytes]) -> None:
-    file = tmp_path / "file"
-    file.write_bytes(pack(b"x" * MIB))
-    assert len(read_text(file, max_mib=1)) == MIB
-    assert len(next(text_lines(file, max_line_mib=1))) == MIB
-    file.write_bytes(pack(b"x" * (MIB + 1)))
+@pytest.mark.parametrize("name", ["file", "file.gz"])
+def test_size_limit_applies_to_the_decompressed_text_before_any_line_is_read(
+    tmp_path: Path, name: str
+) -> None:
+    file = saved(tmp_path / name, b"x\n".ljust(MIB))
+    assert len(read_text(file, max_mib=1)) == len(read_lines(file, max_mib=1)) == MIB
+    saved(file, b"x\n".ljust(MIB + 1))
     with pytest.raises(UnreadableFile, match="1 MiB"):
         read_text(file, max_mib=1)
     with pytest.raises(UnreadableFile, match="1 MiB"):
-        next(text_lines(file, max_line_mib=1))
+        next(text_lines(file, max_mib=1))
 
 
-@pytest.mark.parametrize("read", [read_text, read_bytes, read_json, read_toml])
+def test_only_a_file_that_expands_like_a_bomb_is_refused_below_the_size_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(text_files, "GIB_IN_MIB", 1)
+    assert len(read_lines(saved(tmp_path / "usual.gz", os.urandom(MIB).hex().encode()))) == 2 * MIB
+    with pytest.raises(UnreadableFile, match="limit"):
+        read_lines(saved(tmp_path / "bomb.gz", b" " * 2 * MIB))
+
+
+@pytest.mark.parametrize("read", [read_text, read_lines, read_json_text, read_toml])
 def test_endless_file_is_refused(read: Callable[..., object]) -> None:
-    with pytest.raises(UnreadableFile, match="2 MiB"):
-        read(Path("/dev/zero"), max_mib=2)
+    with subprocess.Popen(["yes", "x" * 100], stdout=subprocess.PIPE) as writer:
+        assert writer.stdout is not None
+        with pytest.raises(UnreadableFile, match="2 MiB"):
+            read(Path(f"/dev/fd/{writer.stdout.fileno()}"), max_mib=2)
 
 
 def test_json_is_read_up_to_the_nesting_limit(tmp_path: Path) -> None:
     file = tmp_path / "file"
     deepest = "[" * MAX_DEPTH + "]" * MAX_DEPTH
     file.write_text(deepest)
-    assert read_json(file) == json.loads(deepest)
-    for text in (f'{{"a": {deepest}}}', "[" * 100_000, "1" * (MAX_DIGITS + 1)):
+    assert read_json_text(file) == deepest
+    for text in (f'{{"a": {deepest}}}', f'{{"a": {deepest}, "a": 1}}', "[" * 100_000, "1" * (MAX_DIGITS + 1)):
         file.write_text(text)
         with pytest.raises(UnreadableFile, match="limit"):
-            read_json(file)
+            read_json_text(file)
 
 
 def test_brackets_and_digits_in_json_strings_do_not_count() -> None:
@@ -119,6 +148,13 @@ def test_deeply_nested_toml_is_refused(tmp_path: Path, text: str) -> None:
     (tmp_path / "file").write_text(text)
     with pytest.raises(UnreadableFile, match=f"{MAX_DEPTH} levels"):
         read_toml(tmp_path / "file")
+
+
+def test_toml_is_read_up_to_the_nesting_limit(tmp_path: Path) -> None:
+    deepest = "[" * MAX_DEPTH + "]" * MAX_DEPTH
+    assert read_toml(saved(tmp_path / "file", f"a = {deepest}".encode())) == {"a": json.loads(deepest)}
+    with pytest.raises(UnreadableFile, match=f"{MAX_DEPTH} levels"):
+        read_toml(saved(tmp_path / "file", f"a.b = {deepest}".encode()))
 
 
 def test_toml_strings_and_comments_do_not_count_as_nesting(tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ from cutheal.harness.faults.scheduled import (
     Rot,
     Upgrade,
 )
-from cutheal.text_files import check_json_limits
+from cutheal.text_files import check_json_limits, text_of
 
 # The stored forms of faults are exported from here too, because generated tests import them from this module.
 __all__ = [
@@ -185,9 +185,10 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         Raises:
             ValueError: The text is not a valid schedule. The message says what was expected, and where.
         """
-        decoded = text if isinstance(text, str) else bytes(text).decode(errors="replace")
+        data = text.encode(errors="surrogatepass") if isinstance(text, str) else bytes(text)
+        decoded = text_of(data, "the schedule")
         check_json_limits(decoded, "the schedule")
-        return from_json(text, cls)
+        return from_json(decoded, cls)
 
     def to_json(self) -> str:
         """Return the schedule as indented JSON, which you can edit by hand.

@@ -18,7 +18,7 @@ import msgspec
 
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.report.log_times import LogTimes
-from cutheal.text_files import check_json_limits, read_text
+from cutheal.text_files import read_text, too_deep
 
 TAIL_BYTES = 16_000_000
 """How much of the end of a log is read."""
@@ -208,9 +208,13 @@ def read_captured_messages(path: Path) -> Iterator[SeenMessage]:
     """
     prefix = path.name.removesuffix("messages.jsonl")
     for line_number, line in enumerate(read_text(path, max_mib=MAX_MESSAGES_MIB).split("\n"), start=1):
-        if line:
-            check_json_limits(line, f"{path}, line {line_number}")
-            yield message_of(msgspec.json.decode(line, type=CapturedMessage), prefix)
+        if not line:
+            continue
+        try:
+            captured = msgspec.json.decode(line, type=CapturedMessage)
+        except RecursionError:  # A message is flat, so this is a field that the decoder skips.
+            raise too_deep(f"{path}, line {line_number}") from None
+        yield message_of(captured, prefix)
 
 
 def message_of(captured: CapturedMessage, prefix: str = "") -> SeenMessage:

@@ -98,7 +98,7 @@ class MembersFile(MemberLookup):
             signature = (stat.st_ino, stat.st_size, stat.st_mtime_ns)
             has_changed = signature != self._signature
             if has_changed or time.monotonic() - self._signature_seen_s < _MTIME_SETTLE_S:
-                self.text = read_text(path, comment="#", max_mib=MEMBERS_MAX_MIB)
+                self.text = read_text(path, max_mib=MEMBERS_MAX_MIB)
             if has_changed:
                 self._signature = signature
                 self._signature_seen_s = time.monotonic()
@@ -128,7 +128,7 @@ class AddressServer(MemberLookup, kw_only=True):
         if response.status != 200:
             raise LookupFailed(f"{self.description}: expected status 200 and a list, got {response.status}")
         try:
-            return text_of(response.body, self.location, comment="#", max_mib=MEMBERS_MAX_MIB)
+            return text_of(response.body, self.location, max_mib=MEMBERS_MAX_MIB)
         except UnreadableFile as error:
             raise LookupFailed(f"address server {error}") from error
 

@@ -1,10 +1,12 @@
 """Histories and bundles that exceed a limit are refused in one line, and those within the limits are read."""
 
+import os
 from pathlib import Path
 
 import pytest
 
 from cutheal.harness import cli
+from cutheal.harness.checkers.history.limits import MAX_DEPTH, MAX_SIZE_MIB
 from cutheal.harness.checkers.operation import MAX_VALUE_DEPTH
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.report import node_logs, run_record
@@ -67,6 +69,26 @@ def test_a_value_beyond_a_limit_is_refused_in_one_line(
     message = refusal(capsys, "check", history, "--model", "register")
     assert f"{history}, line 1: " in message
     assert "limit" in message
+
+
+@pytest.mark.parametrize("file_format", ["JSON Lines", "a JSON array"])
+@pytest.mark.parametrize("depth", [MAX_DEPTH, 900, 1400, 9000])
+def test_a_field_other_than_the_value_is_refused_at_any_depth_that_a_parser_accepts(
+    file_format: str, depth: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    history = write_history(tmp_path, file_format, f'1, "error": {nested(depth)}')
+    assert f"{MAX_DEPTH} levels" in refusal(capsys, "check", history, "--model", "register")
+
+
+def test_an_oversized_history_is_refused_before_it_is_read(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    history = tmp_path / "history.jsonl"
+    history.write_text("{invalid}\n" * 100)
+    os.truncate(history, MAX_SIZE_MIB * MIB + 1)  # sparse
+    message = refusal(capsys, "check", history, "--model", "register")
+    assert str(history) in message
+    assert "1024 GiB" in message
 
 
 @pytest.mark.parametrize(

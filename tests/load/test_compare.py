@@ -140,7 +140,7 @@ def test_a_test_id_is_printed_in_full_without_markup_or_control_characters(
 ) -> None:
     name = "tests/test_orders.py::test_reads[/orders][bold]" + "x" * 200
     write_results(tmp_path / "one.json", [result(test=f"{name}\x1b[2J")])
-    (tmp_path / "two.json").write_bytes((tmp_path / "one.json").read_text().encode("utf-16"))
+    (tmp_path / "two.json").write_bytes((tmp_path / "one.json").read_text().encode("utf-8-sig"))
     assert cli.main(["compare", str(tmp_path / "one.json"), str(tmp_path / "two.json")]) == ExitCode.OK
     assert f"{name}\\x1b[2J\n" in capsys.readouterr().out
 

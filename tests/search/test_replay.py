@@ -1,6 +1,5 @@
 """`cutheal replay` reruns a failed test under the same faults, and rejects invalid bundles."""
 
-import gzip
 import json
 import sys
 from pathlib import Path
@@ -131,7 +130,7 @@ def test_a_schedule_beyond_a_limit_is_refused_in_one_line(
 
 
 def test_an_oversized_or_deeply_nested_schedule_is_refused(tmp_path: Path) -> None:
-    (tmp_path / "schedule.json").write_bytes(gzip.compress(b" " * (65 * 2**20), compresslevel=1))
+    (tmp_path / "schedule.json").write_bytes(b" " * (65 * 2**20))
     with pytest.raises(InvalidBundle, match="64 MiB"):
         ReplayCase.read(tmp_path)
     with pytest.raises(ValueError, match="100"):

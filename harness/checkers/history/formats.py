@@ -13,8 +13,9 @@ import msgspec
 
 from cutheal.errors import CuthealError
 from cutheal.harness.checkers.history import BadHistory, Json, edn, etcd
-from cutheal.harness.checkers.history.limits import EXCERPT_LENGTH, MAX_DEPTH, check_json, parse_fraction
+from cutheal.harness.checkers.history.limits import EXCERPT_LENGTH, MAX_DEPTH, parse_fraction
 from cutheal.harness.checkers.operation import BadOperation
+from cutheal.text_files import MAX_DIGITS, is_deeper, too_deep, too_many_digits
 
 Records = Iterator[tuple[int, Json]]
 """Parsed records, each with the number of its last line."""
@@ -104,24 +105,32 @@ def _json_lines(lines: Iterable[str]) -> Records:
     for line_number, line in enumerate(lines, start=1):
         if not line or line.isspace():
             continue
-        if len(line) > MAX_DEPTH:  # A shorter line cannot exceed a limit, and most lines are shorter.
-            check_json(line, line_number)
         try:
             record = _decode_line(line)
-        except ValueError as error:
-            if has_records and line[0] == "{" and line[-1] != "\n":
+        except (ValueError, RecursionError) as error:
+            is_last = has_records and line[0] == "{" and line[-1] != "\n"
+            if is_last and isinstance(error, json.JSONDecodeError):
                 raise TornLine from None
             raise _invalid_json(error, line_number, line) from None
+        if len(line) > 2 * MAX_DEPTH:  # A shorter line cannot exceed the limit, and most lines are shorter.
+            _check_depth(record, line, line_number)
         yield line_number, record
         has_records = True
 
 
 def _decode_line(line: str) -> Json:
+    if len(line) > MAX_DIGITS:  # msgspec does not limit the length of a fraction.
+        return _DECODER.decode(line)
     # msgspec is much faster, but rejects lone surrogates and numbers beyond the range of a float.
     try:
         return msgspec.json.decode(line)
     except msgspec.DecodeError:
         return _DECODER.decode(line)
+
+
+def _check_depth(record: Json, text: str, line_number: int) -> None:
+    if text.count("[") + text.count("{") > MAX_DEPTH and is_deeper(record, MAX_DEPTH):
+        raise _invalid_json(RecursionError(), line_number, text)
 
 
 def _json_stream(lines: Iterable[str]) -> Records:
@@ -143,7 +152,6 @@ def _json_stream(lines: Iterable[str]) -> Records:
             else:
                 break
     if in_array or text[position:].strip():
-        check_json(text[position:], line_number)
         raise BadHistory(f"line {line_number}: expected the end of the JSON before the end of the file")
 
 
@@ -154,10 +162,9 @@ def _decode_at(text: str, position: int, line_number: int) -> tuple[Json, int] |
     except (ValueError, RecursionError) as error:
         if _ran_out_of_input(error, text):
             return None
-        check_json(text[position:], line_number)
         raise _invalid_json(error, line_number, text[position : position + EXCERPT_LENGTH]) from None
-    if end - position > MAX_DEPTH:
-        check_json(text[position:end], line_number)
+    if end - position > 2 * MAX_DEPTH:
+        _check_depth(record, text[position:end], line_number)
     return record, end
 
 
@@ -167,6 +174,13 @@ def _skip_separators(text: str, position: int) -> int:
 
 
 def _invalid_json(error: Exception, line_number: int, text: str) -> BadHistory:
+    where = f"line {line_number}: the JSON"
+    if isinstance(error, RecursionError):
+        return BadHistory(str(too_deep(where, MAX_DEPTH)))
+    if isinstance(error, BadOperation):
+        return BadHistory(f"line {line_number}: {error}")
+    if not isinstance(error, json.JSONDecodeError):
+        return BadHistory(str(too_many_digits(where)))
     return BadHistory(f"line {line_number}: expected JSON, got {text.strip()[:EXCERPT_LENGTH]!r} ({error})")
 
 

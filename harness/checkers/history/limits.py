@@ -1,28 +1,19 @@
-"""The limits on a history. Its size is not limited, but the nesting and the length of numbers are."""
+"""The limits on the size of a history, on its nesting, and on the length of its numbers."""
 
 import math
 from decimal import Decimal, InvalidOperation
 
-from cutheal.harness.checkers.history import BadHistory
 from cutheal.harness.checkers.operation import MAX_VALUE_DEPTH, BadOperation
-from cutheal.text_files import MAX_DIGITS, UnreadableFile, check_json_limits
+from cutheal.text_files import GIB_IN_MIB, MAX_DIGITS
 
 MAX_DEPTH = MAX_VALUE_DEPTH + 100
 """The limit on nesting in a whole event. It leaves room for the objects and lists around a value."""
 
-MAX_LINE_MIB = 2**20
-"""In effect no limit, because a whole history may be a JSON array on a single line."""
+MAX_SIZE_MIB = 1024 * GIB_IN_MIB
+"""A day at 10,000 operations per second, with 300 bytes for each, records a quarter of this."""
 
 EXCERPT_LENGTH = 60
 """How many characters of invalid input an error message shows."""
-
-
-def check_json(text: str, line_number: int) -> None:
-    """Raise BadHistory if JSON text is nested too deeply, or has too long a number."""
-    try:
-        check_json_limits(text, f"line {line_number}: the JSON", max_depth=MAX_DEPTH)
-    except UnreadableFile as error:
-        raise BadHistory(str(error)) from None
 
 
 def parse_integer(digits: str) -> int:

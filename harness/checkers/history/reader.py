@@ -22,7 +22,7 @@ from cutheal.harness.checkers.history import (
 )
 from cutheal.harness.checkers.history.fault_events import FaultEvents
 from cutheal.harness.checkers.history.field_names import EVENT_FIELDS, reject_misspelling
-from cutheal.harness.checkers.history.limits import EXCERPT_LENGTH, MAX_LINE_MIB, parse_integer
+from cutheal.harness.checkers.history.limits import EXCERPT_LENGTH, MAX_SIZE_MIB, parse_integer
 from cutheal.harness.checkers.history.table import OperationTable
 from cutheal.harness.checkers.history.unreplicated import rows_that_may_be_lost
 from cutheal.harness.checkers.operation import ABSENT, BadOperation, Outcome, Value, frozen
@@ -54,12 +54,12 @@ def read_history(path: Path, watch: Callable[[int], None] = lambda _: None) -> H
         watch: Called periodically with the number of lines read. It can raise an exception to stop reading.
 
     Raises:
-        BadHistory: The file cannot be read, or a line is invalid or exceeds a limit.
+        BadHistory: The file cannot be read or exceeds a limit, or a line is invalid.
     """
     builder, file = HistoryBuilder(), path
     try:
         for file in etcd_client_files(path) or [path]:
-            builder.add_lines(text_lines(file, max_line_mib=MAX_LINE_MIB), watch)
+            builder.add_lines(text_lines(file, max_mib=MAX_SIZE_MIB), watch)
         history = builder.finish()
     except UnreadableFile as error:
         raise BadHistory(str(error)) from None

@@ -155,8 +155,8 @@ def test_member_list_parses_addresses_and_dial_overrides(text: str, found: str) 
     assert [f"{n}={dial.get(n, '')}={raft.get(n, '')}" for n in members.addresses] == found.split()
 
 
-def test_members_file_tolerates_bom_crlf_and_gbk_comments(tmp_path: Path) -> None:
-    text = f"{OWN}\r\n{OTHER} ".encode("utf-8-sig") + "# 节点\r\n".encode("gbk")
+def test_members_file_tolerates_bom_crlf_and_comments(tmp_path: Path) -> None:
+    text = f"{OWN}\r\n{OTHER} ".encode("utf-8-sig") + "# 节点\r\n".encode()
     (tmp_path / "cluster.conf").write_bytes(text)
     found = fetch_initial_members(
         create_lookup(config(members=(), members_file=str(tmp_path / "cluster.conf")))

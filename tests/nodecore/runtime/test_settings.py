@@ -48,8 +48,8 @@ def test_verify_by_comes_from_the_file_unless_the_command_line_sets_it(tmp_path:
     assert parse([*flags, "--set", "verify_by=versions"]).verify_by is VerifyBy.VERSIONS
 
 
-def test_config_file_may_be_utf16_with_crlf(tmp_path: Path) -> None:
-    (tmp_path / "node.toml").write_bytes("name = 's1'\r\n".encode("utf-16"))
+def test_config_file_may_have_a_bom_and_crlf(tmp_path: Path) -> None:
+    (tmp_path / "node.toml").write_bytes("name = 's1'\r\n".encode("utf-8-sig"))
     assert parse(["--config", str(tmp_path / "node.toml")]).name == "s1"
 
 
