@@ -2,10 +2,9 @@
 
 An installer honors these bounds, but a later `pip install -r requirements.txt` may downgrade a package. Each
 feature checks only the packages that it uses, so that an old one cannot stop the others. The check reads
-metadata and imports none of the packages.
+metadata and imports none of the packages but `packaging`.
 """
 
-import re
 from functools import cache
 
 from cutheal.errors import CuthealError
@@ -16,6 +15,7 @@ OLDEST = {
     "httptools": "0.5",
     "jinja2": "2.11",
     "msgspec": "0.18.5",
+    "packaging": "22.0",
     "pluggy": "1.2",
     "prometheus-client": "0.8",
     "prompt-toolkit": "3.0.11",
@@ -58,7 +58,7 @@ def find_problem(*packages: str) -> str | None:
     """Return one line about the first package that is too old, or None if there is none."""
     for package in packages:
         installed, oldest = _installed_version(package), (OLDEST | OLDEST_OF_EXTRAS)[package]
-        if installed is not None and _release(installed) < _release(oldest):
+        if installed is not None and is_older(installed, oldest):
             return (
                 f"cutheal needs {package} {oldest} or newer, but {installed} is installed; "
                 f"run `pip install '{package}>={oldest}'`"
@@ -77,8 +77,11 @@ def _installed_version(package: str) -> str | None:
         return None
 
 
-def _release(version: str) -> tuple[int, ...]:
-    """Return the first three numbers of a version, so that `7.4`, `7.4.0` and `7.4.0rc1` are equal."""
-    numbers = re.match(r"(\d*)\.?(\d*)\.?(\d*)", version)
-    assert numbers is not None  # every part of the pattern is optional
-    return tuple(int(number or 0) for number in numbers.groups())
+def is_older(version: str, minimum: str) -> bool:
+    """Return whether a version precedes a release. `7.4rc1` counts as `7.4`, and `git` as recent."""
+    from packaging.version import InvalidVersion, Version  # noqa: PLC0415 - most commands compare no versions
+
+    try:
+        return Version(Version(version).base_version) < Version(minimum)
+    except InvalidVersion:
+        return False

@@ -60,7 +60,7 @@ def test_checked_versions_are_the_declared_bounds() -> None:
 
 
 def test_link_works_while_the_packages_of_clusters_are_broken(pytester: pytest.Pytester) -> None:
-    break_packages(pytester, *OLDEST.keys() - {"pytest", "pluggy", "pytest-xdist", "msgspec"})
+    break_packages(pytester, *OLDEST.keys() - {"pytest", "pluggy", "packaging", "pytest-xdist", "msgspec"})
     pytester.makepyfile(TESTS)
     result = pytester.runpytest_subprocess()
     result.assert_outcomes(passed=2, errors=1)
@@ -68,7 +68,7 @@ def test_link_works_while_the_packages_of_clusters_are_broken(pytester: pytest.P
 
 
 def test_a_sweep_works_while_the_packages_of_clusters_are_broken(pytester: pytest.Pytester) -> None:
-    break_packages(pytester, *OLDEST.keys() - {*SWEEP, "pytest-xdist"})
+    break_packages(pytester, *OLDEST.keys() - {*SWEEP, "packaging", "pytest-xdist"})
     pytester.makepyfile(client=CLIENT, test_client=CLIENT_TEST)
     assert pytester.runpytest_subprocess("--cutheal-sweep").ret == pytest.ExitCode.OK
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cutheal.dependencies import is_older
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.builds import cache_directory
@@ -25,7 +26,7 @@ from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, Toxipr
 VERSION = "2.12.0"
 """The pinned version, which `cutheal toxiproxy install` builds."""
 
-VERSION_MIN = (2, 7)
+VERSION_MIN = "2.7"
 """The first version whose `/version` responds with JSON."""
 
 VERSION_LINE = re.compile(r"toxiproxy-server version (\S+)")
@@ -127,12 +128,10 @@ def output_of(command: Sequence[str | Path]) -> str:
 
 def version_problem(version: str | None) -> str | None:
     """Return why this version is unusable, worded to follow the path of the server, or None if it is fine."""
-    minimum = ".".join(map(str, VERSION_MIN))
     if version is None:
-        return f"does not report its version; expected Toxiproxy {minimum} or newer"
-    numbers = tuple(int(number) for number in re.findall(r"\d+", version)[:2])
-    if numbers and numbers < VERSION_MIN:
-        return f"is Toxiproxy {version}; expected {minimum} or newer"
+        return f"does not report its version; expected Toxiproxy {VERSION_MIN} or newer"
+    if is_older(version, VERSION_MIN):
+        return f"is Toxiproxy {version}; expected {VERSION_MIN} or newer"
     return None
 
 

@@ -291,7 +291,7 @@ def test_which_reports_a_configured_program_that_is_not_toxiproxy(monkeypatch: p
     assert "/bin/true ($TOXIPROXY_SERVER)" in result.err
 
 
-@pytest.mark.parametrize("version", ["2.7.0", "2.11.0", "3.0.0"])
+@pytest.mark.parametrize("version", ["2.7.0", "2.7.0-rc1", "2.11.0", "3.0.0", "git"])
 def test_toxiproxy_from_2_7_on_is_accepted(machine: Path, version: str) -> None:
     text = f"#!/bin/sh\necho toxiproxy-server version {version}\n"
     server = script(machine / "bin" / "toxiproxy-server", text)
