@@ -76,7 +76,7 @@ def test_a_deterministic_replay_reuses_the_recorded_request_while_it_gives_the_s
         monkeypatch.setenv(VARIABLE, sys.executable)
         monkeypatch.setattr(DeterministicRunner, "_run", run)
         (tmp_path / "schedule.json").write_text(written.to_json())
-        assert cli.main(["replay", str(tmp_path), "--exact", "--runs", "1"]) == ExitCode.FAILED
+        assert cli.main(["replay", str(tmp_path), "--deterministic", "--runs", "1"]) == ExitCode.FAILED
         return requested
 
     assert requests_for(case, generated=found) == [task.request]

@@ -1,23 +1,20 @@
 """The command-line arguments that `explore`, `replay`, `minimize` and `sensitivity` share."""
 
 import argparse
-import re
 from pathlib import Path
 
-from cutheal._compat.interfaces import OLD_DETERMINISTIC_FLAG
+from cutheal.durations import duration_in_seconds
 from cutheal.harness.cli.commands.output import parse_integer
 
 DEFAULT_WORKERS = 4
 
-SECONDS_PER_UNIT = {"": 1, "s": 1, "m": 60, "h": 3600}
-
 
 def parse_duration(text: str) -> float:
-    """Parse a positive duration such as `90s`, `5m` or `8h`, and return it in seconds."""
-    match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})?)\s*([smh]?)", text.strip().lower(), re.ASCII)
-    if match is None or not float(match[1]):
-        raise argparse.ArgumentTypeError(f"expected a time such as 90s, 5m or 8h, got {text!r}")
-    return float(match[1]) * SECONDS_PER_UNIT[match[2]]
+    """Return a duration in seconds. argparse shows the message only of its own type of error."""
+    try:
+        return duration_in_seconds(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def add_bundle(parser: argparse.ArgumentParser) -> None:
@@ -44,13 +41,10 @@ def add_workers(parser: argparse.ArgumentParser, default: int | None = DEFAULT_W
 
 
 def add_deterministic(parser: argparse.ArgumentParser) -> None:
-    """Add `--deterministic`, and its hidden older name."""
+    """Add `--deterministic`."""
     parser.add_argument(
         "--deterministic",
         action="store_true",
         help="run in a deterministic kernel, where the same seed reproduces the same run; "
         "requires `cutheal deterministic install`",
-    )
-    parser.add_argument(
-        OLD_DETERMINISTIC_FLAG, dest="deterministic", action="store_true", help=argparse.SUPPRESS
     )
