@@ -14,7 +14,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from cutheal.atomic_write import replacing
 from cutheal.systems.versions import Version, begins_with, numbers_in
+from cutheal.user_cache import user_cache
 
 MACHINE_CACHE = Path("/var/cache/cutheal/servers")
 """Root's cache, because its servers run as `nobody`, who cannot enter /root. Other users may read it."""
@@ -65,10 +67,9 @@ def path_problem(cache: Path, package: str, environment: str) -> str | None:
 
 def mark_complete(prefix: Path) -> None:
     """Make an environment count as installed."""
-    draft = prefix / f"{MARKER}.new"
-    draft.write_bytes(_stamp(prefix))
-    draft.chmod(0o644)
-    draft.rename(prefix / MARKER)
+    with replacing(prefix / MARKER) as draft:
+        draft.write_bytes(_stamp(prefix))
+        draft.chmod(0o644)
 
 
 @contextmanager
@@ -100,8 +101,9 @@ def exclusive_use(cache: Path, on_wait: Callable[[], None]) -> Iterator[int]:
 
 
 def _user_cache() -> Path:
-    base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")  # noqa: PTH111 - never raises
-    return Path(os.path.realpath(base), "cutheal", "servers")
+    cache = user_cache()
+    # An environment records its own path, so a link at `cutheal` itself must not be resolved.
+    return Path(os.path.realpath(cache.parent), cache.name, "servers")
 
 
 def _is_open_to_all(directory: Path) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from cutheal.atomic_write import write_atomically
 from cutheal.harness.load.samples import SampleLine, is_closing_line, read_samples
 
 LOADS_DIRECTORY = "load"
@@ -99,13 +100,6 @@ class LoadDirectory:
         except FileNotFoundError:
             return None
         return dict(json.loads(text))
-
-
-def write_atomically(path: Path, text: str) -> None:
-    """Write a file under a name that no reader looks for, and rename it into place."""
-    draft = path.with_name(f"{path.name}.draft")
-    draft.write_text(text, encoding="utf-8")
-    draft.replace(path)
 
 
 def all_loads(run_directory: Path) -> list[LoadDirectory]:

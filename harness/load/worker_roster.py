@@ -7,7 +7,8 @@ still has tests and the run is not over.
 from collections.abc import Collection
 from pathlib import Path
 
-from cutheal.harness.load.load_directory import LOADS_DIRECTORY, write_atomically
+from cutheal.atomic_write import write_atomically
+from cutheal.harness.load.load_directory import LOADS_DIRECTORY
 from cutheal.harness.machine.kernel.linux import is_running
 from cutheal.harness.machine.processes import run_directories
 from cutheal.harness.machine.waits.waiting import wait_for

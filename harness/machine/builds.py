@@ -1,11 +1,11 @@
 """What the commands that build something share: `cutheal toxiproxy install` and `deterministic install`."""
 
-import os
 import signal
 from collections.abc import Callable
 from pathlib import Path
 
 from cutheal.errors import CuthealError
+from cutheal.user_cache import user_cache
 
 ABORT_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The signals that abort an installation. It cleans up before it exits."""
@@ -19,12 +19,4 @@ class BuildFailed(CuthealError):
 
 def cache_directory(name: str) -> Path:
     """Return the directory in which `cutheal NAME install` keeps what it builds."""
-    base = os.environ.get("XDG_CACHE_HOME") or _home() / ".cache"
-    return Path(base) / "cutheal" / name
-
-
-def _home() -> Path:
-    try:
-        return Path.home()
-    except RuntimeError:  # no $HOME and no passwd entry, as in some containers
-        return Path("/")
+    return user_cache() / name

@@ -18,6 +18,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from cutheal.atomic_write import write_atomically
+
 SHORT_IDLE_REAL_S = 3.0
 """Scripts that wait for another service typically retry every second or two."""
 
@@ -90,9 +92,7 @@ class ContainerReport(msgspec.Struct, frozen=True):
 
     def write(self, path: str | Path) -> None:
         """Replace the file atomically, because other processes read it concurrently."""
-        temporary = Path(f"{path}.new")
-        temporary.write_bytes(msgspec.json.encode(self))
-        temporary.replace(path)
+        write_atomically(Path(path), msgspec.json.encode(self).decode())
 
     @classmethod
     def read(cls, path: str | Path) -> "ContainerReport":

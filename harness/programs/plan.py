@@ -8,6 +8,8 @@ from typing import Any
 
 import msgspec
 
+from cutheal.atomic_write import write_atomically
+
 
 class Address(str):
     """A string of the form `ip:port`, with attributes for both parts.
@@ -167,10 +169,7 @@ class NodePlan:
 
     def write_members_file(self) -> None:
         """Replace `members_file` atomically."""
-        path = Path(self.members_file)
-        temporary = path.with_suffix(".new")
-        temporary.write_text(self.members_text, encoding="utf-8")
-        temporary.replace(path)
+        write_atomically(Path(self.members_file), self.members_text)
 
     def to_json(self) -> str:
         """Serialize the plan, to pass it to another process."""

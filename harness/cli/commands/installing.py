@@ -6,11 +6,9 @@ always complete. Concurrent installations are safe, because the last rename wins
 
 import argparse
 import hashlib
-import os
 import re
 import signal
 import sys
-import tempfile
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -20,6 +18,7 @@ from time import monotonic
 from typing import Any
 from urllib.error import HTTPError
 
+from cutheal.atomic_write import replacing
 from cutheal.errors import CuthealError
 from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic, print_result
 from cutheal.harness.machine.builds import ABORT_SIGNALS
@@ -107,19 +106,15 @@ def staged_executable(target: Path) -> Iterator[Path]:
     """Yield a temporary executable file, and atomically rename it to `target` if the block succeeds."""
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
-        handle, name = tempfile.mkstemp(prefix=f".{target.name}.", dir=target.parent)
     except OSError as error:
         raise InstallFailed(f"cannot write to {target.parent}: {error}") from error
-    os.close(handle)
-    staged = Path(name)
     try:
-        staged.chmod(0o755)
-        yield staged
-        staged.replace(target)
+        with replacing(target) as staged:
+            staged.touch()
+            staged.chmod(0o755)
+            yield staged
     except OSError as error:  # such as a full disk
         raise InstallFailed(f"cannot write {target}: {error}") from error
-    finally:
-        staged.unlink(missing_ok=True)
 
 
 def parse_sha256(text: str) -> str:

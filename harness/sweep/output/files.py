@@ -1,11 +1,11 @@
 """Writes output files so that a failure never leaves half a file in place of a whole one."""
 
 import os
-import secrets
 import shutil
 from contextlib import suppress
 from pathlib import Path
 
+from cutheal.atomic_write import replacing
 from cutheal.errors import CuthealError
 
 
@@ -75,11 +75,7 @@ def _is_stream(path: Path) -> bool:
 
 def _replace(path: Path, content: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    draft = path.with_name(f".cutheal-{secrets.token_hex(4)}.draft")
-    try:
+    with replacing(path) as draft:
         draft.write_bytes(content)
         if path.exists():
             shutil.copymode(path, draft)
-        draft.replace(path)
-    finally:
-        draft.unlink(missing_ok=True)

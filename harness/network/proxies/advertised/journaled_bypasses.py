@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from pathlib import Path
 
+from cutheal.atomic_write import write_atomically
 from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.processes import Launch
 from cutheal.harness.network.proxies.advertised.bypass_detector import Barred, Bypass
@@ -37,7 +38,5 @@ class JournaledBypasses:
             used.intersection_update(before, now)
             bypasses += [Bypass(source, now[address], address) for address in sorted(used)]
             if now != before:
-                draft = Path(f"{path}.new")
-                draft.write_text(" ".join(now), encoding="ascii")
-                draft.replace(path + BARRED_SUFFIX)
+                write_atomically(Path(path + BARRED_SUFFIX), " ".join(now))
         return bypasses
