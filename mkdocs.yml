@@ -145,5 +145,3 @@ nav:
   - Help:
       - troubleshooting.md
       - stability.md
-      - upgrading.md
-      - reference/upgrading.md

@@ -148,7 +148,7 @@ def _directive(name: str, path: str) -> str:
 
 def _documented_members(class_name: str) -> list[str]:
     """Return the members that the manual calls on an object, or lists in the pytest reference."""
-    manual = "".join(page.read_text() for page in DOCS.rglob("*.md") if page.name != "upgrading.md")
+    manual = "".join(page.read_text() for page in DOCS.rglob("*.md"))
     called = re.findall(r"\b(?:cluster|node|host|client)\.(\w+)", manual)
     listed = re.findall(r"`(\w+)[`(]", (DOCS / "reference" / "pytest.md").read_text())
     return [member for member in dir(getattr(cutheal, class_name)) if member in {*called, *listed}]

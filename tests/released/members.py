@@ -1,15 +1,17 @@
-"""Records the members that `cutheal`'s classes and functions have offered in any release, in `members.txt`.
+"""Records the members that the API reference of the last release shows, in `members.txt`.
 
-python -m tests.released.members  # adds what they offer now
+python -m tests.released.members  # replaces them with today's
 """
 
 import inspect
+import runpy
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import cutheal
 from cutheal import systems
+from tests.pages import DOCS
 
 KEPT = Path(__file__).with_suffix(".txt")
 
@@ -54,5 +56,17 @@ def all_offered() -> set[str]:
     }
 
 
+def all_documented() -> set[str]:
+    """Return the lines of `all_offered` without the members that the API reference hides."""
+    shown_members = runpy.run_path(str(DOCS / "_hooks" / "api_reference.py"))["shown_members"]
+    shown = {name: shown_members(name) for name in cutheal.__all__}
+
+    def is_shown(line: str) -> bool:
+        owner, _, member = line.partition("(")[0].partition(".")
+        return shown.get(owner) is None or member in shown[owner]
+
+    return set(filter(is_shown, all_offered()))
+
+
 if __name__ == "__main__":
-    KEPT.write_text("".join(f"{line}\n" for line in sorted(all_offered() | {*KEPT.read_text().splitlines()})))
+    KEPT.write_text("".join(f"{line}\n" for line in sorted(all_documented())))

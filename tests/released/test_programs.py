@@ -1,4 +1,4 @@
-"""Programs that use what an earlier release documented still behave as they did."""
+"""Programs that follow the manual of the last release behave as they did."""
 
 import inspect
 import json
@@ -19,7 +19,6 @@ from cutheal import (
     ProcessDied,
     TcpOpen,
     Verdict,
-    Wsgi,
     check_linearizable,
     read_history,
 )
@@ -27,7 +26,6 @@ from cutheal.fixtures.cluster_tests.clusters import ClusterFactory
 from cutheal.harness.checkers.history import Call, HistoryWriter, Kind
 from cutheal.harness.programs.protocol import View
 from tests.released import members
-from tests.released.answers import make_app
 
 SERVE = """
 import sys
@@ -58,16 +56,7 @@ def test_cp_accepts_1_for_true(cluster: Cluster) -> None:
     assert cluster.wait_leader(within_s=600) in cluster.nodes
 
 
-@pytest.mark.parametrize("path", ["/packed", "/latin", "/session", "/choosy"])
-def test_data_are_read_as_a_browser_would(cluster_factory: ClusterFactory, path: str) -> None:
-    """The response is compressed, is in Latin-1, needs a cookie, or needs an Accept header."""
-    cluster = cluster_factory(nodes=2, program=ExternalProgram(Wsgi(make_app), data=path))
-    for _ in range(3):  # the first response selects the HTTP client for the others
-        assert [view.data for view in cluster.views().values()] == [{"tea": ("thé",)}, {"tea": ("thé",)}]
-
-
 def test_restart_raises_if_the_node_exits(cluster_factory: ClusterFactory, tmp_path: Path) -> None:
-    """In the first release, a later wait raised this error. The upgrade notes list the change."""
     broken = tmp_path / "broken"
     program = f"import os, sys\nif os.path.exists({str(broken)!r}): sys.exit('no disk')\n{SERVE}"
     cluster = cluster_factory(
@@ -79,7 +68,7 @@ def test_restart_raises_if_the_node_exits(cluster_factory: ClusterFactory, tmp_p
 
 
 class Migrated(TcpOpen):
-    """A readiness check in the style of release 0.5, which overrides `holds`."""
+    """A readiness check that overrides `holds`."""
 
     def holds(self, node: Any) -> bool:
         """Return True some time after the server has started to listen."""
@@ -87,7 +76,7 @@ class Migrated(TcpOpen):
 
 
 class Warm(TcpOpen):
-    """A readiness check in the style of release 0.6, which overrides `missing`."""
+    """A readiness check that overrides `missing`."""
 
     def missing(self, node: Any) -> Any:
         """Return a view until the node is ready, and then None."""
@@ -121,7 +110,7 @@ def parse_signature(text: str) -> inspect.Signature:
     return inspect.signature(eval(f"lambda {text.removesuffix(')')}: 0"))
 
 
-def test_classes_have_all_members_that_a_release_has_offered() -> None:
+def test_classes_have_all_members_that_the_last_release_documents() -> None:
     """Every released call still binds. `Program` is left out, because users implement it and we call it."""
     today = dict(line.partition("(")[::2] for line in members.all_offered())
     for line in members.KEPT.read_text().splitlines():
@@ -132,7 +121,7 @@ def test_classes_have_all_members_that_a_release_has_offered() -> None:
                 bind_released_calls(parse_signature(released), parse_signature(today[name]))
 
 
-# Histories of earlier releases, and the programs that read them.
+# Histories, and the programs that read them.
 
 
 def written(path: Path, value: object) -> History:
@@ -164,12 +153,11 @@ def test_the_operations_of_a_history_behave_like_a_tuple(tmp_path: Path) -> None
     assert (read, *first.operations) == (read,) + first.operations  # noqa: RUF005 - as a program may have it
 
 
-def test_a_json_object_is_a_tuple_of_its_pairs(tmp_path: Path) -> None:
-    """The pairs are sorted by name. The value also equals a frozenset, which a later release returned."""
+def test_a_json_object_is_a_sequence_of_its_pairs(tmp_path: Path) -> None:
+    """The pairs are sorted by name."""
     value: Any = written(tmp_path / "history.jsonl", {"b": 2, "a": 1}).operations[0].value
     assert value[0] == ("a", 1)
     assert tuple(value) == (("a", 1), ("b", 2))
-    assert value == frozenset({("b", 2), ("a", 1)})
 
 
 def test_a_read_without_a_value_has_read_null(tmp_path: Path) -> None:

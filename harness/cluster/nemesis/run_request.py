@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-from msgspec import UNSET, Struct, UnsetType, field
+from msgspec import UNSET, Struct, UnsetType
 
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.faults.schedule import Schedule
@@ -40,13 +40,13 @@ class RunRequest(Struct, frozen=True, kw_only=True):
     schedules: tuple[Schedule, ...] | None = None
     seed: int | None = None
     client_seed: int = 0
-    fault_free: bool = field(default=False, name="is_calm")
-    node_count: int = field(default=0, name="nodes")
-    seeded_bug: str = field(default="", name="defect")
+    fault_free: bool = False
+    node_count: int = 0
+    seeded_bug: str = ""
     source: str = ""
-    locate_only: bool = field(default=False, name="is_look")
-    add_restarts: bool = field(default=False, name="has_restarts")
-    allow_shortcuts: bool = field(default=False, name="is_quick")
+    locate_only: bool = False
+    add_restarts: bool = False
+    allow_shortcuts: bool = False
     age: ClusterAge | None = None
     faults: tuple[str, ...] = ()
     aim_at_leader: Literal["always", "if-declared"] | UnsetType = UNSET

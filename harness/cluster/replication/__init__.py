@@ -16,8 +16,8 @@ A duration without a unit in its name, such as `CLIENT_PAUSE = 1 / 6`, is a frac
 No code here knows which value is right. The model "eventual" derives that from the history alone.
 
 To add a scenario, write a round in `scenarios.py`, and list it in `_SHORT_BY_NAME` with the capabilities that
-its faults need. Released tests loop over `SCENARIOS`, so keep a new scenario out of it. The check calls it
-twice, each time with another node as `a`, and waits for agreement afterward:
+its faults need. The check calls it twice, each time with another node as `a`, and waits for agreement
+afterward:
 
     def _slow_node(stage: Stage, a: Node, b: Node, _c: Node) -> None:
         first, second = stage.prepare()  # Two batches of keys, each with every story.

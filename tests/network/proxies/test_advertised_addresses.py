@@ -126,8 +126,8 @@ def advertised(proxy_process: RunningProxy) -> Iterator[Setup]:
         address, refusing = stack.enter_context(Reservations()).reserve(2)
         node, link = (stack.enter_context(replying(reply)) for reply in (b"direct", b"via my link"))
         s1, s2 = (stack.enter_context(echo_process()) for _ in range(2))
-        opened = {"do": "open", "party": "s3", "port": "", "caller": ""}
-        control.request(**opened, listen=address, to=node, via={"s1": link, "s2": refusing})
+        opened = {"do": "open", "node": "s3", "port": ""}
+        control.request(**opened, listen=address, upstream=node, via={"s1": link, "s2": refusing})
         advertised = Setup(control, process, address, s1, s2)
         advertised.set_cuts()
         yield advertised
@@ -204,7 +204,7 @@ def test_open_connections_keep_working_while_processes_are_searched() -> None:
             return None
 
         control = wait_for("the process", connect, bool, TIMEOUT_REAL_S)
-        control.request(do="open", party="s1", port="", listen=address, to=node.listen())
+        control.request(do="open", node="s1", port="", listen=address, upstream=node.listen())
         roots = {"s1": [node.pid], "s2": [os.getpid()]}
         control.request(do="set_processes", roots=roots, launcher=0)
         healthy = stack.enter_context(socket.create_connection(socket_address(address), TIMEOUT_REAL_S))

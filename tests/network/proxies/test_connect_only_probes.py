@@ -51,7 +51,7 @@ def test_no_connection_is_kept_between_verifications(unprobed_links: Links) -> N
     seen = unprobed_links.verify()
     assert [cell.reading.existing for cell in seen] == [None] * len(tuple(seen))
     unprobed_links.heal(refused)
-    assert seen.as_json()[0]["judge"] == "connect"
+    assert seen.as_json()[0]["evidence"] == "connect"
 
 
 def test_a_refusal_without_effect_is_detected(tmp_path: Path) -> None:

@@ -41,12 +41,12 @@ class AdvertisedAddress(Struct, frozen=True, kw_only=True):
         server: for the node of a whole system, the address on which it really listens.
     """
 
-    node: str = field(name="party")
+    node: str
     port: str
     listen: str
-    upstream: str = field(name="to")
+    upstream: str
     via: Mapping[str, str] = field(default_factory=dict)
-    only_client: str = field(default="", name="caller")
+    only_client: str = ""
     server: str | None = None
 
 

@@ -9,7 +9,7 @@ from enum import StrEnum
 from itertools import zip_longest
 from typing import Any, Self
 
-from msgspec import Struct, field, to_builtins
+from msgspec import Struct, to_builtins
 
 from cutheal.errors import CuthealError
 from cutheal.harness.faults.node_links import Channel
@@ -114,7 +114,7 @@ class Reading(Struct, frozen=True, kw_only=True):
     new: RoundTrip | None = None
     existing: RoundTrip | None = None
     configured: RoundTrip | None = None
-    evidence: Evidence = field(default=Evidence.PROBE, name="judge")  # The name in JSON is released.
+    evidence: Evidence = Evidence.PROBE
 
     @property
     def code(self) -> str:
