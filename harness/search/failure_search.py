@@ -18,7 +18,6 @@ from msgspec.structs import replace
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import ALL_KINDS, RunRequest
-from cutheal.harness.faults.catalog import AtLogLine
 from cutheal.harness.search.exhaustive import exhaustive_requests
 from cutheal.harness.search.failure_rate import FailureRate
 from cutheal.harness.search.novelty import NoveltySearch
@@ -312,11 +311,7 @@ class FailureSearch:
         # Learn from the other machines first: what one of them has seen is not novel here.
         for shared_run in self._peers.receive_shared():
             self._novelty.learn(shared_run)
-        has_triggers = any(
-            entry.fault_type is AtLogLine for schedule in run.played for entry in schedule.faults
-        )
-        # A machine with an earlier release rejects roles and triggers.
-        if self._novelty.learn(run) and not (run.has_roles or has_triggers):
+        if self._novelty.learn(run):
             self._peers.share(run)
 
     def _request_confirmation(self, run: RunReport, cause: str, attempts: int) -> None:

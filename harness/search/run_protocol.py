@@ -1,8 +1,8 @@
 """The messages between a command and the pytest workers that run a test for it.
 
 Each worker connects to the command's Unix socket, receives one `RunRequest` at a time, and responds with a
-`RunReport`. Closing the connection ends the worker. The JSON field names are pinned, because requests are
-stored in bundles and reports are exchanged with machines that may run another release.
+`RunReport`. Closing the connection ends the worker. The JSON field names of requests are pinned, because
+bundles store them.
 """
 
 from contextlib import suppress
@@ -14,7 +14,7 @@ from msgspec import Struct, field, json
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.cluster.reuse.age import ClusterAge
 from cutheal.harness.faults.roles import FaultStart
-from cutheal.harness.faults.schedule import MIXES, Schedule, SchedulePlan, uses_roles
+from cutheal.harness.faults.schedule import Schedule, SchedulePlan
 from cutheal.harness.search.failure_signature import FailureSignature
 
 if TYPE_CHECKING:
@@ -109,12 +109,6 @@ class RunReport(Struct, frozen=True, kw_only=True):
     def is_conclusive(self) -> bool:
         """Whether the test passed or failed."""
         return self.outcome in (RunOutcome.PASSED, RunOutcome.FAILED)
-
-    @property
-    def has_roles(self) -> bool:
-        """Whether a fault of the run named a role, or the plan of a block can generate one."""
-        is_planned = any(kind in MIXES["leader"] for plan in self.plans for kind in plan.faults)
-        return is_planned or any(map(uses_roles, self.played))
 
     @property
     def signature(self) -> FailureSignature:

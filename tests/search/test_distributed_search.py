@@ -1,6 +1,7 @@
 """`cutheal explore --tx` searches on several machines, which exchange novel runs."""
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -9,6 +10,7 @@ from cutheal.harness import cli
 from cutheal.harness.cli.commands.machines import search_on
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.version import __version__
 from tests.fixtures.conftest import InnerRun
 
 
@@ -37,6 +39,18 @@ def test_a_failure_on_one_machine_is_copied_home_although_another_cannot_start(i
     assert json.loads(completed.stdout)["seed"] == 8
     case = ReplayCase.read(inner.pytester.path / json.loads(completed.stdout)["bundle"])
     assert (case.directory, bool(case.blocks[0].faults)) == (str(inner.pytester.path), True)
+
+
+def test_a_machine_with_another_version_is_refused_in_one_line(tmp_path: Path) -> None:
+    other = tmp_path / "other"
+    (other / "cutheal").mkdir(parents=True)
+    (other / "cutheal/__init__.py").touch()
+    (other / "cutheal/version.py").write_text('__version__ = "0.1.2"')
+    machine = f"popen//python=env PYTHONPATH={other} {sys.executable}"
+    completed = run_python("-m", cli.__name__, "explore", "test_it.py", "--tx", machine, directory=tmp_path)
+    assert (completed.returncode, completed.stdout) == (ExitCode.INCONCLUSIVE, "")
+    (line,) = completed.stderr.splitlines()
+    assert re.findall(r"\d+\.\d+\.\d+", line) == ["0.1.2", __version__]
 
 
 SHARES_AND_RECEIVES = """

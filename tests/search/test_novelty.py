@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from cutheal.harness.cli.commands.machines import PeerChannel
 from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
-from cutheal.harness.faults.schedule import SchedulePlan
+from cutheal.harness.faults.schedule import Kill, Schedule, SchedulePlan
 from cutheal.harness.search.failure_search import FailureSearch, SearchOptions
 from cutheal.harness.search.novelty import NoveltySearch, extract_features
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
@@ -46,6 +46,15 @@ def test_a_seed_reproduces_the_schedules_whatever_the_runs_show() -> None:
     first, second = NoveltySearch(seed=7, learns=False), NoveltySearch(seed=7, learns=False)
     first.learn(passed_run(1, 10))
     assert list(islice(first, 9)) == list(islice(second, 9))
+
+
+def test_a_novel_run_with_a_role_is_shared_with_the_other_machines() -> None:
+    schedule = Schedule(nodes=("s1", "s2"), faults=(Kill(node="leader", at_s=0, for_s=1),), for_s=1)
+    run = replace(passed_run(1, 10), played=(schedule,))
+    peers = Mock(PeerChannel, receive_shared=Mock(return_value=[]))
+    tests = Mock(run_all=Mock(side_effect=[[run], []]))
+    FailureSearch(tests, SearchOptions(budget_real_s=60), str, peers).find_failure()
+    peers.share.assert_called_once_with(run)
 
 
 def test_a_run_from_another_machine_is_mutated_but_not_shared_again() -> None:

@@ -76,7 +76,7 @@ def test_a_violation_on_an_accelerated_cluster_is_replayed_at_that_speed(
         def test_it(cluster):
             with cluster.nemesis(for_s=0.4, dwell_s=0.1, faults=["pause"]):
                 verdict = Verdict.NO if cluster.time_scale < 1 else Verdict.YES
-            assert Conclusion(verdict=verdict, judged=1).verdict is Verdict.YES
+            assert Conclusion(verdict=verdict, checked=1).verdict is Verdict.YES
         """
     )
     code, result = run_command(capsys, "explore", "test_inner.py", "--budget=0.001s", "-n2")
@@ -117,7 +117,7 @@ REJECTS = """
     from cutheal.harness.cluster.nemesis.nemesis import BLOCKS
 
     def check():
-        require(Conclusion(verdict=Verdict.YES if BLOCKS.request.fault_free else Verdict.NO, judged=1))
+        require(Conclusion(verdict=Verdict.YES if BLOCKS.request.fault_free else Verdict.NO, checked=1))
 
     @pytest.fixture
     def checked_at_teardown():
@@ -341,13 +341,15 @@ def test_a_search_that_set_every_run_aside_opens_with_inconclusive() -> None:
 
 
 @pytest.mark.parametrize("order", [list, reversed])
-@pytest.mark.parametrize("fields", [{}, {"unresolved": ["diverged"]}], ids=["earlier_release", "unresolved"])
+@pytest.mark.parametrize("fields", [{}, {"unresolved": ["diverged"]}], ids=["unexplorable", "unresolved"])
 def test_one_inconclusive_machine_makes_the_search_inconclusive_whichever_finishes_first(
     order, fields, monkeypatch, capsys
 ):
     results = [
         MachineResult("fast", ExitCode.OK, {"schedules": 9, "failed": False, "inconclusive": False}),
-        MachineResult("slow", ExitCode.INCONCLUSIVE, {"schedules": 2, "failed": False, **fields}),
+        MachineResult(
+            "slow", ExitCode.INCONCLUSIVE, {"schedules": 2, "failed": False, "inconclusive": True, **fields}
+        ),
     ]
     monkeypatch.setattr(explore, "search_on", lambda *_: list(order(results)))
     code, result = run_command(capsys, "explore", "test_it.py", "--tx", "2*popen")
@@ -378,13 +380,13 @@ def test_only_a_rejected_history_is_a_violation(verdict: Verdict, expected: bool
         require(result)
 
     def assert_result() -> None:
-        assert Conclusion(verdict=verdict, judged=1).verdict is Verdict.YES
+        assert Conclusion(verdict=verdict, checked=1).verdict is Verdict.YES
 
     def without_own_frame(raised: pytest.ExceptionInfo[BaseException]) -> BaseException:
         return raised.value.with_traceback(raised.tb.tb_next)
 
     with pytest.raises((AssertionError, Inconclusive)) as required:
-        require_result(Conclusion(verdict=verdict, judged=1))
+        require_result(Conclusion(verdict=verdict, checked=1))
     with pytest.raises(AssertionError) as asserted:
         assert_result()
     assert is_violation(without_own_frame(required)) is expected

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import msgspec
 
-from cutheal._compat.interfaces import OLD_DETERMINISTIC_FLAG
 from cutheal.excerpt import pluralize
 from cutheal.harness.cli.commands import explore_result
 from cutheal.harness.cli.commands.machines import MachineResult, PeerChannel, search_on
@@ -117,7 +116,7 @@ def _run(arguments: argparse.Namespace) -> int:
 
 
 def run_for_another(argv: Sequence[str], peers: PeerChannel) -> int:
-    """Run this machine's part of a distributed search. Coordinators of any release call this by name."""
+    """Run this machine's part of a distributed search."""
     parser = argparse.ArgumentParser(prog="cutheal")
     add_command(parser.add_subparsers())
     return _run_locally(parser.parse_args(argv), peers)
@@ -261,7 +260,7 @@ def _remote_argv(arguments: argparse.Namespace, machine_index: int) -> list[str]
     if arguments.seed is not None:
         argv += ["--seed", str((arguments.seed + machine_index) % SEED_COUNT)]
     if arguments.deterministic:
-        argv.append(OLD_DETERMINISTIC_FLAG)  # The other machine may run an earlier release.
+        argv.append("--deterministic")
     return argv
 
 
@@ -275,8 +274,7 @@ def _report_machines(arguments: argparse.Namespace, results: Sequence[MachineRes
     document["unfinished"] = sum(each.get("unfinished", 0) for each in documents)
     document["unresolved"] = sorted({reason for each in documents for reason in each.get("unresolved", ())})
     has_failed = worst.exit_code == ExitCode.FAILED
-    # Earlier releases say that they are inconclusive only with their exit code.
-    document["inconclusive"] = not has_failed and any(result.exit_code != ExitCode.OK for result in results)
+    document["inconclusive"] = not has_failed and any(each["inconclusive"] for each in documents)
     lines = list(explore_result.opening_lines(arguments.test, document))
     if not has_failed:
         lines += [_machine_summary(result) for result in results]

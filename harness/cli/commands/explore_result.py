@@ -91,7 +91,7 @@ def result_lines(test: str, search: FailureSearch, *, is_deterministic: bool) ->
 
 
 def speed_lines(document: Document) -> Iterator[str]:
-    """Yield at which speeds the schedules ran, and why. An earlier release does not report that."""
+    """Yield at which speeds the schedules ran, and why. A test that could not be explored has none."""
     for entry in document.get("speeds", ()):
         how = "not accelerated" if entry["speed"] == 1 else f"at speed {entry['speed']:g}"
         yield f"  {entry['schedules']} {how}: {entry['reason']}"
@@ -121,7 +121,7 @@ def _added_kinds_played(run: RunReport) -> list[str]:
 
 
 def opening_lines(test: str, document: Document) -> Iterator[str]:
-    """Yield what limits the verdict, and the verdict. Another machine's document may lack newer fields."""
+    """Yield what limits the verdict, and the verdict."""
     errors, unfinished = document.get("cutheal_errors"), document.get("unfinished")
     if errors:
         yield f"cutheal itself failed in {pluralize(len(errors), 'run')}: {errors[0]}"
@@ -149,8 +149,7 @@ def _failure_line(test: str, document: Document) -> str:
 
 def fault_lines(schedules: Sequence[Schedule], starts: Sequence[Sequence[FaultStart]]) -> Iterator[str]:
     """Yield a line for each fault. One that names a role has the node, and the time at which it got one."""
-    for block, schedule in enumerate(schedules):
-        block_starts = starts[block] if block < len(starts) else ()  # Earlier releases recorded none.
+    for schedule, block_starts in zip(schedules, starts, strict=True):
         resolved = {start.index: start for start in block_starts if start.roles}
         triggered = {start.index: start for start in block_starts if start.node}
         for index, entry in enumerate(schedule.faults):

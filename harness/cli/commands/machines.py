@@ -5,7 +5,8 @@ between them. The first failure ends the search everywhere. A machine that is lo
 reported, and the others continue.
 
 A machine sends three kinds of messages: `bytes` for a novel run, a `dict` for the early notice of a
-violation, and a `tuple` for its final result.
+violation, and a `tuple` for its final result. If it has another version of cutheal, it sends only that
+version, as a `str`.
 """
 
 import io
@@ -28,12 +29,18 @@ from cutheal.clock import monotonic
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
 from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport
+from cutheal.version import __version__
 
-REMOTE_SOURCE = """
-from cutheal.harness.cli.commands import explore, machines
-machines.search_here(channel, explore.run_for_another)
+REMOTE_SOURCE = f"""
+from cutheal.version import __version__
+if __version__ == {__version__!r}:
+    from cutheal.harness.cli.commands import explore, machines
+    machines.search_here(channel, explore.run_for_another)
+else:
+    channel.receive()  # The coordinator could not send its command to a closed channel.
+    channel.send(__version__)
 """
-"""The code that each machine runs. It may have another release, so the names in it must not change."""
+"""The code that each machine runs."""
 
 SHUTDOWN_GRACE_REAL_S = 5.0
 """How long a machine gets to end its search after another one has found a failure."""
@@ -189,11 +196,15 @@ def _collect_results(
 
 
 def _final_result(
-    machine: str, message: Sequence[Any], violation: MachineResult | None, on_error: Callable[[str], object]
+    machine: str,
+    message: str | tuple[Any, ...],
+    violation: MachineResult | None,
+    on_error: Callable[[str], object],
 ) -> MachineResult | None:
-    # Earlier releases do not send the bundles of runs that were set aside.
-    exit_code, document, last_error, archive, *optional = message
-    set_aside_archives = optional[0] if optional else {}
+    if isinstance(message, str):
+        on_error(f"{machine} has cutheal {message}, but this machine has {__version__}; install the same one")
+        return None
+    exit_code, document, last_error, archive, set_aside_archives = message
     if not document:
         on_error(f"{machine}: {last_error.removeprefix('cutheal: ')}")
         return None
