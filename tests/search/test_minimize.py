@@ -187,10 +187,10 @@ def test_a_failure_that_needs_a_reused_cluster_keeps_only_the_age_that_it_needs(
     assert cli.main(["replay", str(minimized), "--runs", "1"]) == ExitCode.FAILED
 
 
-def test_the_old_spelling_still_writes_the_old_file_name(inner: InnerRun, examples: Path) -> None:
+def test_a_test_is_written_even_if_the_budget_ends_at_once(inner: InnerRun, examples: Path) -> None:
     failed = write_bundle(examples, "test_board.py", "blackhole")
-    assert cli.main(["minimise", str(failed), "-n", "1", "--budget", "0.01s"]) == ExitCode.INCONCLUSIVE
-    assert (examples / "test_board_minimised.py").exists()
+    assert cli.main(["minimize", str(failed), "-n", "1", "--budget", "0.01s"]) == ExitCode.INCONCLUSIVE
+    assert (examples / "test_board_minimized.py").exists()
     wait_for("the abandoned run to clean up", lambda: inner.left_behind, lambda left: not left, 60)
 
 

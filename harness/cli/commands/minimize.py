@@ -9,7 +9,6 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from cutheal._compat.spelling import OLD_MINIMIZE
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
 from cutheal.harness.cli.commands import output
@@ -42,23 +41,19 @@ MAX_MEASURED_TESTS = 3
 
 
 def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
-    """Register the `minimize` subcommand, and its hidden older spelling."""
+    """Register the `minimize` subcommand."""
     description = (
         "Search for the fewest faults, nodes and rounds with which the test of a bundle still fails for the "
         "same reason, and write a standalone test that uses direct calls such as cluster.partition(...)."
     )
     summary = "shrink a failed test to a short standalone test"
-    _add_arguments(commands.add_parser("minimize", help=summary, description=description), "minimize")
-    _add_arguments(commands.add_parser(OLD_MINIMIZE, description=description), OLD_MINIMIZE)
-
-
-def _add_arguments(parser: argparse.ArgumentParser, spelling: str) -> None:
+    parser = commands.add_parser("minimize", help=summary, description=description)
     add_bundle(parser)
     parser.add_argument(
         "--out",
         type=Path,
         metavar="FILE",
-        help=f"the new test file (default: test_..._{spelling}d.py, next to the original)",
+        help="the new test file (default: test_..._minimized.py, next to the original)",
     )
     budget = "time limit, such as 90s, 5m or 8h; the smallest test found by then is kept (default: 10m)"
     output.add_budget(parser, budget, DEFAULT_BUDGET_REAL_S, parse_duration)
@@ -67,7 +62,7 @@ def _add_arguments(parser: argparse.ArgumentParser, spelling: str) -> None:
     )
     add_workers(parser, default=None)
     output.add_json(parser)
-    parser.set_defaults(run=_run, spelling=spelling, mistakes=(InvalidBundle, CannotRun))
+    parser.set_defaults(run=_run, mistakes=(InvalidBundle, CannotRun))
 
 
 def _run(arguments: argparse.Namespace) -> int:
@@ -89,7 +84,7 @@ def _read_case(arguments: argparse.Namespace) -> ReplayCase:
 def _minimize(arguments: argparse.Namespace, case: ReplayCase) -> int:
     started = monotonic()
     deadline = started + arguments.budget
-    bundles_dir = bundle_directory(arguments.bundle) / arguments.spelling
+    bundles_dir = bundle_directory(arguments.bundle) / "minimize"
     open_runner = partial(
         throttled_runner,
         directory=case.working_directory,
@@ -107,7 +102,7 @@ def _minimize(arguments: argparse.Namespace, case: ReplayCase) -> int:
         )
         [location] = runner.run_all([RunRequest(locate_only=True)])
         oracle.startup_real_s = monotonic() - started
-        path = arguments.out or _unused_path(Path(location.file), arguments.spelling)
+        path = arguments.out or _unused_path(Path(location.file))
         write = partial(_write_test, path, progress.log)
         try:
             result = Minimizer(case, location, oracle, progress.log, write).minimize()
@@ -171,10 +166,10 @@ def _write_test(path: Path, log: Callable[[str], object], source: str) -> None:
     path.write_text(source, encoding="utf-8")
 
 
-def _unused_path(test_file: Path, spelling: str) -> Path:
+def _unused_path(test_file: Path) -> Path:
     """Return an unused file name next to the test."""
     suffixes = ["", *map(str, range(2, 1000))]
-    paths = (test_file.with_name(f"{test_file.stem}_{spelling}d{suffix}.py") for suffix in suffixes)
+    paths = (test_file.with_name(f"{test_file.stem}_minimized{suffix}.py") for suffix in suffixes)
     return next(path for path in paths if not path.exists())
 
 
@@ -220,7 +215,7 @@ def _write_schedule(
         output.print_diagnostic(f"the budget ran out before {case.test} failed again")
         output.print_diagnostic(_reproduction_line(oracle.reproductions))
         return ExitCode.INCONCLUSIVE
-    path = bundle_directory(arguments.bundle) / f"{arguments.spelling}d.json"
+    path = bundle_directory(arguments.bundle) / "minimized.json"
     age = result.age or ClusterAge()
     smaller = replace(case, blocks=result.schedules, earlier=age.earlier, speed=age.speed, applied=())
     path.write_text(smaller.to_json(), encoding="utf-8")
