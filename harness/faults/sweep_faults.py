@@ -33,9 +33,8 @@ class SweepFault(StrEnum):
 
     @classmethod
     def parse(cls, name: object, *, reset: bool) -> "SweepFault":
-        """Return the fault that a mark names, by its spelling or its stored name. Raises ValueError."""
-        spellings = {(fault.value, False): fault for fault in cls}
-        spellings |= {spelling: fault for fault, spelling in _SPELLINGS.items()}
+        """Return the fault that a mark names. Raises ValueError."""
+        spellings = {_SPELLINGS.get(fault, (fault.value, False)): fault for fault in cls}
         spellings["lose_requests", True] = cls.LOSE_REQUEST  # On a link, this is the same as "reset".
         if not isinstance(name, str) or (name, reset) not in spellings:
             known = "; ".join(fault.spelling for fault in cls)

@@ -88,20 +88,30 @@ def test_generated_code_says_that_a_delay_applies_to_the_request():
 
 
 @pytest.mark.parametrize(
-    ("name", "reset", "released_name"),
+    ("name", "reset", "stored_name"),
     [
         ("reset", False, "lose_request"),
         ("lose_replies", True, "lose_reply"),
         ("lose_replies", False, "half_open"),
     ],
 )
-def test_a_sweep_fault_is_spelled_as_on_a_link_and_keeps_its_released_name(name, reset, released_name):
+def test_a_sweep_fault_is_spelled_as_on_a_link_and_keeps_its_stored_name(name, reset, stored_name):
     fault = SweepFault.parse(name, reset=reset)
-    assert fault is SweepFault.parse(released_name, reset=False)
+    assert fault is SweepFault(stored_name)
     assert fault.spelling == f'"{name}"' + (", reset=True" if reset else "")
 
 
-@pytest.mark.parametrize(("name", "reset"), [("lose_requests", False), ("refuse", True), (["reset"], False)])
+@pytest.mark.parametrize(
+    ("name", "reset"),
+    [
+        ("lose_requests", False),
+        ("refuse", True),
+        (["reset"], False),
+        ("lose_request", False),
+        ("lose_reply", False),
+        ("half_open", False),
+    ],
+)
 def test_a_fault_that_a_sweep_cannot_inject_is_rejected(name, reset):
     with pytest.raises(ValueError, match='"reset"'):
         SweepFault.parse(name, reset=reset)

@@ -15,7 +15,7 @@ from tests.sweep.test_sweep_runs import OWN, functions_of_sites, write_tests
 
 pytestmark = pytest.mark.takes_long
 
-MARK = '@pytest.mark.sweep_fault("lose_reply", at="shop/stock.py"{})'
+MARK = '@pytest.mark.sweep_fault("lose_replies", reset=True, at="shop/stock.py"{})'
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ def exclusive():
 def test_unmarked(exclusive):
     assert filters() == os.environ["FILTERS_OF_PARENT"]
 
-@pytest.mark.sweep_fault("lose_reply", at="shop/stock.py", request="SET")
+@pytest.mark.sweep_fault("lose_replies", reset=True, at="shop/stock.py", request="SET")
 def test_survives(exclusive):
     assert filters() != os.environ["FILTERS_OF_PARENT"]
     assert stock.correct_lock("a")
@@ -39,12 +39,12 @@ def test_survives(exclusive):
 def test_fails_its_assertion():
     assert stock.buggy_lock("a")
 
-@pytest.mark.sweep_fault("lose_reply", request="INCRBY")
+@pytest.mark.sweep_fault("lose_replies", reset=True, request="INCRBY")
 def test_writes_twice():
     stock.buggy_count_view("a")
 
 @pytest.mark.xfail(strict=True)
-@pytest.mark.sweep_fault("lose_reply", request="INCRBY")
+@pytest.mark.sweep_fault("lose_replies", reset=True, request="INCRBY")
 def test_known_bug():
     stock.buggy_count_view("a")
 
@@ -54,26 +54,26 @@ def test_expects_the_error():
         stock.correct_count_without_retry("a")
     assert stock.store.get("views:a") == b"2"
 
-@pytest.mark.sweep_fault("lose_reply", request="LPUSH")
+@pytest.mark.sweep_fault("lose_replies", reset=True, request="LPUSH")
 def test_never_fires():
     assert stock.correct_lock("a")
 
 @pytest.mark.xfail
-@pytest.mark.sweep_fault("lose_reply", request="LPUSH")
+@pytest.mark.sweep_fault("lose_replies", reset=True, request="LPUSH")
 def test_never_fires_despite_xfail():
     assert False
 
 @pytest.mark.sweep_fault("lose_everything")
 def test_unknown_fault(): pass
 
-@pytest.mark.sweep_fault("lose_reply", where="shop/stock.py")
+@pytest.mark.sweep_fault("lose_replies", reset=True, where="shop/stock.py")
 def test_unknown_argument(): pass
 
 @pytest.mark.skip
-@pytest.mark.sweep_fault("lose_reply")
+@pytest.mark.sweep_fault("lose_replies", reset=True)
 def test_skipped(): pass
 
-@pytest.mark.sweep_fault("lose_reply")
+@pytest.mark.sweep_fault("lose_replies", reset=True)
 def test_skips_itself(): pytest.skip()
 """
 
@@ -181,12 +181,12 @@ def client(request):
     connection.close()
 
 @pytest.mark.parametrize("twin", ["buggy", "correct"])
-@pytest.mark.sweep_fault("lose_request", request="INSERT order_lines", ignore_writes=["INSERT visits"])
+@pytest.mark.sweep_fault("reset", request="INSERT order_lines", ignore_writes=["INSERT visits"])
 def test_order(client, twin):
     client.post(f"/{twin}/orders/ann")
 
 @pytest.mark.parametrize("twin", ["buggy", "correct"])
-@pytest.mark.sweep_fault("lose_request")
+@pytest.mark.sweep_fault("reset")
 def test_login(client, twin):
     client.post(f"/{twin}/login/ann")
 """

@@ -11,8 +11,14 @@ from werkzeug.test import Client
 
 CLIENT = os.environ["CLIENT"]
 MOCKS = os.environ["VARIANTS"].split()
+MARKS = {
+    "lose_request": pytest.mark.sweep_fault("reset"),
+    "lose_reply": pytest.mark.sweep_fault("lose_replies", reset=True),
+    "respond_503": pytest.mark.sweep_fault("respond_503"),
+    "respond_429": pytest.mark.sweep_fault("respond_429"),
+}
 CASES = [
-    pytest.param(getattr(http_views, view), id=case, marks=pytest.mark.sweep_fault(fault, at="http_views.py"))
+    pytest.param(getattr(http_views, view), id=case, marks=MARKS[fault](at="http_views.py"))
     for case in os.environ["CASES"].split()
     for view, fault in [case.split(":")]
 ]

@@ -10,10 +10,12 @@ import sql_views
 from web import asgi_application, wsgi_application
 
 LABELS = {"line": "INSERT order_lines", "commit": "COMMIT"}
+MARKS = {
+    "lose_request": pytest.mark.sweep_fault("reset"),
+    "lose_reply": pytest.mark.sweep_fault("lose_replies", reset=True),
+}
 CASES = [
-    pytest.param(
-        getattr(sql_views, view), id=case, marks=pytest.mark.sweep_fault(fault, request=LABELS[target])
-    )
+    pytest.param(getattr(sql_views, view), id=case, marks=MARKS[fault](request=LABELS[target]))
     for case in os.environ["CASES"].split()
     for view, fault, target in [case.split(":")]
 ]
