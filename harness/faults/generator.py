@@ -1,6 +1,6 @@
 """Generates random faults for a schedule, like the generator of a Jepsen nemesis.
 
-A seed must give the same schedule in every release, so the order of the calls to `Random` must not change.
+Users pin seeds in their tests, so change the order of the calls to `Random` only for a better schedule.
 """
 
 from collections.abc import Collection, Sequence
@@ -43,7 +43,7 @@ FAULTS = (*(kind for kinds in MIXES.values() for kind in kinds), "clock")
 """The kinds of faults that `all` stands for."""
 
 ONLY_BY_NAME = ("switchover",)
-"""Further kinds, which `all` leaves out so that released seeds keep their schedules."""
+"""Further kinds, which `all` leaves out. A search uses them only if they are named."""
 
 AIMED_AT_LEADER = {"partition": "isolate-leader", "kill": "kill-leader", "pause": "pause-leader"}
 """For each kind that has one, the kind that does the same to the leader."""

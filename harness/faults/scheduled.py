@@ -19,7 +19,7 @@ from cutheal.harness.faults.model import Fault, SelectedRequests
 from cutheal.harness.faults.roles import Assignment
 
 _OMITTED_IF_NONE = {"port": int, "requests": SelectedRequests}
-"""The fields that earlier releases do not know, so that they can read the schedules that do without them."""
+"""The fields that only a cut of one port or of single requests has. Other faults are stored without them."""
 
 
 class ScheduledFault(
@@ -123,7 +123,7 @@ def _stored_form(
     return cast("type[ScheduledFault]", form)
 
 
-# Programs can import these classes, as in `Kill(node="s1", at_s=1, for_s=5)`, so their names stay too.
+# These forms have names, so that a schedule can be written in code: `Kill(node="s1", at_s=1, for_s=5)`.
 Partition = _stored_form("Partition", catalog.PartitionNodes)
 OneWay = _stored_form("OneWay", catalog.CutOneWay, "one-way")
 Kill = _stored_form("Kill", catalog.KillNode)

@@ -15,8 +15,7 @@ from pathlib import Path
 from typing import Self
 from zlib import crc32
 
-from msgspec import UNSET, DecodeError, Struct, field, json
-from msgspec.structs import replace
+from msgspec import DecodeError, Struct, field, json
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
@@ -133,9 +132,7 @@ class DeterministicRunner:
             yield from (future.result() for future in finished)
 
     def _run(self, request: RunRequest) -> RunReport:
-        # `aim_at_leader` is left out so that `explore --seed` gives the kernel the seeds of earlier releases.
-        derived_seed = crc32(json.encode(replace(request, aim_at_leader=UNSET)))
-        seed = derived_seed if self._seed is None else self._seed
+        seed = crc32(json.encode(request)) if self._seed is None else self._seed
         task = GuestTask(arguments=self._arguments, seed=seed, request=request)
         with temporary_directory("exact") as shared_dir:
             (shared_dir / TASK_FILE).write_bytes(json.encode(task))

@@ -75,14 +75,12 @@ class NoveltySearch:
         """Yield requests lazily, so that each one benefits from all runs that have ended."""
         for number in count(1):
             client_seed = self._client_seeds.randrange(1, 2**32)
-            # Without learning, a seed gives the same schedules in every release.
-            has_focus = self._learns and self._template.add_restarts
             request = replace(
                 self._template,
                 client_seed=client_seed,
                 aim_at_leader=UNSET,
                 add_restarts=self._template.add_restarts and number % RESTARTS_EVERY == 0,
-                focus=FOCUSES[number % len(FOCUSES)] if has_focus else UNSET,
+                focus=FOCUSES[number % len(FOCUSES)] if self._template.add_restarts else UNSET,
             )
             # Restarts log the most new lines, so they would crowd the other kinds out of a common corpus.
             parents = [run for run in self._corpus if run.request.focus == request.focus]

@@ -1,5 +1,8 @@
 """Fault schedules: generation from a seed, validation, and the JSON format."""
 
+import os
+import subprocess
+import sys
 from typing import Any
 
 import pytest
@@ -19,9 +22,6 @@ from cutheal.harness.faults.schedule import (
 from cutheal.harness.faults.topology import groups
 
 NODES = ("s1", "s2", "s3", "s4", "s5")
-
-FAULTS_OF_SEED_7 = ["pause s1", "kill s3", "kill s5", "pause s4"]
-"""Every release generates these."""
 
 
 @given(
@@ -105,9 +105,15 @@ def test_all_kill_is_simultaneous_and_kill_often_is_brief_and_repeated() -> None
     often = Schedule.generate(seed=3, nodes=NODES, for_s=60, faults=["kill-often"], dwell_s=2).faults
     assert len(often) >= 14
     assert {(fault.kind, fault.for_s) for fault in often} == {("kill", 0.5)}
-    assert [
-        str(fault) for fault in Schedule.generate(seed=7, nodes=NODES, for_s=40).faults
-    ] == FAULTS_OF_SEED_7
+
+
+def test_a_seed_gives_the_same_schedule_in_another_process() -> None:
+    """The order of a set of strings differs between processes, and must not affect the schedule."""
+    arguments = {"seed": 7, "nodes": NODES, "for_s": 600, "faults": FAULTS}
+    program = f"from cutheal import Schedule; print(Schedule.generate(**{arguments}).to_json())"
+    environment = os.environ | {"PYTHONHASHSEED": "random"}
+    printed = subprocess.check_output([sys.executable, "-c", program], env=environment, text=True)
+    assert Schedule.from_json(printed) == Schedule.generate(**arguments)
 
 
 HANDWRITTEN = """{"nodes": ["s1", "s2"], "for_s": 9, "faults": [

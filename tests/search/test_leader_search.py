@@ -1,6 +1,5 @@
 """When `cutheal explore` aims at the leader, and what it reports about that."""
 
-import json
 from itertools import islice
 from pathlib import Path
 
@@ -20,7 +19,6 @@ from cutheal.harness.search.novelty import NoveltySearch
 from cutheal.harness.search.replay_case import ReplayCase
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.tally import Tally
-from tests.released.test_schedules import EXPLORED
 from tests.search.examples.elected import LOGS_ITS_ROLE, REPORTS_ITS_ROLE
 
 AIMED = RunRequest(aim_at_leader="if-declared")
@@ -53,20 +51,23 @@ def schedule_for(cluster: Cluster, request: RunRequest, **arguments: object) -> 
 
 
 @pytest.mark.cluster(program=LOGS_ITS_ROLE)
-def test_a_seeded_search_plays_the_released_schedules_unless_the_test_opts_in(cluster: Cluster) -> None:
+def test_a_seeded_search_does_not_aim_at_a_leader_that_only_the_logs_name(cluster: Cluster) -> None:
     cluster.wait_leader(within_s=60)
-    requests = first_requests(SearchOptions(seed=7), len(EXPLORED))
-    played = [json.loads(schedule_for(cluster, request).to_json()) for request in requests]
-    assert played == [record["schedule"] for record in EXPLORED]
-    assert [request.client_seed for request in requests] == [record["client_seed"] for record in EXPLORED]
+    schedules = [schedule_for(cluster, request) for request in first_requests(SearchOptions(seed=7), 6)]
+    assert all(schedule.faults for schedule in schedules)
+    assert not any(map(uses_roles, schedules))
 
 
 @pytest.mark.cluster(program=REPORTS_ITS_ROLE)
 def test_with_a_declared_leader_every_second_schedule_aims_the_tests_own_kinds_at_it(
     cluster: Cluster,
 ) -> None:
-    requests = first_requests(SearchOptions(seed=7), 4)
-    assert [uses_roles(schedule_for(cluster, request)) for request in requests] == [True, False, True, False]
+    requests = first_requests(SearchOptions(seed=7), 6)
+    named = [schedule_for(cluster, request, faults=["partition", "kill"]) for request in requests]
+    assert list(map(uses_roles, named)) == [True, False] * 3
+    # With the default kinds, the third schedule has only restarts, which do not single out a leader.
+    default = [schedule_for(cluster, request) for request in requests]
+    assert list(map(uses_roles, default)) == [True, False, False, False, True, False]
     assert set(map(str, schedule_for(cluster, requests[0], faults=["pause"]).faults)) == {"pause leader"}
     [chosen] = first_requests(SearchOptions(seed=7, faults=("kill",)), 1)
     assert not uses_roles(schedule_for(cluster, chosen))

@@ -48,6 +48,11 @@ def test_a_seed_reproduces_the_schedules_whatever_the_runs_show() -> None:
     assert list(islice(first, 9)) == list(islice(second, 9))
 
 
+def test_a_seeded_search_gives_each_group_of_faults_its_turn() -> None:
+    search = NoveltySearch(seed=7, template=RunRequest(add_restarts=True), learns=False)
+    assert [request.focus for request in islice(search, 3)] == [UNSET, "partition", "restarts"]
+
+
 def test_a_novel_run_with_a_role_is_shared_with_the_other_machines() -> None:
     schedule = Schedule(nodes=("s1", "s2"), faults=(Kill(node="leader", at_s=0, for_s=1),), for_s=1)
     run = replace(passed_run(1, 10), played=(schedule,))
