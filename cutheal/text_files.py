@@ -180,7 +180,7 @@ def _opened(path: Path, max_mib: int) -> Iterator[BufferedReader | gzip.GzipFile
     try:
         if path.stat().st_size > max_mib * MIB:
             raise _too_large(str(path), max_mib)
-        is_compressed = path.suffix == ".gz"
+        is_compressed = path.suffix.lower() == ".gz"
         if is_compressed and path.is_file():
             _check_decompressed_size(path, max_mib)
         with gzip.open(path) if is_compressed else path.open("rb") as file:

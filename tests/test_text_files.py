@@ -31,11 +31,11 @@ def read_lines(path: Path, **limits: int) -> str:
 
 
 def saved(path: Path, content: bytes) -> Path:
-    path.write_bytes(gzip.compress(content) if path.suffix == ".gz" else content)
+    path.write_bytes(gzip.compress(content) if path.suffix.lower() == ".gz" else content)
     return path
 
 
-@pytest.mark.parametrize("name", ["file", "file.gz"])
+@pytest.mark.parametrize("name", ["file", "file.gz", "FILE.GZ"])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_the_same_text_is_read_however_it_was_saved(

@@ -83,7 +83,7 @@ def add_accepted(path: Path, findings: Iterable[SweepFinding]) -> list[AcceptedF
     entries = sorted(missing.values(), key=lambda entry: (entry.at, entry.request, entry.key))
     if not entries:
         return []
-    if path.suffix == ".gz":
+    if path.suffix.lower() == ".gz":
         raise UnwritableFile(f"cannot extend {path}: decompress it first")
     old_text = read_text(path) if path.exists() else ""
     addition = "".join(map(_as_toml, entries))
