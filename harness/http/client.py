@@ -1,8 +1,8 @@
 """An HTTP client for one node. It connects directly to the node, so cuts do not affect it.
 
-An error status raises `ApiError`, and a missing response raises `Unreachable`. `get`, `put`, `post`, `delete`
-and `call` use `requests`, which is imported on first use. `ask` and `read` are the faster path that the
-harness itself uses.
+An error status raises `ApiError`, and a missing response raises `Unreachable`. `get`, `put`, `post`,
+`delete`, `call` and `document` use `requests`, which is imported on first use. `ask` and `read` are for the
+harness's own requests, and take a fraction of the CPU time (`cutheal bench libraries`).
 """
 
 import json

@@ -17,6 +17,7 @@ import msgspec
 
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun
 from cutheal.harness.cluster import Cluster
+from cutheal.harness.http.client import HttpClient
 from cutheal.harness.http.pool import ConnectionPool
 from cutheal.harness.machine.event_loop import READ, EventLoop, OnReady
 from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder
@@ -36,6 +37,7 @@ def libraries(run: BenchRun) -> None:
     with run.cluster(nodes=5) as cluster:
         _compare_toxiproxy_clients(run, cluster)
         _compare_pools(run, cluster.nodes[0].address)
+        _compare_client_methods(run, cluster.nodes[0].address)
     for name, library_loop in (("selectors", _SelectorsLoop), ("asyncio", _AsyncioLoop)):
         case = BenchCase(f"CPU per forwarded round trip, epoll loop / {name}", "us")
         run.compare(case, partial(_round_trip_cpu_us, EventLoop), partial(_round_trip_cpu_us, library_loop))
@@ -72,6 +74,16 @@ def _compare_pools(run: BenchRun, address: str) -> None:
             BenchCase("CPU per node.api request, our pool of http.client / urllib3", "us"),
             lambda: _cpu_us(lambda: ours.send("GET", INSTANCE_LIST, {}), REQUESTS),
             lambda: _cpu_us(lambda: theirs.urlopen("GET", INSTANCE_LIST), REQUESTS),
+        )
+
+
+def _compare_client_methods(run: BenchRun, address: str) -> None:
+    with closing(HttpClient(f"http://{address}", TIMEOUT_S)) as client:
+        client.get(INSTANCE_LIST)  # imports `requests`
+        run.compare(
+            BenchCase("CPU per node.api request, ask on our pool / get on requests", "us"),
+            lambda: _cpu_us(lambda: client.ask("GET", INSTANCE_LIST, {}), REQUESTS),
+            lambda: _cpu_us(lambda: client.get(INSTANCE_LIST), REQUESTS),
         )
 
 
