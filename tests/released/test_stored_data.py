@@ -67,7 +67,8 @@ def test_a_released_crash_point_of_proxy_mode_reserves_the_addresses_of_its_node
 def test_a_released_bundle_is_replayed_with_the_same_failure(
     inner: InnerRun, capsys: pytest.CaptureFixture[str], release: str
 ) -> None:
-    shutil.copy(CHECKS, inner.pytester.path)
+    # The test itself now cuts nothing, so only the stored schedule can make it fail.
+    Path(CHECKS.name).write_text(CHECKS.read_text().replace('faults=["partition"]', 'faults=["pause"]'))
     bundle = shutil.copytree(SCHEDULES[release].parent, inner.pytester.path / "bundle")
     assert cli.main(["replay", str(bundle), "--runs=1", "-n1", "--json"]) == ExitCode.FAILED
     result = json.loads(capsys.readouterr().out.splitlines()[-1])
