@@ -38,6 +38,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
         client_errors: A summary of the error with which most client operations ended.
         headline: The whole headline, if the exception already names the faults that matter.
         key: The first key that a replication check has found to be wrong.
+        is_gap: Whether the exception says that the test has tested less than it asked for.
     """
 
     wait: TimedOutWait | None = None
@@ -46,6 +47,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
     client_errors: str | None = None
     headline: str | None = None
     key: str | None = None
+    is_gap: bool = False
 
 
 def with_facts(error: E, **fields: object) -> E:

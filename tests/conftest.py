@@ -14,7 +14,7 @@ import pytest
 # pytester unloads what a test has imported first, and a second copy of requests rejects its own cookie jars.
 import requests  # noqa: F401
 
-from tests import inconclusive, linux_only, quiet_summary, skip_policy
+from tests import idle_faults, inconclusive, linux_only, quiet_summary, skip_policy
 from tests.fixtures.warm_pytest import WarmPytest
 
 pytest_plugins = ["pytester"]
@@ -45,6 +45,7 @@ def pytest_configure(config: pytest.Config) -> None:
     _silence_client_disconnects()
     skip_policy.install(config)
     config.pluginmanager.register(quiet_summary)
+    config.pluginmanager.register(idle_faults)
     config.pluginmanager.register(inconclusive)
     config.pluginmanager.register(linux_only)
     if config.pluginmanager.hasplugin("hypothesispytest") and not config.getoption("--hypothesis-profile"):

@@ -10,23 +10,16 @@ import pytest
 from cutheal.fixtures.configuration.settings import SETTINGS
 from cutheal.fixtures.loads.load_summary import LoadSummary
 from cutheal.fixtures.reporting.result_table import ResultTable
-from cutheal.fixtures.reporting.summary import RemarkSummary
+from cutheal.fixtures.reporting.summary import FACT_NOTE, VerdictSummary
 from cutheal.fixtures.workers.notes import NOTES
-from cutheal.remarks import RemarkKind
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
-    """Fail instead of hiding two notes.
-
-    An open client may be one of cutheal's own, and the integration suites must compare all data.
-    """
+    """Fail instead of hiding an open client, which may be one of cutheal's own."""
     result = yield
-    for kind, text in item.stash.get(NOTES, ()):
-        is_incomplete = kind == RemarkKind.UNCHECKED.stored_name and text.startswith("wait_converged")
-        if kind == RemarkKind.OPEN_CLIENT.stored_name or (
-            is_incomplete and item.nodeid.startswith("tests/integration")
-        ):
+    for name, text in item.stash.get(NOTES, ()):
+        if name == FACT_NOTE and text.startswith("close your client"):
             pytest.fail(text, pytrace=False)
     return result
 
@@ -49,7 +42,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         return
     for plugin in config.pluginmanager.get_plugins():
         settings = config.stash[SETTINGS] if isinstance(plugin, LoadSummary) else None
-        if isinstance(plugin, RemarkSummary | ResultTable) or (
+        if isinstance(plugin, VerdictSummary | ResultTable) or (
             settings and not (settings.load_json or settings.load_charts)
         ):
             config.pluginmanager.unregister(plugin)

@@ -16,6 +16,7 @@ VARIABLE = "CUTHEAL_TEST_FORBID_SKIPS"
 
 EXPECTED_SKIPS = (
     r"tests/programs/containers/.*podman",  # Rootless Podman needs a user account, and CI creates none.
+    r": not applicable: ",  # cutheal skips a test whose only check is ruled out.
     r"::1 is",  # IPv6 is optional.
     r"tests/machine/clocks/.*(newer kernel|address space layout)",  # CI does not choose its kernel.
     r"sys.monitoring needs",  # Some jobs use Python 3.11 on purpose.

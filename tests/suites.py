@@ -93,7 +93,7 @@ SUITES = {
             "examples/test_pycrdt.py",
         ],
         marks=[{"slow"}, {FURTHER_SCENARIO}],
-        options="-n 4 --dist worksteal --links toxiproxy --cutheal-strict",
+        options="-n 4 --dist worksteal --links toxiproxy",
     ),
     "slow": Suite(["tests", "examples"], marks=[{"slow"}]),
     "quick": Suite(

@@ -919,7 +919,6 @@ class Cluster(NodecoreClusterMembers):
 
         Raises:
             AssertionError: The nodes differ, a value is back or lost, or a key cannot be changed.
-            FaultNotApplied: The verdict is "not tested", under `--cutheal-strict`.
             ValueError: An argument is wrong, or the functions do not work even without a fault.
             Unsupported: The store has fewer than three nodes, or cannot go through the scenario.
             NodeDied: A node exited unexpectedly.

@@ -355,6 +355,7 @@ class Deployment(Roster):
         state = NodeState(plan, self.spec.program, self.links, log, self._record_fault, self._on_progress)
         node = Node(state, self._launcher)
         node.lifecycle.environment = self._environment
+        node.lifecycle.before_fault = self.node_warnings.before_fault
         self.node_warnings.watch(node)
         node.data_dir.mkdir(parents=True)
         if state.part:

@@ -4,10 +4,7 @@ from collections.abc import Iterable
 
 from cutheal.excerpt import LINE_CHARS_MAX, excerpt
 from cutheal.harness.cluster.nodes.node import Node
-from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.programs.container_status import ContainerReport
-
-__tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
 
 def describe_failed_services(nodes: Iterable[Node]) -> str | None:
@@ -19,9 +16,3 @@ def describe_failed_services(nodes: Iterable[Node]) -> str | None:
             last_line = "".join(f" (last log line: {line.strip()})" for line in node.log.last_lines(1))
             failures.append(f"{node.name}: {report.note}{excerpt(last_line, LINE_CHARS_MAX)}")
     return "; ".join(failures) or None
-
-
-def raise_if_services_failed(nodes: Iterable[Node]) -> None:
-    """Raise NodeDied if a service failed at start. This is the check for strict mode."""
-    if failures := describe_failed_services(nodes):
-        raise NodeDied(f"a service failed at start, which is an error with --cutheal-strict: {failures}")

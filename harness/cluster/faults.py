@@ -14,7 +14,6 @@ from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.roster import Endpoint
 from cutheal.harness.cluster.snapshot import take_snapshot
-from cutheal.harness.cluster.strict import raise_no_traffic
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveCut, ActiveFault, record_instant_fault
 from cutheal.harness.faults.catalog import CutOneWay, Isolate, PartitionNodes
@@ -48,9 +47,8 @@ class Recorder(Protocol):
 class ClusterFaults:
     """Injects and heals faults. `Cluster` documents what each method promises and raises."""
 
-    def __init__(self, deployment: Deployment, *, is_strict: bool) -> None:
+    def __init__(self, deployment: Deployment) -> None:
         self._deployment = deployment
-        self._is_strict = is_strict
         self.injected: list[ActiveFault] = []
         """All network, clock and disk faults so far, including those that are healed."""
         self.recordings: list[Recorder] = []
@@ -120,8 +118,6 @@ class ClusterFaults:
         active = [fault for fault in self.injected if fault.ended is None]
         steps = [fault.heal for fault in active if not fault.edges]
         steps.append(self._deployment.links.heal_all)
-        # The cuts have ended together by now. Healing each again only reports those that affected no traffic.
-        steps += [fault.heal for fault in active if fault.on_no_effect]
         errors = []
         for step in steps:
             try:
@@ -142,6 +138,9 @@ class ClusterFaults:
     def record(self, fault: ActiveFault) -> None:
         """Add a verified fault to all records of the cluster."""
         self.injected.append(fault)
+        is_announced = fault.edges or fault.facts.kind is FaultKind.POWER_LOSS
+        if not is_announced:
+            self._deployment.node_warnings.before_fault()
         for recording in self.recordings:
             recording.begin(fault)
 
@@ -162,6 +161,7 @@ class ClusterFaults:
             "" if selector is None else describe_selected_cut(cut, selector, scope.matching)
         )
         description = with_cause(f"{description} ({summary})")
+        self._deployment.node_warnings.before_fault()
         if selector is None:
             fault = self._deployment.links.cut(grudge.edges, cut, description, self._explain)
         else:
@@ -176,8 +176,6 @@ class ClusterFaults:
         except BaseException:  # The caller never gets the fault, and so could not heal it.
             fault.heal()
             raise
-        if self._is_strict:
-            fault.on_no_effect = raise_no_traffic
         return fault
 
     def _explain(self, raised: Exception) -> str:

@@ -1,4 +1,4 @@
-"""Collects the warnings about the nodes of the user's own programs, for the summary of a run."""
+"""Observes what the nodes of the user's own programs do unnoticed."""
 
 from collections.abc import Collection, Iterable
 from pathlib import Path
@@ -8,6 +8,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.shared_files import describe_shared_files
 from cutheal.harness.faults.topology import Edge
 from cutheal.harness.programs.protocol import names_of_container, uses_only_links
+from cutheal.verdicts import Observation
 
 
 class NodeWarnings:
@@ -41,13 +42,16 @@ class NodeWarnings:
                 for pid in process.live_pids:
                     node.lifecycle.journal.note_open_files(pid)
 
-    def take_dead_threads(self) -> list[str]:
-        """Describe the threads and tasks that `look` has found dead since the last call."""
-        lines = [
-            f"{node.name}: {death}" for node in self._nodes for death in node.lifecycle.journal.take_deaths()
-        ]
-        self.has_lost_thread |= bool(lines)
-        return lines
+    def before_fault(self) -> None:
+        """Note that a fault is about to begin."""
+        for node in self._nodes:
+            node.lifecycle.journal.before_fault()
+
+    def take_dead_threads(self) -> list[Observation]:
+        """Observe the threads and tasks that `look` has found dead since the last call."""
+        deaths = [death for node in self._nodes for death in node.lifecycle.journal.take_deaths(node.name)]
+        self.has_lost_thread |= bool(deaths)
+        return deaths
 
     def shared_files(self) -> list[str]:
         """Describe the data files that `look` has found several nodes to use."""

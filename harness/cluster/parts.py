@@ -3,7 +3,7 @@
 Those are optional parts, which `ClusterParts` imports when a test first uses them.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -15,11 +15,14 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.stalls import short_stall_hint
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
+from cutheal.harness.faults.idle_faults import idle_faults
 from cutheal.harness.faults.operation import MethodCall
+from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.logs.logs import LogFollower
+from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
-from cutheal.remarks import Remark, RemarkKind, Remarks
+from cutheal.verdicts import Case, Observation, Observations
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -60,11 +63,10 @@ class ClusterParts:
         self.perform = perform
         self._seed = deployment.seed
         self._created_at = monotonic()
-        self.faults = ClusterFaults(deployment, is_strict=mode.strict)
+        self.faults = ClusterFaults(deployment)
         self.node_warnings = deployment.node_warnings
-        self.remarks = Remarks()
-        """The reasons why the test shows less than it seems to."""
-        self.waits = Waits(deployment, self.remarks)
+        self.observations = Observations()
+        self.waits = Waits(deployment, self.observations)
         self.leaders = deployment.leaders = self.waits.leaders
         self.leaders.faults = self.faults.injected
         self.histories: list[Path] = []
@@ -77,7 +79,9 @@ class ClusterParts:
         self.drills: list[DrillRecord] = []
         self.crash_point_runs: list[CrashPointRun] = []
         self.replication_rows: list[list[str]] = []
-        """The table's row for each replication check that no summary has yet."""
+        """The table's row for each replication check that no summary has yet, and then its reason."""
+        self.checked_at = 0.0
+        """The CLOCK_MONOTONIC time at which the latest check that was applicable began."""
         self.workloads: list[Workload] = []
         """The clients of the checks that are in progress."""
 
@@ -154,9 +158,9 @@ class ClusterParts:
 
         restore_cluster(self)
 
-    def short_stall_since(self, since: float) -> str | None:
+    def short_stall_since(self, since: float, at_least_real_s: float) -> str | None:
         """Describe a stall since a CLOCK_MONOTONIC time that is too short for `Cluster.stall_warning`."""
-        return short_stall_hint(self.deployment, since)
+        return short_stall_hint(self.deployment, since, at_least_real_s)
 
     def flaw_advice(self) -> list[str]:
         """Return the advice for each known flaw of the program whose situation a node has logged."""
@@ -181,44 +185,65 @@ class ClusterParts:
         return [drill for drill in self.drills if drill.since_ns >= since * 1e9]
 
     def settle_failovers(self) -> None:
-        """Add a remark for each failover that has not tested the clients. In strict mode, it is an error."""
+        """Observe each failover that has not tested the clients."""
         for failover in [failover for failover in self.failovers if failover.audit]:
             with suppress(LinkServerDied):  # That fails the test by itself.
                 failover.settle()
             if failover.doubt:
                 doubt = f"fail_over() from {failover.old} to {failover.new}: {failover.doubt}"
-                self.remarks.add(RemarkKind.IDLE_FAILOVER, doubt)
-                if self.mode.strict:
-                    self.faults.untested[doubt] = f"{doubt} (--cutheal-strict)"
+                self.observations.add(Case.IDLE_FAULT, doubt)
 
-    def review(self, since: float) -> None:
-        """Add the remarks that show only when a test has ended. It began at the CLOCK_MONOTONIC time."""
+    def has_checked_since(self, since: float) -> bool:
+        """Return whether a check that applies, a drill or crash points have run since a time."""
+        return self.checked_at >= since or bool(self.drills_since(since) or self.crash_point_runs)
+
+    def review(self, since: float, *, has_passed: bool) -> None:
+        """Observe what shows only when a test has ended. It began at the CLOCK_MONOTONIC time."""
         self.settle_failovers()
+        faults = [fault for fault in self.faults.injected if fault.ended is None or fault.ended >= since]
+        edges = [edge for fault in faults for edge in fault.edges]
         self.node_warnings.look()
-        self.remarks.add(RemarkKind.DEAD_THREAD, *self.node_warnings.take_dead_threads())
-        self.remarks.add(RemarkKind.SHARED_FILE, *self.node_warnings.shared_files())
-        self.remarks.add(RemarkKind.BYPASS_UNCHECKED, *self._unseen_bypasses(since))
-        self.remarks.add(RemarkKind.UNCHECKED, *self.waits.doubtful_data.describe(since))
+        self.observations.extend(self.node_warnings.take_dead_threads())
+        self.observations.add(
+            Case.OUTSIDE_STATE if edges else Case.DETAIL, *self.node_warnings.shared_files()
+        )
+        self.observations.extend(self.waits.doubtful_data.take(since))
         for run in self.crash_point_runs:
             run.add_summary()
         for drill in self.drills_since(since):
-            self.remarks.add(RemarkKind.DRILL_WARNING, *(f"{drill.title}: {text}" for text in drill.warnings))
+            self.observations.add(Case.DETAIL, *(f"{drill.title}: {text}" for text in drill.warnings))
+        untested = self.faults.take_untested()
+        if has_passed:  # A failure may have cut a fault short.
+            self.observations.add(Case.UNSTARTED_FAULT, *untested)
+            self.observations.add(Case.UNWATCHED_BYPASS, *self._unseen_bypasses(edges))
+            self.observations.extend(self._idle_faults(since))
+            self.waits.observe_exited_servers()
 
-    def _unseen_bypasses(self, since: float) -> list[str]:
+    def _idle_faults(self, since: float) -> Iterator[Observation]:
+        if count_traffic := getattr(self.deployment.links, "count_traffic", None):
+            with suppress(LinkServerDied):  # That fails the test by itself.
+                count_traffic()  # of the cuts that the test has left active
+        faults = [fault for fault in self.faults.injected if fault.active_since >= since]
+        has_stopped_node = any(
+            at >= since and condition is not ProcessState.RUNNING
+            for node in (*self.deployment.nodes, *self.deployment.removed)
+            for at, condition in node.conditions
+        )
+        return idle_faults(faults, has_nemesis_stopped_node=has_stopped_node)
+
+    def _unseen_bypasses(self, edges: list[Edge]) -> list[str]:
         links = self.deployment.links
         if not isinstance(links, LinkNetwork):
             return []
-        faults = [fault for fault in self.faults.injected if fault.ended is None or fault.ended >= since]
-        edges = [edge for fault in faults for edge in fault.edges]
         journaled = links.bypass_monitor.journals.names if links.bypass_monitor else ()
         return self.node_warnings.unseen_bypasses(edges, journaled)
 
-    def take_remarks(self) -> list[Remark]:
-        """Return the remarks that no summary has yet, and forget them."""
+    def take_observations(self) -> list[Observation]:
+        """Return the observations that no test has been given yet, and forget them."""
         for node in (*self.deployment.nodes, *self.deployment.removed):
             if restarts := node.lifecycle.restarts.take_summary():
-                self.remarks.add(RemarkKind.RESTARTED, restarts)
-        return self.remarks.take()
+                self.observations.add(Case.DETAIL, restarts)
+        return self.observations.take()
 
     @property
     def nodes(self) -> list[Node]:

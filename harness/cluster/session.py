@@ -30,7 +30,6 @@ from cutheal.dependencies import CLUSTER, require
 from cutheal.harness.cluster import spec as specs
 from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
-from cutheal.harness.cluster.failed_services import raise_if_services_failed
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.placement import Placement
 from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
@@ -87,8 +86,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
         seed: The seed for all random choices.
         node_log_level: The log level of every node.
         keep: Whether to keep the directories.
-        strict: Whether a cut that affected no traffic, or a service that failed at start, is an error.
-        counts_traffic: Whether to find out if each cut in proxy mode meets traffic, even without `strict`.
+        counts_traffic: Whether to find out if each cut in proxy mode meets traffic.
         environment: Returns the variables for the user's programs in a cluster that starts now.
     """
 
@@ -102,7 +100,6 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
     seed: int = 0
     node_log_level: str = "info"
     keep: bool = False
-    strict: bool = False
     counts_traffic: bool = False
     environment: Callable[[], dict[str, str]] = os.environ.copy
 
@@ -308,8 +305,6 @@ class Session:
         finally:
             if cluster.parts.mode.speedup > 1:
                 self.reuse.accelerated_starts.record(has_started=views is not None)
-        if self.options.strict:
-            raise_if_services_failed(deployment.nodes)
         cluster.links.verify(answered=self_verified_links(deployment))
         deployment.node_warnings.on_ready()
         cluster.ready_since = monotonic()
@@ -429,9 +424,8 @@ class Session:
             channels={channel: probe(secret) for channel, probe in spec.variant.channels.items()},
             records_messages=self.options.node_log_level == "debug",
         )
-        network.watches_traffic = self.options.strict or self.options.counts_traffic
-        if not self.options.strict:  # A mere warning must not prolong a cut by seconds of scaled time.
-            network.traffic_delay_real_s *= min(1.0, self._requested_time_scale(spec))
+        network.watches_traffic = self.options.counts_traffic
+        network.traffic_delay_real_s *= min(1.0, self._requested_time_scale(spec))
         return network
 
     def _close_clusters(self) -> None:
@@ -473,7 +467,7 @@ class Session:
         # The speedup is only what a search adds. If the user asked for a speed, that is the normal speed.
         is_speed_requested = deployment.spec.speed is not None or self.options.speed is not None
         speedup = 1.0 if is_speed_requested else deployment.speed
-        return RunMode(strict=self.options.strict, speedup=speedup, speed_reason=speed_reason)
+        return RunMode(speedup=speedup, speed_reason=speed_reason)
 
     def _slots_for(self, spec: ClusterSpec, time_scale: float) -> int:
         """Return the slots that a cluster takes. With a larger time scale it idles more, and takes fewer."""

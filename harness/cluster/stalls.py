@@ -8,7 +8,7 @@ ORDINARY_REAL_S = 0.5
 or real bugs would count as inconclusive in most parallel runs."""
 
 NOTICEABLE_REAL_S = 0.15
-"""A failure mentions a stall of this length. It is half of nodecore's shortest wall-clock timeout."""
+"""A timeout may come from a stall of this length. It is half of nodecore's shortest wall-clock timeout."""
 
 
 def stall_warning(roster: Roster, since: float, at_least_real_s: float = ORDINARY_REAL_S) -> str:
@@ -34,8 +34,8 @@ def stall_warning(roster: Roster, since: float, at_least_real_s: float = ORDINAR
     )
 
 
-def short_stall_hint(roster: Roster, since: float) -> str | None:
+def short_stall_hint(roster: Roster, since: float, at_least_real_s: float) -> str | None:
     """Describe a stall that nodes may have noticed, but that is too short to make a failure inconclusive."""
     if stall_warning(roster, since):
         return None
-    return stall_warning(roster, since, NOTICEABLE_REAL_S) or None
+    return stall_warning(roster, since, at_least_real_s) or None

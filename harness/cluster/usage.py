@@ -8,13 +8,11 @@ class RunMode:
     """The conditions under which one test gets a cluster. The session decides them.
 
     Args:
-        strict: Whether a cut that affected no traffic is an error.
         speedup: The factor by which a search accelerates time, although the test did not ask for it.
         speed_reason: Why its time is accelerated as much as it is, or not at all.
         reused: Whether a search has already run other schedules on this cluster.
     """
 
-    strict: bool = False
     speedup: float = 1.0
     speed_reason: str = ""
     reused: bool = False

@@ -87,12 +87,10 @@ class ActiveFault:
         """Whether the fault affected nothing, and so tested nothing. None if that was not counted."""
         self.why_not_counted: str | None = None
         """Why `had_no_effect` is None although the fault's traffic was watched."""
-        self.on_no_effect: Callable[[ActiveFault], None] | None = None
-        """Called once, by the heal, if `had_no_effect`. It raises under `--cutheal-strict`."""
         self.is_scheduled = False
         """Whether a nemesis injected it. Such a fault may well find nothing to affect."""
         self.is_exempt = False
-        """Whether cutheal's own code reports `had_no_effect` itself, in place of any warning or error."""
+        """Whether cutheal's own code reports `had_no_effect` itself."""
         self.on_hidden_error: Callable[[Exception], object] = lambda _: None
         """Called with the error of a heal that the block's own exception has reduced to a note."""
         self.watchers: list[Callable[[float], None]] = []
@@ -137,15 +135,11 @@ class ActiveFault:
             fault.heal()
 
         Raises:
-            FaultNotApplied: A link is in the wrong state afterwards, or was not cut the whole time. Under
-                `--cutheal-strict`, also if the cut affected no traffic.
+            FaultNotApplied: A link is in the wrong state afterwards, or was not cut the whole time.
             TargetNotAnswering: A node does not respond, even when its proxies are bypassed.
             LinkServerDied: The proxy backend has exited.
         """
         self._heal(self)
-        report, self.on_no_effect = self.on_no_effect, None
-        if report is not None and self.had_no_effect and not (self.is_scheduled or self.is_exempt):
-            report(self)
 
     def record_end(self, at: float | None = None) -> None:
         """Record that healing begins now, or that the fault ended at the time `at`."""

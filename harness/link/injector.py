@@ -6,7 +6,7 @@ from itertools import count
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
-from cutheal.harness.faults.active import ActiveCut, ActiveFault
+from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import CutKind
 from cutheal.harness.faults.effects import Stream
 from cutheal.harness.faults.facts import FaultFacts, FaultKind
@@ -54,7 +54,6 @@ class FaultInjector:
         self._active: dict[LinkFault, tuple[int, LinkRule]] = {}
         self._undecided: dict[LinkFault, tuple[int, LinkRule]] = {}
         """The healed faults that have only broken idle connections, which a client may use later."""
-        self._postponed_reports: dict[LinkFault, Callable[[ActiveFault], None]] = {}
         self._half_open_rules: set[int] = set()
 
     def inject(self, rule: LinkRule, summary: str) -> LinkFault:
@@ -92,13 +91,9 @@ class FaultInjector:
         """Leave the link in working order for the next test."""
         try:
             self.heal_all()
-            self.count_traffic()
         finally:
             rule_ids = self._half_open_rules.union(rule_id for rule_id, _ in self._undecided.values())
             self.link.execute(commands.ForgetRules(self.link.id, frozenset(rule_ids)))
-        for fault, report in self._postponed_reports.items():
-            if fault.had_no_effect:
-                report(fault)
 
     def _check_server(self) -> None:
         """Refuse to cut the link to a server that is stuck, since the test would blame the cut for that."""
@@ -125,10 +120,8 @@ class FaultInjector:
         _record_outcome(fault, rule, outcome)
         if outcome.may_affect_later:
             self._undecided[fault] = (rule_id, rule)
-            if fault.on_no_effect is not None:
-                self._postponed_reports[fault], fault.on_no_effect = fault.on_no_effect, None
         if rule.selector is not None and not outcome.hits:
-            fault.on_no_effect = None  # this error says more
+            fault.is_exempt = True  # this error says more
             raise FaultNotApplied.because(_explain_no_hit(fault, rule, outcome))
 
 

@@ -128,8 +128,7 @@ class ServerLink:
 
         Raises:
             ValueError: An argument is invalid, or does not apply to this kind of fault.
-            FaultNotApplied: When the fault is healed, if it selects requests and has hit none. With
-                `--cutheal-strict`, also if it has affected no traffic.
+            FaultNotApplied: When the fault is healed, if it selects requests and has hit none.
             TargetNotAnswering: The server neither accepts nor refuses connections.
         """
         kind = Cut.parse(cut)

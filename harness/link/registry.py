@@ -14,10 +14,10 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import Any, NoReturn
+from typing import Any
 
-from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.faults.cut import PORT_MAX
+from cutheal.harness.faults.idle_faults import idle_faults
 from cutheal.harness.link.address import ServerAddress, format_address, parse_server
 from cutheal.harness.link.injector import FaultInjector, LinkFault
 from cutheal.harness.link.link import ServerLink
@@ -29,7 +29,7 @@ from cutheal.harness.link.shared_link import SharedLink
 from cutheal.harness.machine.sockets.ports import PortTaken
 from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
-from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
+from cutheal.verdicts import Observation
 
 __tracebackhide__ = True  # pytest would print the arguments of these functions, and with them a password
 
@@ -40,7 +40,6 @@ class ServerLinks:
     """Creates links on demand, and closes them all at the end of the session.
 
     Args:
-        strict: whether healing a fault that affected no traffic raises FaultNotApplied.
         on_limitation: called with an explanation when a fault should drop packets and cannot.
         drop_packets: False makes the proxy behave as on a system that cannot drop packets.
     """
@@ -48,11 +47,9 @@ class ServerLinks:
     def __init__(
         self,
         *,
-        strict: bool = False,
         on_limitation: Callable[[str], None] = lambda _: None,
         drop_packets: bool = True,
     ) -> None:
-        self._is_strict = strict
         self._on_limitation = on_limitation
         self._drop_packets = drop_packets
         # The path of a Unix socket is limited to about 100 bytes, so this directory is not the run's.
@@ -100,11 +97,13 @@ class ServerLinks:
             self._injectors.remove(injector)
             injector.close()
 
-    def count_traffic(self) -> None:
-        """Find out what the faults that are still active have affected so far."""
+    def review(self, since: float) -> Iterator[Observation]:
+        """Return the observations about the faults that were injected after a CLOCK_MONOTONIC time."""
         if self._proxy.is_running:  # otherwise the fixture reports its death when it heals
             for injector in self._injectors:
                 injector.count_traffic()
+        faults = [fault for fault in self.cuts if fault.active_since >= since]
+        return idle_faults(faults, has_nemesis_stopped_node=False)
 
     def messages_since(self, time_ns: int) -> dict[str, list[Message]]:
         """Return the requests and replies around the faults since a CLOCK_MONOTONIC time, by link."""
@@ -121,8 +120,6 @@ class ServerLinks:
 
     def _on_inject(self, link: SharedLink, fault: LinkFault) -> None:
         self.cuts.append(fault)
-        if self._is_strict:
-            fault.on_no_effect = _raise_no_traffic
         if fault.cut.kind in DROPPING_KINDS:
             reason = "a Unix socket has no packets" if link.port is None else self.why_no_packet_drop()
             if reason is not None:
@@ -178,13 +175,6 @@ class ServerLinks:
             raise LinkServerDied(
                 f"{died}; it was replaced, and all connections through links were closed"
             ) from None
-
-
-def _raise_no_traffic(fault: ActiveFault) -> NoReturn:
-    raise FaultNotApplied.because(
-        f"{fault.description} affected no traffic, so it tested nothing (--cutheal-strict); check that the "
-        "client uses the link's address, and has not moved to one that the server advertises"
-    )
 
 
 def _client_address(link: SharedLink, server: ServerAddress) -> SocketAddress:

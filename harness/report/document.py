@@ -113,6 +113,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "isOfChecker": headline.failed_by_checker(record),
         "key": record.failure and record.failure.key,
         "command": record.command,
+        "facts": record.facts,
         "seen": error_lines(record.error),
         "code": msgspec.to_builtins(record.code),
         "failed": timeline.ms(record.failed_ns) if record.failed_ns and not record.has_passed else None,

@@ -20,6 +20,7 @@ from cutheal.harness.report.findings import ReportFinding
 from cutheal.harness.report.leaders import Leadership
 from cutheal.harness.report.operation_phrases import describe_effect, describe_request, describe_response
 from cutheal.harness.report.run_record import CrashPointRecord, NodeRecord, RunRecord, Span
+from cutheal.verdicts import INCONCLUSIVE
 
 RECENT_NS = 60_000_000_000
 """The headline does not mention a fault that ended longer than this before the failure."""
@@ -79,6 +80,8 @@ def headline(
         failed_ns = record.failed_ns
     if upgrades := fault_timeline.describe_upgrades(timeline.faults, failed_ns):
         text = f"{text}; {upgrades}"
+    if record.failure and record.failure.is_gap:
+        return INCONCLUSIVE + text.replace(INCONCLUSIVE, "", 1)
     # A stall of the machine can explain a timeout, but never a consistency violation.
     if not record.doubt or record.is_of_checker:
         return text
@@ -86,7 +89,7 @@ def headline(
     # So is the finding of a replication check, which has waited out every stall.
     if record.failure and (record.failure.node_exit or record.failure.headline):
         return f"{text}; also, {record.doubt}"
-    return f"inconclusive: {record.doubt}; {text}"
+    return f"{INCONCLUSIVE}{record.doubt}; {text}"
 
 
 def failed_by_checker(record: RunRecord) -> bool:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from cutheal.clock import Pace, monotonic_ns, wall_ns
 from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
+from cutheal.harness.checkers import Inconclusive
 from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.crash_points.point import describe_for
 from cutheal.harness.cluster.drills.results import DrillRecord
@@ -33,6 +34,7 @@ from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.machine.processes.process_errors import ProcessDied
 from cutheal.harness.machine.waits.waiting import WaitTimeout, WithDifferences, with_first_line
 from cutheal.harness.network.forwarding.preview import preview
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.report.early_failures import parse_failure
 from cutheal.harness.report.failure_reason import exception_message
 from cutheal.masking import masked_data
@@ -214,6 +216,8 @@ class RunRecord(msgspec.Struct, frozen=True, kw_only=True):
     failovers: tuple[FailoverRecord, ...] = ()
     drills: tuple[DrillRecord, ...] = ()
     crash_point: CrashPointRecord | None = None
+    facts: tuple[str, ...] = ()
+    """What cutheal has noticed that does not affect the test, and the cases that the test accepts."""
     secret_places: tuple[SecretPlace, ...] = ()
 
     @property
@@ -349,6 +353,8 @@ def _failure_facts(raised: BaseException | None) -> FailureFacts:
     if raised is None:
         return FailureFacts()
     facts = attached_facts(raised)
+    if isinstance(raised, Inconclusive | FaultNotApplied):
+        return replace(facts, is_gap=True)
     timeout = raised.__context__
     if isinstance(raised, ConditionNotMet) and isinstance(timeout, WaitTimeout):
         last_seen = with_first_line(timeout.last_seen).partition("\n")[0]

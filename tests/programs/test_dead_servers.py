@@ -10,7 +10,7 @@ from cutheal import Command, ExternalProgram, LogLine, NodeDied, ProcessDied
 from cutheal.harness.cluster.nodes import lifecycle, server_watch
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.waits.waiting import wait_for
-from tests.remarks import take_doubtful_exits
+from tests.observations import take_doubtful_exits
 
 pytestmark = pytest.mark.takes_long
 

@@ -5,7 +5,7 @@ from collections import defaultdict
 import pytest
 
 from cutheal import Inconclusive, WorkloadPlan
-from tests.remarks import take_unchecked
+from tests.observations import take_unchecked
 from tests.replication.stores import add_wins, quirks
 from tests.replication.subjects import KEYS, on_store, program
 

@@ -3,7 +3,6 @@
 import pytest
 
 from cutheal import NodeDied, Unsupported
-from cutheal.remarks import RemarkKind
 from tests.replication.stores.quirks import WaitsBetweenSyncs, WaitsInAChange, WaitsWhileAPeerCrashes
 from tests.replication.subjects import KEYS, on_store
 
@@ -15,7 +14,7 @@ def test_proxy_mode_refuses_a_store_that_waits_for_a_time_of_day(cluster_factory
     cluster = cluster_factory(**on_store(store).kwargs)
     with pytest.raises(Unsupported, match="netns=True"):
         cluster.check_replication("clock_skew", KEYS, within_s=5, stories=["skew-many-updates"])
-    assert RemarkKind.CHECK_FAILURE not in [remark.kind for remark in cluster.parts.take_remarks()]
+    assert "failed" not in [verdict for _, verdict, *_ in cluster.parts.replication_rows]
 
 
 @on_store(WaitsWhileAPeerCrashes)

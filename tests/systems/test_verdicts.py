@@ -11,7 +11,7 @@ import sqlalchemy
 
 from cutheal import BadLoad
 from cutheal.systems import Postgres, Redis, RedisSentinel
-from tests.remarks import take_failover_doubts
+from tests.observations import take_failover_doubts
 from tests.systems.contract import require, wait_for_writes, within_s
 from tests.systems.test_in_a_cluster import Files
 

@@ -3,7 +3,7 @@
 import pytest
 
 from cutheal import Refused, WorkloadPlan, http_route
-from tests.remarks import take_unchecked
+from tests.observations import take_unchecked
 from tests.replication.stores import quirks
 from tests.replication.subjects import on_store
 from tests.replication.test_checked_models import wait_for_changes

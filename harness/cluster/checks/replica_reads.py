@@ -14,7 +14,7 @@ from cutheal.harness.cluster.checks.replicas import Replicas, poll_until, why_no
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.workload.workload import Indeterminate, Refused, WorkloadStuck
-from cutheal.remarks import RemarkKind
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -81,7 +81,7 @@ class ReplicaReads:
                 f"a node did not respond to the final reads: {self._replicas.describe_errors()}"
             )
         for note in () if routes_by_key else self._replicas.describe_stand_ins():
-            self._cluster.remarks.add(RemarkKind.UNCHECKED, f'check("eventual"): {note}')
+            self._cluster.observations.add(Case.UNCHECKED_DATA, f'check("eventual"): {note}')
         return check_eventual(self._recording.history())
 
     def _hold_real_s(self, history: History) -> float:
@@ -172,7 +172,7 @@ class ReplicaReads:
         read = Call(f="read", key=key)
         if not self._repeat(lambda: all(perform(node, read) == value for node in replicas.clients)):
             note = f'check("deletes") has deleted {key!r}, and could not restore its value on every node'
-            self._cluster.remarks.add(RemarkKind.UNCHECKED, note)
+            self._cluster.observations.add(Case.UNCHECKED_DATA, note)
 
     def _write_and_delete(
         self, replicas: Replicas, keys: Iterable[str], nodes: Collection[str]
@@ -212,7 +212,7 @@ class ReplicaReads:
 
     def _note_unconfirmed(self, reason: str) -> None:
         note = f'check("deletes") could not confirm that the deletes reach every node, because {reason}'
-        self._cluster.remarks.add(RemarkKind.UNCHECKED, note)
+        self._cluster.observations.add(Case.UNCHECKED_DATA, note)
 
     def _obstacle(self) -> str | None:
         return why_not_whole(self._cluster, map(self._cluster.deployment.node, self._replicas.clients))

@@ -30,7 +30,7 @@ from cutheal.harness.machine.disks.recording.control import RecordingControl, Re
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Program, Unsupported
 from cutheal.masking import masked
-from cutheal.remarks import RemarkKind
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -288,7 +288,7 @@ class CrashPointRun:
         """Add a remark with the `summary`, unless no point has had its turn since the last one."""
         if (self.tried or self.skipped) and (summary := self.summary()) != self._reported_summary:
             self._reported_summary = summary
-            self._cluster.remarks.add(RemarkKind.CRASH_POINTS, summary)
+            self._cluster.observations.add(Case.DETAIL, summary)
 
     def abandon(self) -> None:
         """End a loop that the test has left early, so that the next test can use the cluster."""

@@ -28,6 +28,7 @@ from cutheal.harness.machine.processes.process import EXIT_REAL_S, ProcessState
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.programs import protocol
 from cutheal.harness.programs.external import restart_policy_of
+from cutheal.verdicts import Case, Observation
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -187,19 +188,29 @@ class NodeCrashes:
             self.take_latest()
             self._accounted_for = self._node.process
 
-    def doubt(self) -> str | None:
-        """Describe a server that has exited, in a node that may have intended that or has replaced it."""
+    def observe_server(self) -> list[Observation]:
+        """Observe a server that has exited, in a node that may have intended that or has replaced it."""
         node = self._node
         restarts_itself = protocol.restarts_itself(node.program) and self._is_unstopped()
         if restarts_itself and (restarts := node.process.restarts):
-            return f"{node.name} has been restarted {restarts}x by its restart policy"
+            return [
+                Observation(Case.DETAIL, f"{node.name} has been restarted {restarts}x by its restart policy")
+            ]
         with self._lock:
             if node.condition is ProcessState.DONE and self._watch and self._watch.has_seen_server:
-                return f"{node.name} had an open port, and has exited with status 0"
+                return [
+                    Observation(
+                        Case.FAILED_SERVICE, f"{node.name} had an open port, and has exited with status 0"
+                    )
+                ]
             state = self._server_state(is_urgent=True)
             if self._watch and self._watch.has_seen_server and state is not ServerState.FINE:
-                return f"the server of {node.name} has exited: {self._watch.describe()}"
-        return None
+                return [
+                    Observation(
+                        Case.FAILED_SERVICE, f"the server of {node.name} has exited: {self._watch.describe()}"
+                    )
+                ]
+        return []
 
     def _new_watch(self, command: str | None) -> ServerWatch | None:
         node = self._node

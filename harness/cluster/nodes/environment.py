@@ -38,6 +38,7 @@ def with_journal(launch: Launch, journal: Path) -> Launch:
         if "PYTHONPATH" in own:
             variables["CUTHEAL_PYTHONPATH"] = own["PYTHONPATH"]
     journal.touch()
+    journal.with_name(journal.name + hooks.FAULTS_SUFFIX).touch()
     return structs.replace(launch, env=(*launch.env, *variables.items()))
 
 

@@ -71,6 +71,8 @@ class NodeLifecycle:
         """The programs that the node ran before its upgrades, in order."""
         self.before_process: Process | None = None
         """The `before=` command while it runs. A proxy holds back the connections of an unknown process."""
+        self.before_fault: Callable[[], None] = lambda: None
+        """Called before the node is stopped or paused, which is a fault to the other nodes."""
         self.is_users = not is_ready_made(node.part.system if node.part else node.program)
         """Whether the node runs a program of the user's own."""
         self.journal = NodeJournal(node.log.path)
@@ -285,6 +287,7 @@ class NodeLifecycle:
         main_signal = protocol.main_signal_of(node.program)
         self.crashes.settle(includes_start=False)
         with self.expecting_silence():
+            self.journal.before_stop()
             node.stopping = node.process
             if by_force:
                 node.process.kill()
@@ -307,6 +310,7 @@ class NodeLifecycle:
         node.process.wait_signalable()
         self.crashes.settle(includes_start=False)
         with self.expecting_silence():
+            self.journal.before_stop()
             process = node.stopping = node.process
             process.terminate_main()
             with suppress(WaitTimeout):
@@ -346,6 +350,7 @@ class NodeLifecycle:
     def expecting_silence(self) -> Iterator[None]:
         """Stop expecting probe responses before a signal is sent. Another thread may be verifying a cut."""
         node = self._node
+        self.before_fault()
         node.links.set_condition(node.name, ProcessState.PAUSED)
         try:
             yield

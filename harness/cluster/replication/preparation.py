@@ -5,6 +5,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from typing import cast
 
+from cutheal.clock import monotonic
 from cutheal.excerpt import join_words
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.model_registry import EVENTUAL
@@ -31,7 +32,6 @@ from cutheal.harness.cluster.replication.store import CALL, FOR_NODE_S, WITHIN_N
 from cutheal.harness.cluster.replication.stories import LARGE_VALUES, LAST_DELETE
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.cluster.waiting.waits import NodeDied
-from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.programs.replicated_store import FUNCTIONS
 from cutheal.harness.workload.clients import FunctionClient, Functions, Store
@@ -71,14 +71,11 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
         if reason := _why_not_applicable(stage, plan.scenario):
             verdict.rule_out(reason)
         else:
+            parts.checked_at = monotonic()
             _run(stage, plan.scenario)
         # These may also be why the scenario is not applicable, and say how to change that.
         for text in choice.declared.left_out if choice.declared else ():
             verdict.note_limit_of_system(text)
-    if parts.mode.strict and (reasons := verdict.reasons_not_tested):
-        raise FaultNotApplied.because(
-            f"{CALL}({plan.scenario!r}) has tested nothing (--cutheal-strict): {reasons[0]}"
-        )
     return verdict.result
 
 
@@ -179,8 +176,7 @@ def _open(
     finally:
         verdict.result.keys = len(keys.stories)
         parts.replication_rows.append(verdict.row)
-        for kind, text in verdict.remarks:
-            parts.remarks.add(kind, text)
+        parts.observations.extend(verdict.observations)
 
 
 def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> None:

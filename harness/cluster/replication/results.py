@@ -2,8 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from cutheal.excerpt import pluralize
-from cutheal.remarks import Remark, RemarkKind
+from cutheal.verdicts import Case, Observation
 
 
 @dataclass(slots=True)
@@ -33,26 +32,27 @@ class ReplicationResult:
 
 
 class ResultBuilder:
-    """Builds the result of a check, and its remarks."""
+    """Builds the result of a check, and its observations."""
 
     def __init__(self, scenario: str) -> None:
         self.result = ReplicationResult(scenario)
         self.has_scenario_passed = False
         self.longest_fault = "-"
         """The measured duration of the scenario's longest fault, for the summary."""
-        self._remarks: dict[str, Remark] = {}
+        self._observations: dict[str, Observation] = {}
+        self._problem = ""
 
     def note(self, text: str, evidence: str | None = None) -> None:
         """Say that the check shows less than it seems to. Only the first evidence is kept."""
-        self._add(RemarkKind.CHECK_NOTE, text, evidence)
+        self._add(Case.DETAIL, text, evidence)
 
     def note_limit(self, text: str) -> None:
         """Like `note`, for a fact that follows from the arguments. The summary says it once for a run."""
-        self._add(RemarkKind.CHECK_LIMIT, text)
+        self._add(Case.DETAIL, text)
 
     def note_limit_of_system(self, text: str) -> None:
         """Tell the summary alone what holds for every check of a system, and so is no note about this one."""
-        self._remarks[text] = Remark(RemarkKind.CHECK_LIMIT, text)
+        self._observations[text] = Observation(Case.DETAIL, text)
 
     def add_figures(self, text: str) -> None:
         """Tell the test alone what the check has measured."""
@@ -60,23 +60,22 @@ class ResultBuilder:
 
     def note_not_tested(self, text: str, evidence: str | None = None) -> None:
         """Give a reason why the check cannot pass, although it has found nothing wrong."""
-        self._add(RemarkKind.CHECK_NOT_TESTED, text, evidence)
+        self._add(Case.MISSED_ROUND, text, evidence)
 
     def fail(self, problem: str) -> None:
         """End the check with a failure. The summary groups checks with the same problem."""
         self.result.verdict = "failed"
-        self._remarks[problem] = Remark(RemarkKind.CHECK_FAILURE, problem)
+        self._problem = problem
 
     def withdraw_failure(self) -> None:
         """Forget a failure, if there was one, because cutheal itself may have caused it."""
         self.result.verdict = "not finished"
-        for problem in self._texts(RemarkKind.CHECK_FAILURE):
-            del self._remarks[problem]
+        self._problem = ""
 
     def rule_out(self, reason: str) -> None:
         """End the check before it has begun."""
         self.result.verdict = "not applicable"
-        self.note_limit(reason)
+        self._add(Case.NOT_APPLICABLE, reason)
 
     def conclude(self) -> None:
         """End a check in which every step has passed."""
@@ -85,12 +84,15 @@ class ResultBuilder:
     @property
     def reasons_not_tested(self) -> list[str]:
         """Why the check cannot pass."""
-        return self._texts(RemarkKind.CHECK_NOT_TESTED)
+        return self._texts(Case.MISSED_ROUND)
 
     @property
-    def remarks(self) -> list[Remark]:
-        """The remarks for the summary."""
-        return [Remark(kind, f"{self.result.scenario}: {text}") for kind, text in self._remarks.values()]
+    def observations(self) -> list[Observation]:
+        """What the check has observed, each with the name of the scenario."""
+        return [
+            found._replace(text=f"{self.result.scenario}: {found.text}")
+            for found in self._observations.values()
+        ]
 
     @property
     def row(self) -> list[str]:
@@ -98,15 +100,13 @@ class ResultBuilder:
         result, verdict = self.result, self.result.verdict
         if verdict == "failed" and self.has_scenario_passed:
             verdict += " after the scenario"
-        if notes := self._texts(RemarkKind.CHECK_NOTE):
-            verdict += f", with {pluralize(len(notes), 'note')}"
         acknowledged = f"{result.acknowledged} of {result.sent}"
-        return [result.scenario, verdict, str(result.keys), acknowledged, self.longest_fault]
+        return [result.scenario, verdict, str(result.keys), acknowledged, self.longest_fault, self._problem]
 
-    def _add(self, kind: RemarkKind, text: str, evidence: str | None = None) -> None:
-        if text not in self._remarks:
-            self._remarks[text] = Remark(kind, f"{text}: {evidence}" if evidence else text)
-            self.result.notes.append(self._remarks[text].text)
+    def _add(self, case: Case, text: str, evidence: str | None = None) -> None:
+        if text not in self._observations:
+            self._observations[text] = Observation(case, f"{text}: {evidence}" if evidence else text)
+            self.result.notes.append(self._observations[text].text)
 
-    def _texts(self, kind: RemarkKind) -> list[str]:
-        return [remark.text for remark in self._remarks.values() if remark.kind is kind]
+    def _texts(self, case: Case) -> list[str]:
+        return [found.text for found in self._observations.values() if found.case is case]

@@ -36,19 +36,23 @@ class ComparedNodes:
         """Return those that can be compared now."""
         return [node for node in self._group or self._roster.nodes if node.is_running]
 
-    def warnings(self, compared: Sequence[Node]) -> list[str]:
-        """Return a line for each node about which a successful wait has shown nothing."""
-        lines = [
-            f"{_CALL}() left out {node.name}, which is {node.condition}"
+    def left_out(self, compared: Sequence[Node]) -> list[str]:
+        """Return a line for each named node that a successful wait has not compared."""
+        return [
+            f"{_CALL}() left out {node.name}, which is {node.condition}; restart it, or do not name it"
             for node in self._named
             if node not in compared
         ]
-        reporting = list(filter(_reports_data, compared))
+
+    def unmatched(self, compared: Sequence[Node]) -> dict[str, str]:
+        """Return a line for each node that a successful wait has compared with no other, by its name."""
+        lines = {}
+        reporting = list(filter(_reports_data, compared)) if self._roster.nodes[1:] else []
         sizes = Counter(node.state.group for node in reporting)
         for node in reporting:
             if (len(compared) if self.is_one_group else sizes[node.state.group]) == 1:
                 remedy = f", because no running node has its program; {_remedy(reporting)}"
-                lines.append(
+                lines[node.name] = (
                     f"{_CALL}() compared {node.name} with no other node{remedy if reporting[1:] else ''}"
                 )
         return lines

@@ -1,13 +1,14 @@
 """Notices that `wait_converged` has compared nothing, because `data=` reads the wrong place."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Mapping
 
 from cutheal.excerpt import join_words
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.convergence import NodeViews
 from cutheal.harness.http.client import HttpClient
 from cutheal.harness.programs.external import ExternalProgram
-from cutheal.harness.programs.protocol import View
+from cutheal.harness.programs.protocol import Capability, View
+from cutheal.verdicts import Case, Observation
 
 _READING_METHODS = ("GET ", "HEAD ", "OPTIONS ")
 
@@ -21,6 +22,10 @@ class DoubtfulData:
         self._redirected_to: dict[str, str] = {}
         """The path to which the latest read of each node was redirected, or an empty string."""
         self._compared_redirects: dict[str, str] = {}
+        self._unmatched: dict[str, str] = {}
+        self._has_compared_pair = False
+        self._uncompared: list[str] = []
+        """What the latest wait had to leave out. A later wait makes up for an earlier one."""
 
     def note_views(self, views: NodeViews) -> None:
         """Note which nodes have any data, and whose data was read through a redirect."""
@@ -31,8 +36,11 @@ class DoubtfulData:
                 self._had_data.add(name)
             self._redirected_to[name] = view.redirected_to
 
-    def note_comparison(self, nodes: Iterable[Node]) -> None:
-        """Note that a wait of the test has found these nodes equal."""
+    def note_comparison(self, nodes: Collection[Node], unmatched: Mapping[str, str]) -> None:
+        """Note that a wait of the test has found these nodes equal. The `unmatched` ones had no peer."""
+        self._unmatched |= unmatched
+        reporting = [node for node in nodes if Capability.CONVERGENCE in node.program.capabilities]
+        self._has_compared_pair |= len(reporting) > len(unmatched)
         for node in nodes:
             program = node.program
             if isinstance(program, ExternalProgram) and program.data and not program.digest:
@@ -40,26 +48,37 @@ class DoubtfulData:
             if path := self._redirected_to.get(node.name):
                 self._compared_redirects[node.name] = path
 
-    def describe(self, since: float) -> list[str]:
-        """Return remarks if a test, which began at a CLOCK_MONOTONIC time, may have compared no data."""
+    def note_uncompared(self, lines: list[str]) -> None:
+        """Note what a wait had to leave out."""
+        self._uncompared = lines
+
+    def take(self, since: float) -> list[Observation]:
+        """Return the observations about the waits of a test that began at a CLOCK_MONOTONIC time."""
+        unmatched_case = Case.DETAIL if self._has_compared_pair else Case.UNCHECKED_DATA
+        observations = [Observation(unmatched_case, text) for text in self._unmatched.values()]
+        gaps = [*self._uncompared, *self._doubts(since)]
+        self._unmatched, self._has_compared_pair, self._uncompared = {}, False, []
+        return observations + [Observation(Case.UNCHECKED_DATA, text) for text in gaps]
+
+    def _doubts(self, since: float) -> list[str]:
         compared, self._compared = self._compared, {}
         redirects, self._compared_redirects = self._compared_redirects, {}
-        remarks = []
+        doubts = []
         if redirects:  # A login page looks like a route that has moved, and its text may change too.
             paths = list(dict.fromkeys(redirects.values()))
-            remarks.append(
+            doubts.append(
                 f"wait_converged() may have compared no data: the reads of {join_words(list(redirects))} "
                 f"were redirected to {join_words(paths)}. If that is a login page, log in "
                 "within connect=. Otherwise, read that path directly"
             )
         is_empty = self._had_data.isdisjoint(compared)
         if is_empty and any(_has_written(node, since) for node in compared.values()):
-            remarks.append(
+            doubts.append(
                 f"wait_converged() has only compared empty data: data= returned nothing on "
                 f"{join_words(list(compared))} in every wait, although the test has written. Check data=, "
                 "and wait once while there is data"
             )
-        return remarks
+        return doubts
 
 
 def _has_written(node: Node, since: float) -> bool:

@@ -149,7 +149,7 @@ class SwitchFaults:
         record_counts(fault, counts)
         fault.record_end(healing_began)
         if not counts.hits:
-            fault.on_no_effect = None  # this error says more
+            fault.is_exempt = True  # this error says more
             traffic = describe_traffic(counts, "request")
             raise FaultNotApplied.because(f"{fault.description} affected no request; {traffic}")
 

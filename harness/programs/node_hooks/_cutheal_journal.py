@@ -21,13 +21,18 @@ if TYPE_CHECKING:
 JOURNAL_VARIABLE = "CUTHEAL_JOURNAL"
 BARRED_SUFFIX = ".barred"
 """The file with this suffix beside the journal lists the addresses to which a connection is recorded."""
+FAULTS_SUFFIX = ".faults"
+"""The file with this suffix grows by a byte before each fault. Unlike a clock, no fault distorts it."""
 
 READ, WRITE, LOG = "read", "write", "log"
 CONNECT = "connect"
 DIED, RETRACTED = "died", "retracted"
+OUTLIVED = "outlived"
+"""It follows the entry of a death if a fault began while that thread or task was running."""
 
 _FILES_MAX = 20_000
 _FAILED_TASKS_MAX = 32
+_FAULTS_AT_START = "_cutheal_faults_at_start"
 _GRACE_S = 0.02
 """How long a failed task has to be awaited before its error is recorded."""
 
@@ -151,23 +156,39 @@ def _describe(error: BaseException) -> str:
         return type(error).__name__
 
 
+def _count_faults() -> int:
+    return posix.stat(_journal + FAULTS_SUFFIX).st_size
+
+
+def _on_start(thread_or_task: Any) -> None:
+    vars(thread_or_task)[_FAULTS_AT_START] = _count_faults()
+
+
+def _record_death(thread_or_task: Any, subject: str, error: str) -> None:
+    _record(DIED, subject, error)
+    if vars(thread_or_task).get(_FAULTS_AT_START, 0) < _count_faults():
+        _record(OUTLIVED, subject, error)
+
+
 def _watch_threads(thread_class: Any) -> None:
     """Wrap each thread's own way to `threading.excepthook`, so that the application may replace that."""
-    name, on_death = "_invoke_excepthook", _contained(_on_thread_death)
+    name, on_start, on_death = "_invoke_excepthook", _contained(_on_start), _contained(_on_thread_death)
 
     def invoke(thread: object) -> None:
         on_death(thread)
         thread.__dict__[name](thread)
 
-    setattr(
-        thread_class, name, property(lambda _: invoke, lambda thread, own: vars(thread).update({name: own}))
-    )
+    def on_creation(thread: object, own: object) -> None:
+        vars(thread)[name] = own
+        on_start(thread)
+
+    setattr(thread_class, name, property(lambda _: invoke, on_creation))
 
 
 def _on_thread_death(thread: Any) -> None:
     error = sys.exc_info()[1]
     if isinstance(error, Exception):
-        _record(DIED, f"thread {thread.name}", _describe(error))
+        _record_death(thread, f"thread {thread.name}", _describe(error))
 
 
 def _watch_once(module: str, name: str, watch: Callable[[Any], None]) -> None:
@@ -193,10 +214,11 @@ def _on_socket(*_: object) -> None:
 
 def _watch_tasks(loop_class: Any) -> None:
     create, handle = loop_class.create_task, loop_class.call_exception_handler
-    on_done, on_error = _contained(_on_task_done), _contained(_on_loop_error)
+    on_start, on_done, on_error = map(_contained, (_on_start, _on_task_done, _on_loop_error))
 
     def create_task(*arguments: object, **keywords: object) -> object:
         task = create(*arguments, **keywords)
+        on_start(task)
         task.add_done_callback(on_done)
         return task
 
@@ -226,7 +248,8 @@ def _watch_iterations(loop_class: Any) -> None:
 
 def _on_loop_error(context: dict[str, Any]) -> None:
     if context["message"].endswith("exception was never retrieved"):
-        _record(DIED, *_describe_task(context["future"]))  # This fails for a future that is no task.
+        task = context["future"]
+        _record_death(task, *_describe_task(task))  # This fails for a future that is no task.
 
 
 def _has_unseen_error(task: Any) -> bool:
@@ -249,7 +272,7 @@ def _on_grace_over(reference: Callable[[], Any]) -> None:
     if _has_unseen_error(task := reference()) and len(_failed_tasks) < _FAILED_TASKS_MAX:
         entry = _describe_task(task)
         if _failed_tasks.setdefault(entry, reference) is reference:
-            _record(DIED, *entry)
+            _record_death(task, *entry)
 
 
 def _retract_seen_errors() -> None:

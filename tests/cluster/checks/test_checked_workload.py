@@ -17,7 +17,7 @@ from cutheal.harness.checkers.operation import Outcome
 from cutheal.harness.cluster.checks.checked_workload import CheckedWorkload
 from cutheal.harness.machine.waits.waiting import START_REAL_S, wait_for
 from cutheal.harness.workload.clients import FunctionClient
-from cutheal.remarks import RemarkKind
+from tests.observations import take_unchecked
 
 pytestmark = pytest.mark.takes_long
 
@@ -83,7 +83,7 @@ def test_a_failed_read_does_not_hide_the_writes_that_a_node_has_lost(cluster: Cl
         check_with_stale_reads(cluster, is_stale, within_s=60)
 
 
-def test_a_stale_node_that_stops_serving_reads_gets_a_remark(cluster: Cluster) -> None:
+def test_a_stale_node_that_stops_serving_reads_is_a_gap(cluster: Cluster) -> None:
     reads = count(1)
 
     def is_stale(node: str) -> bool:
@@ -92,9 +92,8 @@ def test_a_stale_node_that_stops_serving_reads_gets_a_remark(cluster: Cluster) -
         return node == "s3"
 
     check_with_stale_reads(cluster, is_stale, within_s=10)
-    (remark,) = cluster.parts.remarks.take()
-    assert remark.kind is RemarkKind.UNCHECKED
-    assert "s3" in remark.text
+    (gap,) = take_unchecked(cluster)
+    assert "s3" in gap
 
 
 def test_a_lagging_replica_gets_time_to_catch_up(cluster: Cluster) -> None:

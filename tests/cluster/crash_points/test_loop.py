@@ -22,7 +22,7 @@ from cutheal import (
 from cutheal.harness.cluster.crash_points import node_restarts, run
 from cutheal.harness.machine.disks.recording.control import RecordingLimits
 from cutheal.harness.programs.containers import Container
-from cutheal.remarks import RemarkKind
+from cutheal.verdicts import Case
 from tests.cluster.crash_points.shop import (
     FILE,
     SHOP,
@@ -34,7 +34,7 @@ from tests.cluster.crash_points.shop import (
     place_orders,
     start_shop,
 )
-from tests.remarks import take_remarks
+from tests.observations import take_observed
 
 pytestmark = [pytest.mark.takes_long, pytest.mark.usefixtures("disks")]
 
@@ -196,7 +196,7 @@ def test_the_budget_ends_the_loop_and_the_summary_counts_the_kinds(cluster_facto
         place_orders(cluster["s1"], 20)
     assert len(list(turns(cluster, points))) == 1
     cluster.parts.review(since=0)
-    (summary,) = take_remarks(cluster, RemarkKind.CRASH_POINTS)
+    (summary,) = take_observed(cluster, Case.DETAIL)
     assert all(part in summary for part in ("1 of 5 kinds", "60 steps", "budget_real_s"))
 
 

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from cutheal import Cluster, ConditionNotMet, Instance, Node
-from tests.remarks import take_unchecked
+from tests.observations import take_unchecked
 
 WITHIN_S = 400.0
 INSTANCE = Instance("127.0.0.1", 9)

@@ -13,7 +13,7 @@ from cutheal import ConditionNotMet, ExternalProgram, HttpOk, Instance, ProgramE
 from cutheal.harness.machine.waits import timeout_policy
 from cutheal.harness.programs.external import http_client
 from tests.cluster.waiting.pages_app import make_app
-from tests.remarks import take_unchecked
+from tests.observations import take_unchecked
 
 pytestmark = pytest.mark.takes_long
 

@@ -9,9 +9,9 @@ import pytest
 
 from cutheal import Command, ExternalProgram, FaultNotApplied, Wsgi
 from cutheal.clock import monotonic
-from cutheal.remarks import RemarkKind
+from cutheal.verdicts import Case
+from tests.observations import take_observed
 from tests.programs import careless_node
-from tests.remarks import take_remarks
 
 
 def make_app(_node):
@@ -61,7 +61,7 @@ def test_a_node_without_a_journal_is_found_by_polling(cluster_factory):
 
 def take_unseen_bypasses(cluster, since=0.0):
     cluster.parts.review(since)
-    return take_remarks(cluster, RemarkKind.BYPASS_UNCHECKED)
+    return take_observed(cluster, Case.UNWATCHED_BYPASS)
 
 
 def test_a_remark_names_the_polled_nodes_of_the_cuts_of_this_test(cluster_factory):

@@ -1,0 +1,24 @@
+"""Reads the observations about a cluster, which otherwise decide the verdict of the test."""
+
+from cutheal.verdicts import Case
+
+
+def take_observed(cluster, *cases):
+    """Return the texts of some cases, and forget all observations."""
+    return [found.text for found in cluster.parts.take_observations() if found.case in cases]
+
+
+def take_unchecked(cluster):
+    cluster.parts.observations.extend(cluster.parts.waits.doubtful_data.take(cluster.ready_since))
+    return take_observed(cluster, Case.UNCHECKED_DATA)
+
+
+def take_failover_doubts(cluster):
+    cluster.parts.settle_failovers()
+    return take_observed(cluster, Case.IDLE_FAULT, Case.MISSED_ROUND)
+
+
+def take_doubtful_exits(cluster):
+    cluster.parts.waits.final_check()
+    cluster.parts.waits.observe_exited_servers()
+    return take_observed(cluster, Case.FAILED_SERVICE, Case.DETAIL)
