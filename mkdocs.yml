@@ -112,6 +112,7 @@ nav:
       - concepts/glossary.md
   - Reference:
       - pytest: reference/pytest.md
+      - reference/cases.md
       - reference/api.md
       - reference/replication.md
       - reference/cuts.md
