@@ -1,3 +1,3 @@
 """The version of cutheal, which the build reads from this file."""
 
-__version__ = "0.15.0"
+__version__ = "0.16.0"

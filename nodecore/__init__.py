@@ -5,5 +5,3 @@ machine, and the packages around it do the I/O.
 
 R1 to R28 in docstrings and tests refer to the requirements in docs/nodecore/protocol.md.
 """
-
-from cutheal.version import __version__ as __version__

@@ -178,8 +178,6 @@ class Start:
 class LogView:
     """One node's position in a consensus log, such as Raft's, and the data that it has applied from it."""
 
-    is_reported: bool = True
-    """False if the node has a log, but its version cannot report the other fields."""
     member: str = ""
     """How the node appears in `members`."""
     members: tuple[str, ...] = ()

@@ -12,7 +12,6 @@ import pytest
 import requests
 
 import cutheal
-from cutheal._compat.error_names import released_name
 from cutheal.harness.interactive.console import describe_error
 from cutheal.harness.interactive.node_requests import capture_response
 from cutheal.harness.interactive.request_body import BODY_BYTES_MAX
@@ -154,10 +153,3 @@ def test_an_error_is_reported_under_the_name_of_its_class(name: str) -> None:
     error_class = getattr(cutheal, name)
     error = getattr(error_class, "because", error_class)("message")
     assert describe_error(error)["error"] == name
-
-
-def test_an_exception_of_the_user_keeps_its_own_name() -> None:
-    class Unsupported(Exception):
-        pass
-
-    assert released_name(Unsupported()) == "Unsupported"

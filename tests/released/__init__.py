@@ -3,5 +3,5 @@
 LAST_RELEASE = "d844c38e"
 """The commit of the last release. When you make a release, change it, and record the release:
 
-    python -m tests.released.pages && python -m tests.released.recorder
+    python -m tests.released.pages && python -m tests.released.members && python -m tests.released.recorder
 """

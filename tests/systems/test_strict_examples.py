@@ -11,21 +11,6 @@ from tests.suites import ROOT, USUAL_SCENARIO
 
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
 
-IDLE_CUTS = (
-    # The block of this cut is empty.
-    "test_of_13e696d_6.py::test_a_shop_recovers",
-    # These cuts can end within a second, and Redis may send nothing to a new replica for that long.
-    "test_of_13e696d_4.py::test_a_replica_catches_up",
-    "test_of_25037978_1.py::test_replica_catches_up",
-    "test_of_2d074c59_3.py::test_replica_catches_up",
-    "test_of_25037978_3.py::test_partitioned_replica_catches_up",
-    "test_of_2d074c59_5.py::test_partitioned_replica_catches_up",
-    "test_of_8251a5ab_3.py::test_partitioned_replica_catches_up",
-    "test_of_25037978_11.py::test_writes_continue_without_the_replica",
-    "test_of_2d074c59_7.py::test_writes_continue_without_the_replica",
-)
-"""Released examples that strict mode rightly refuses. The suite `released` runs them as they were meant."""
-
 ONE_SCENARIO = f"not reach_every_node or {USUAL_SCENARIO}"
 """The suite `replication` runs the other scenarios of each recipe in strict mode, and in parallel."""
 
@@ -51,7 +36,7 @@ def test_an_example_passes_in_strict_mode(name):
 
 def test_the_examples_of_current_and_released_pages_pass_in_strict_mode(inner, pytester):
     pytester.makepyfile(**{name: text for text, name in distinct_examples().items()})
-    done = inner("-q", "-rpE", "--cutheal-strict", *(f"--deselect={test}" for test in IDLE_CUTS))
+    done = inner("-q", "-rpE", "--cutheal-strict")
     outcomes = done.parseoutcomes()
     assert outcomes.pop("errors", 0) == len(MISSING.findall(done.stdout.str()))
-    assert outcomes.keys() == {"passed", "deselected"}
+    assert outcomes.keys() == {"passed"}

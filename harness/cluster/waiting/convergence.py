@@ -84,7 +84,7 @@ def log_differences(views: NodeViews) -> list[str]:
     return [
         line
         for logs in logs_by_group(views).values()
-        for line in differing_keys({name: log.data for name, log in logs.items() if log.is_reported})
+        for line in differing_keys({name: log.data for name, log in logs.items()})
     ]
 
 

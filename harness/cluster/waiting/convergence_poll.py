@@ -44,9 +44,6 @@ class ConvergencePoll:
         self.is_excused = not lines
         self._left_out = {}
         for group, logs in logs_by_group({**views, **(voters or {})}).items():
-            if not all(log.is_reported for log in logs.values()):
-                self._left_out |= dict.fromkeys(logs, "a node's version is too old to report it")
-                continue
             result = self._comparisons[group].compare(logs, cuts)
             lines += result.differences
             if result.differences and result.excuse:

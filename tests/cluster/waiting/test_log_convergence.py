@@ -47,7 +47,6 @@ CASES = {
     "one of four": ([replace(LEADER, members=(*NAMES, "s4"))], "notes at once"),
     "minority": ([LEADER], "notes at once"),
     "half": ([replace(LEADER, members=(*NAMES, "s4")), LAGGING], "notes at once"),
-    "old version": ([LEADER, FOLLOWER, LogView(is_reported=False)], "notes at once"),
 }
 
 
