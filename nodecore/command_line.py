@@ -52,7 +52,7 @@ def _add_node_options(parser: argparse.ArgumentParser) -> None:
         "(at run time: PUT /cutheal/probe-dial)",
     )
     add("--time-scale", type=float, metavar="X", help="wall-clock seconds per scaled second (default: 1)")
-    add("--profile", help="protocol profile: documented or corrected (default: documented)")
+    add("--profile", help="corrected (the default), or documented (the default with verify_by=checksums)")
     add("--log-level", metavar="LEVEL", help="debug, info, warning or error (default: info)")
     add("--config", metavar="FILE", help="read settings from a TOML file, for example client_port = 8848")
     add(

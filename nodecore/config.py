@@ -234,7 +234,8 @@ class NodeConfig:
     probe_dial: tuple[tuple[str, str], ...] = ()
     """Maps an instance's `ip:port` to the address for its health checks. More can be added at run time."""
     time_scale: float = 1.0
-    profile: Profile = Profile.DOCUMENTED
+    profile: Profile = Profile.CORRECTED
+    """If the settings name no profile, `verify_by=checksums` selects `documented`, which it requires."""
     verify_by: VerifyBy = VerifyBy.VERSIONS
     """Two members exchange versions only if both are set to do so."""
     timings: Timings = field(default_factory=Timings)

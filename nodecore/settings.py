@@ -117,6 +117,8 @@ def _build_config(settings: Mapping[str, object], assignments: Mapping[str, str]
     for name, value in settings.items():
         if name not in tables:
             values[name] = parse_setting(name, value)
+    if values.get("verify_by") is VerifyBy.CHECKSUMS:
+        values.setdefault("profile", Profile.DOCUMENTED)
     timings = override_numbers(Timings(), tables["timings"], "timings")
     limits = override_numbers(Limits(), tables["limits"], "limits")
     return NodeConfig(**values, timings=timings, limits=limits)

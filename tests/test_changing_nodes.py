@@ -44,7 +44,9 @@ def test_a_cut_outlasts_a_restart_a_removal_and_the_heal_of_an_overlapping_cut(c
     assert cut_links(cluster) == set()
 
 
-@pytest.mark.cluster(nodes=2, grow_to=3, config=NO_VERIFICATION | NO_REPORTS | STEADY_RING)
+@pytest.mark.cluster(
+    nodes=2, grow_to=3, profile="documented", config=NO_VERIFICATION | NO_REPORTS | STEADY_RING
+)
 def test_an_added_node_whose_data_alone_differs_has_not_converged(cluster):
     added = cluster.add_node()
     cluster.wait_converged(within_s=WITHIN_S)

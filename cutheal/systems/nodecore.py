@@ -45,17 +45,18 @@ class Nodecore(ReadyMade):
     cluster that names no program runs the same nodes behind proxies.
 
     Example:
-        @pytest.mark.cluster(program=Nodecore(profile="corrected"), speed=5)
+        @pytest.mark.cluster(program=Nodecore(), speed=5)
         def test_the_registry_keeps_its_services(cluster):
             cluster.leader().api.create_service("orders")
             assert cluster.fail_over().api.service("orders")
 
     Args:
-        profile: `documented` has the known flaws of the Nacos protocol, and `corrected` does not.
+        profile: `documented` has the known flaws of the Nacos protocol, and `corrected` does not. The
+            default is `corrected`, unless the settings have `verify_by=checksums`.
     """
 
     _: KW_ONLY
-    profile: str = "documented"
+    profile: str | None = None
 
     name = "nodecore"
     any_node_takes_writes = True
@@ -73,9 +74,10 @@ class Nodecore(ReadyMade):
         return own
 
     def programs(self, prefix: str) -> Mapping[str, Program]:
+        default = "documented" if self.settings.get("verify_by") == "checksums" else "corrected"
         member = cutheal.Nodecore.in_namespace(
             port=free_port(8848),
-            profile=self.profile,
+            profile=self.profile or default,
             settings=flattened(self.settings),
             python=None if self.bin_dir is None else str(self.installation().server),
             version=self.installation().release,

@@ -1,7 +1,7 @@
 """Nacos' Distro protocol loses a registration if both sides of a partition have changed one service.
 
-It needs nothing but cutheal, whose built-in system follows that protocol. The test is expected to fail. With
-`profile="corrected"`, the nodes merge their lists, and it passes.
+It needs nothing but cutheal, whose built-in system follows that protocol in its profile `documented`. The
+test is expected to fail. With the default profile, `corrected`, the nodes merge their lists, and it passes.
 """
 
 import pytest

@@ -10,7 +10,7 @@ from cutheal.harness.faults.node_links import Channel
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.nodecore_program.client import IDENTITY_HEADER, NodeApi
 from cutheal.harness.nodecore_program.state_view import full_view, outline_view
-from cutheal.harness.nodecore_program.variants import DEFAULT_PROFILE, PROFILES, nodecore_variant
+from cutheal.harness.nodecore_program.variants import CORRECTED, PROFILES, nodecore_variant
 from cutheal.harness.programs.plan import Address, NodePlan
 from cutheal.harness.programs.protocol import (
     ALL_CAPABILITIES,
@@ -64,7 +64,7 @@ class Nodecore:
     @property
     def variant(self) -> Variant:
         """How its nodes run unless their cluster has `profile=` or `cp=`."""
-        return nodecore_variant(DEFAULT_PROFILE, cp=False)
+        return nodecore_variant(CORRECTED, cp=False)
 
     @staticmethod
     def in_namespace(
@@ -109,7 +109,7 @@ class Nodecore:
             "--address": plan.client_address,
             "--members-file": plan.members_file,
             "--time-scale": plan.time_scale,
-            "--profile": plan.options.get("profile", DEFAULT_PROFILE),
+            "--profile": plan.options.get("profile", CORRECTED),
             "--log-level": plan.log_level,
         }
         if plan.identity:

@@ -6,7 +6,7 @@ DOCUMENTED, CORRECTED = "documented", "corrected"
 
 both_profiles = pytest.mark.parametrize(
     "profile",
-    [DOCUMENTED, pytest.param(CORRECTED, marks=pytest.mark.cluster(profile=CORRECTED))],
+    [pytest.param(name, marks=pytest.mark.cluster(profile=name)) for name in (DOCUMENTED, CORRECTED)],
     scope="module",
 )
 """A mark that runs a test once per profile, and passes the name as the argument `profile`.

@@ -11,7 +11,7 @@ import pytest
 from cutheal import Cluster
 from tests.inconclusive import require_situation
 from tests.integration.peer_calls import calls_in_flight, count_calls, wait_calls, wait_verified
-from tests.integration.profiles import CORRECTED, both_profiles
+from tests.integration.profiles import CORRECTED, DOCUMENTED, both_profiles
 from tests.integration.registrations import (
     CONTROL,
     key,
@@ -34,7 +34,7 @@ from tests.integration.timing import (
     STEADY_RING,
 )
 
-pytestmark = pytest.mark.takes_long
+pytestmark = [pytest.mark.takes_long, pytest.mark.cluster(profile=DOCUMENTED)]
 
 
 @pytest.mark.requirement("R26", "R27", "R28")

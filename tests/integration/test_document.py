@@ -1,4 +1,4 @@
-"""One test for each basic scenario of the consistency layer of Nacos 1.x, under the default profile.
+"""One test for each basic scenario of the consistency layer of Nacos 1.x, under `documented`.
 
 docs/nodecore/protocol.md states that design as the requirements R1 to R28, and docs/nodecore/suites.md maps
 each requirement to a test.
@@ -16,6 +16,7 @@ import pytest
 
 from cutheal import Agent, Cluster, Node
 from tests.integration.local_server import listening
+from tests.integration.profiles import DOCUMENTED
 from tests.integration.registrations import (
     CONTROL,
     delete_on_owner,
@@ -30,7 +31,7 @@ from tests.integration.registrations import (
 )
 from tests.integration.timing import HEAL_WITHIN_S, SETTLE_S, STEADY_RING
 
-pytestmark = pytest.mark.takes_long
+pytestmark = [pytest.mark.takes_long, pytest.mark.cluster(profile=DOCUMENTED)]
 
 A, B, C = SERVICES = ("ServiceA0", "ServiceB1", "ServiceC5")
 """With Nacos' hash, s1 owns A, s2 owns B and s3 owns C, as in the partition of R23."""

@@ -9,7 +9,7 @@ from cutheal import Cluster, Instance, Node
 from tests.inconclusive import require_situation
 from tests.integration.oracle.operations import BEAT_ACCEPTED
 from tests.integration.peer_calls import wait_calls
-from tests.integration.profiles import CORRECTED, in_both_profiles
+from tests.integration.profiles import CORRECTED, DOCUMENTED, in_both_profiles
 from tests.integration.registrations import (
     owned_in_turn,
     owned_throughout,
@@ -26,7 +26,11 @@ from tests.integration.timing import (
     STEADY_RING,
 )
 
-pytestmark = [pytest.mark.takes_long, pytest.mark.requirement("R18"), pytest.mark.cluster(config=STEADY_RING)]
+pytestmark = [
+    pytest.mark.takes_long,
+    pytest.mark.requirement("R18"),
+    pytest.mark.cluster(config=STEADY_RING, profile=DOCUMENTED),
+]
 
 WEB = Instance("10.1.0.1", 8080)
 """An instance without an agent. It has no heartbeats unless the test sends them."""

@@ -5,7 +5,7 @@ import pytest
 from cutheal import ApiError, Cluster
 from tests.integration.oracle import RegistryOracle, oracle_cluster
 from tests.integration.peer_calls import calls_in_flight, count_calls
-from tests.integration.profiles import CORRECTED, in_both_profiles
+from tests.integration.profiles import CORRECTED, DOCUMENTED, in_both_profiles
 from tests.integration.registrations import register_lasting, wait_listed, wait_split
 from tests.integration.timing import (
     HEAL_WITHIN_S,
@@ -16,7 +16,7 @@ from tests.integration.timing import (
     STEADY_RING,
 )
 
-pytestmark = pytest.mark.takes_long
+pytestmark = [pytest.mark.takes_long, pytest.mark.cluster(profile=DOCUMENTED)]
 
 
 @pytest.mark.requirement("R10", "R11", "R12")

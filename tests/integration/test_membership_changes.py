@@ -13,7 +13,7 @@ from tests.inconclusive import require_situation
 from tests.integration.address_server import AddressServer, NodecoreWithAddressServer
 from tests.integration.local_server import serving
 from tests.integration.oracle import RegistryOracle, oracle_cluster
-from tests.integration.profiles import in_both_profiles
+from tests.integration.profiles import DOCUMENTED, in_both_profiles
 from tests.integration.registrations import (
     CONTROL,
     delete_on_owner,
@@ -27,7 +27,7 @@ from tests.integration.registrations import (
 )
 from tests.integration.timing import CHECKSUMS, HEAL_WITHIN_S, SETTLE_S, STEADY_RING
 
-pytestmark = pytest.mark.takes_long
+pytestmark = [pytest.mark.takes_long, pytest.mark.cluster(profile=DOCUMENTED)]
 
 
 def rings(cluster: Cluster) -> list[list[str]]:

@@ -6,11 +6,11 @@ from cutheal import Cluster
 from cutheal.harness.cli.commands.demo_scenario import AGENTS, SERVICES
 from tests.integration.oracle import RegistryOracle, oracle_cluster
 from tests.integration.oracle.stories import BLIND_STORIES
-from tests.integration.profiles import in_both_profiles
+from tests.integration.profiles import DOCUMENTED, in_both_profiles
 from tests.integration.registrations import wait_listed, wait_split
 from tests.integration.timing import SETTLE_S
 
-pytestmark = pytest.mark.takes_long
+pytestmark = [pytest.mark.takes_long, pytest.mark.cluster(profile=DOCUMENTED)]
 
 
 @pytest.mark.requirement("R14", "R28")

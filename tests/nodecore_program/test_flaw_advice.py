@@ -1,4 +1,4 @@
-"""A failure names the profile `corrected` if the test has met a known flaw of the default profile."""
+"""A failure names the profile `corrected` if the test has met a known flaw of `documented`."""
 
 import re
 
@@ -8,7 +8,7 @@ TESTS = """
 import pytest
 from cutheal import Instance
 
-pytestmark = pytest.mark.cluster(nodes=2, config={"timings.report_timeout_s": 100})
+pytestmark = pytest.mark.cluster(nodes=2, profile="documented", config={"timings.report_timeout_s": 100})
 WEB = Instance("10.0.0.1", 8080)
 
 def write_in_a_partition(cluster, owner):

@@ -24,26 +24,27 @@ def assert_a_list_replaces_another(cluster, scenario, attempts=1):
     assert {finding.kind for finding in findings} <= {"lost", "resurrected"}
 
 
-def test_the_default_cluster_needs_no_store_and_loses_changes_in_a_partition(cluster):
+@pytest.mark.cluster(profile="documented")
+def test_documented_needs_no_store_and_loses_changes_in_a_partition(cluster):
     assert_a_list_replaces_another(cluster, "partition")
 
 
 @pytest.mark.slow
-@pytest.mark.cluster(**UNHURRIED)
+@pytest.mark.cluster(profile="documented", **UNHURRIED)
 @pytest.mark.parametrize("scenario", TWO_OWNERS)
 def test_documented_loses_changes_in_every_scenario_with_two_owners(cluster, scenario):
     assert_a_list_replaces_another(cluster, scenario)
 
 
 @pytest.mark.slow
-@pytest.mark.cluster(**UNHURRIED)
+@pytest.mark.cluster(profile="documented", **UNHURRIED)
 @pytest.mark.parametrize("scenario", LEAKY_CUTS)
 def test_documented_loses_changes_sooner_or_later_in_every_scenario_with_a_leaky_cut(cluster, scenario):
     assert_a_list_replaces_another(cluster, scenario, attempts=5)
 
 
 @pytest.mark.slow
-@pytest.mark.cluster(**UNHURRIED)
+@pytest.mark.cluster(profile="documented", **UNHURRIED)
 @pytest.mark.parametrize("scenario", ["no_fault", "everything_deleted"])
 def test_documented_passes_in_every_scenario_with_writes_on_one_side(cluster, scenario):
     assert cluster.check_replication(scenario, for_s=20).acknowledged > 0

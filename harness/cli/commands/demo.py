@@ -26,6 +26,7 @@ from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.machine.launcher.signal_wakeup import wait_for_signal
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
+from cutheal.harness.nodecore_program.variants import DOCUMENTED, nodecore_variant
 
 PHASE_TITLES = {
     STEADY_PHASE: "1. Before the partition",
@@ -68,7 +69,8 @@ def run(arguments: argparse.Namespace) -> int:
     verify_by = arguments.verify_by
     config = {} if verify_by == DEFAULT_VERIFY_BY else {"verify_by": verify_by}
     with command_session(arguments) as session, ExitStack() as stack:
-        cluster = session.cluster(ClusterSpec(nodes=3, config=config), owner="cutheal demo")
+        spec = ClusterSpec(nodes=3, config=config, variant=nodecore_variant(DOCUMENTED, cp=False))
+        cluster = session.cluster(spec, owner="cutheal demo")
         if not arguments.json:
             _print_introduction(session, cluster, verify_by)
         if arguments.live:
@@ -97,7 +99,7 @@ def _web_ui(cluster: Cluster, config: dict[str, str]) -> Iterator[None]:
     from cutheal.harness.interactive.control_api import serve_control_api  # noqa: PLC0415 - takes 0.1 s, and only --live needs it
     from cutheal.harness.interactive.recorded_session import ClusterSetup  # noqa: PLC0415
 
-    mark_arguments, command_line = {"nodes": "3"}, "cutheal demo --live"
+    mark_arguments, command_line = {"nodes": "3", "profile": json.dumps(DOCUMENTED)}, "cutheal demo --live"
     if config:
         mark_arguments["config"] = json.dumps(config)
         command_line += f" --verify-by {config['verify_by']}"

@@ -153,7 +153,7 @@ def test_state_endpoint_reports_members_and_services(client: WsgiClient) -> None
         GET /cutheal/state -> having {"digest": "d41d8cd98f00b204e9800998ecf8427e"}
         POST instance?A1&metadata=k=v -> ok
         GET /cutheal/state?data=false -> {
-            "name": "s1", "address": "127.0.0.1:8848", "profile": "documented", "loaded": true,
+            "name": "s1", "address": "127.0.0.1:8848", "profile": "corrected", "loaded": true,
             "stalled": false, "members": [{"address": "127.0.0.1:8848", "state": "UP", "reports_failed": 0}],
             "ring": ["127.0.0.1:8848"], "pending": 0, "calls": 0, "merges_owed": [], "requests": 0}
         GET /cutheal/state -> having {"services": {"public##DEFAULT_GROUP@@a": [

@@ -41,6 +41,15 @@ def test_flags_cover_every_setting_that_the_harness_uses() -> None:
     assert (settings.timings.verify_s, settings.limits.client_threads) == (10.0, 8)
 
 
+@pytest.mark.parametrize(
+    ("flags", "profile"), [([], Profile.CORRECTED), (["--set", "verify_by=checksums"], Profile.DOCUMENTED)]
+)
+def test_the_default_profile_is_corrected_unless_checksums_rule_it_out(
+    flags: list[str], profile: Profile
+) -> None:
+    assert parse(flags).profile is profile
+
+
 def test_verify_by_comes_from_the_file_unless_the_command_line_sets_it(tmp_path: Path) -> None:
     (tmp_path / "node.toml").write_text('verify_by = "checksums"')
     flags = ["--config", str(tmp_path / "node.toml")]
