@@ -1,4 +1,4 @@
-"""A test that has returned has not passed yet: its teardown reports crashes, unstarted faults and leaks."""
+"""A test that has returned has not passed yet: crashes, unstarted faults and leaks still fail it."""
 
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -25,9 +25,12 @@ def test_each_problem_is_an_error_of_exactly_the_test_that_caused_it(inner, pyte
     result = inner("--junitxml=results.xml", test=CHECKS.read_text())
     expected, found = {}, {}
     for case in ET.parse(pytester.path / "results.xml").iter("testcase"):
-        name, errors = case.get("name"), "".join(error.text for error in case.iter("error"))
+        problems = (*case.iter("error"), *case.iter("failure"))
+        name, errors = case.get("name"), "".join(problem.text for problem in problems)
         expected[name] = [part for start, part in ERRORS.items() if name.startswith(start)]
         found[name] = [part for part in ERRORS.values() if part in errors]
     assert found
     assert found == expected
-    result.assert_outcomes(passed=len(expected), errors=sum(map(bool, expected.values())))
+    gaps = sum(name.startswith("test_unstarted_fault") for name in expected)
+    errors = sum(map(bool, expected.values())) - gaps
+    result.assert_outcomes(passed=len(expected) - gaps, failed=gaps, errors=errors)

@@ -4,7 +4,7 @@ Those are optional parts, which `ClusterParts` imports when a test first uses th
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +22,7 @@ from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
+from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.verdicts import Case, Observation, Observations
 
 if TYPE_CHECKING:
@@ -93,16 +94,23 @@ class ClusterParts:
         return Triggers(self)
 
     def end_triggers(self, *, requires_events: bool) -> None:
-        """Disarm what the test has left waiting for an event, and optionally raise if that never came."""
+        """Disarm what the test has left waiting for an event, and optionally observe that it never came."""
         all_armed = self.armed_faults.copy()
         self.armed_faults.clear()
-        with ExitStack() as steps:
+        with self._observing_unstarted(), ExitStack() as steps:
             for armed in all_armed:
                 if requires_events:
                     steps.callback(armed.require_started)
                 steps.callback(armed.disarm)
             for cut in self.faults.selective_cuts() if requires_events else ():
                 steps.callback(cut.heal)
+
+    @contextmanager
+    def _observing_unstarted(self) -> Iterator[None]:
+        try:
+            yield
+        except FaultNotApplied as error:
+            self.observations.add(Case.UNSTARTED_FAULT, str(error))
 
     def create_nemesis(self) -> "NemesisFactory":
         """Return the object behind `Cluster.nemesis`, whose record begins when the test got the cluster."""

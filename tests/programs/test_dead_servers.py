@@ -171,7 +171,8 @@ def test_a_server_may_close_its_port(start):
     assert take_doubtful_exits(cluster) == []
 
 
-def test_a_manager_may_stop_its_server_which_is_only_noted(start):
+@pytest.mark.cutheal_accept("failed-service")
+def test_a_server_that_its_manager_has_stopped_is_a_gap_and_no_crash(start):
     cluster = start(MANAGER)
     end_server(cluster, "/exit")
     cluster.run_for(2 * IDLE_REAL_S)
@@ -203,7 +204,7 @@ def test_ends_right_after_the_server(cluster_factory, script):
 """
 
 
-def test_the_end_of_a_test_reports_a_dead_server_and_notes_a_doubtful_one(inner):
+def test_the_end_of_a_test_reports_a_dead_server_and_a_doubtful_one_as_a_gap(inner):
     result = inner(test=INNER.format(scripts=[LEAVES_PROCESSES["the script goes on"], MANAGER]))
-    result.assert_outcomes(passed=2, errors=1)
-    result.stdout.fnmatch_lines(["cutheal: *: 1, first *manager*: *s1*", "ERROR *script*"])
+    result.assert_outcomes(passed=1, errors=1, failed=1)
+    result.stdout.fnmatch_lines(["FAILED *manager* - inconclusive*", "ERROR *script*"])

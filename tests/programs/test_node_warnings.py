@@ -9,6 +9,7 @@ import pytest
 
 from cutheal import Command, ExternalProgram, LogLine, ProgramError, Wsgi
 from cutheal.harness.machine.logs.dead_threads import dead_threads
+from cutheal.verdicts import Rating
 from tests.programs import careless_node
 
 ARGV = [sys.executable, careless_node.__file__, "{host}", "{port}"]
@@ -32,7 +33,7 @@ def warnings_after(cluster, code, names=None):
         cluster[name].api.post("/", code)
     warnings = cluster.parts.node_warnings
     warnings.look()
-    return warnings.take_dead_threads() + warnings.shared_files()
+    return [death.text for death in warnings.take_dead_threads()] + warnings.shared_files()
 
 
 @pytest.mark.parametrize("launcher", LAUNCHERS)
@@ -77,6 +78,80 @@ def test_a_thread_is_reported_although_the_application_has_its_own_excepthook(st
     assert cluster["s1"].api.post("/", "result = len(seen), threading.excepthook is own").text == "(1, True)"
 
 
+START = {
+    "thread": """
+go = threading.Event()
+worker = threading.Thread(target=lambda: go.wait() / 0)
+worker.start()
+""",
+    "task": """
+async def work():
+    is_running.set()
+    await asyncio.to_thread(go.wait) / 0
+async def main():
+    task = asyncio.create_task(work())
+    await asyncio.wait([task])
+    await outlast_look()
+go, is_running = threading.Event(), threading.Event()
+worker = threading.Thread(target=asyncio.run, args=[main()])
+worker.start()
+is_running.wait()
+""",
+}
+END = "go.set(); worker.join()"
+STEPS = {
+    "cut": lambda cluster: cluster.isolate("s2").heal(),
+    "kill": lambda cluster: cluster["s2"].kill(),
+    "pause": lambda cluster: cluster["s2"].pause(),
+}
+
+
+@pytest.mark.parametrize(
+    ("launcher", "kind", "steps", "rating"),
+    [
+        ("wsgi", "thread", "start cut end", Rating.VIOLATION),
+        ("command", "thread", "start kill end", Rating.VIOLATION),
+        ("wsgi", "task", "start pause end", Rating.VIOLATION),
+        ("wsgi", "thread", "cut start end", Rating.FACT),
+        ("wsgi", "task", "kill start end", Rating.FACT),
+        ("wsgi", "thread", "start end kill", Rating.FACT),
+        ("without-hooks", "thread", "start kill end", Rating.GAP),
+        ("without-hooks", "thread", "start end kill", Rating.FACT),
+    ],
+)
+def test_a_death_is_a_violation_only_if_the_thread_was_running_before_a_fault(
+    start, launcher, kind, steps, rating
+):
+    cluster = start(launcher, nodes=2)
+    for step in steps.split():
+        if step in STEPS:
+            STEPS[step](cluster)
+        else:
+            cluster["s1"].api.post("/", START[kind] if step == "start" else END)
+    cluster.parts.node_warnings.look()
+    assert [death.rating for death in cluster.parts.node_warnings.take_dead_threads()] == [rating]
+
+
+DIES_IN_SHUTDOWN = """
+import signal, threading
+go = threading.Event()
+worker = threading.Thread(target=lambda: go.wait() / 0)
+worker.start()
+signal.signal(signal.SIGTERM, lambda *_: go.set())
+print("working", flush=True)
+worker.join()
+"""
+
+
+@pytest.mark.parametrize("options", [[], ["-I"]], ids=["with-hooks", "without-hooks"])
+def test_a_death_in_the_shutdown_of_its_own_node_is_a_fact(cluster_factory, options):
+    command = Command([sys.executable, *options, "-c", DIES_IN_SHUTDOWN])
+    cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("working")), nodes=1)
+    cluster["s1"].terminate()
+    cluster.parts.node_warnings.look()
+    assert [death.rating for death in cluster.parts.node_warnings.take_dead_threads()] == [Rating.FACT]
+
+
 WORKER_WITH_OWN_LOG = """
 import sys, threading
 sys.stderr = open("worker.log", "a")
@@ -92,8 +167,8 @@ def test_a_thread_is_reported_although_its_node_has_no_socket_and_logs_to_a_file
     command = Command([sys.executable, "-c", WORKER_WITH_OWN_LOG])
     cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("working")), nodes=1)
     cluster.parts.node_warnings.look()
-    (line,) = cluster.parts.node_warnings.take_dead_threads()
-    assert "ZeroDivisionError" in line
+    (death,) = cluster.parts.node_warnings.take_dead_threads()
+    assert "ZeroDivisionError" in death.text
 
 
 def test_a_dead_thread_of_a_child_process_is_found_in_the_log(start):

@@ -195,6 +195,8 @@ def test_it(shared, exits):
 
 
 def test_the_summary_counts_the_restarts_of_each_test_of_a_shared_cluster(inner: InnerRun) -> None:
-    result = inner(test=SHARED.format(server=SERVER))
+    result = inner("-v", test=SHARED.format(server=SERVER))
     result.assert_outcomes(passed=3)
-    result.stdout.fnmatch_lines(["cutheal: *restart=*: 2", "*test_it?2?: s1 * 2x*", "*test_it?1?: s1 * 1x*"])
+    result.stdout.fnmatch_lines(
+        ["cutheal: *test_it?1?:", "  s1 * 1x*", "cutheal: *test_it?2?:", "  s1 * 2x*"]
+    )

@@ -67,11 +67,11 @@ def test_logs_must_catch_up_unless_the_cluster_is_new(roster, waits, data, distu
     assert roster.is_at(end_s)
 
 
-def test_an_excused_difference_is_noted_once_instead_of_failing(roster, waits):
+def test_an_excused_difference_is_a_gap_instead_of_a_failed_wait(roster, waits):
     for node in roster.nodes:
         node.views = {0: with_log(node.name, is_leader=False)}
     assert waits.wait_converged(within_s=1) == roster.nodes
-    assert [len(waits.remarks.take()), len(waits.remarks.take())] == [1, 0]
+    assert [len(waits.doubtful_data.take(0)), len(waits.doubtful_data.take(0))] == [1, 0]
 
 
 def test_a_poll_that_does_not_finish_has_no_excuse(roster, waits):

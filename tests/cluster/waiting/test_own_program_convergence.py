@@ -3,7 +3,6 @@
 import json
 from dataclasses import dataclass, field, replace
 from functools import partial
-from time import monotonic
 from unittest.mock import patch
 
 import pytest
@@ -66,6 +65,7 @@ def test_equal_errors_and_redirects_are_not_data(cluster_factory, connect, reade
 @pytest.mark.parametrize(
     "target", ["/data/", "/v2", "http://localhost:{0.port}/v2", "http://{0.client_address}/v2"]
 )
+@pytest.mark.cutheal_accept("unchecked-data", reason="a route that has moved looks like a login page")
 def test_an_own_client_may_follow_a_redirect_to_the_same_node_and_handle_a_404(cluster_factory, target):
     def read(api):
         return api.get("/data").json() | {"is_present": api.get("/absent").ok}
@@ -119,7 +119,7 @@ def test_data_with_a_cycle_converges_only_if_it_is_equal(cluster_factory, build)
 
 
 @pytest.mark.cluster(nodes={"s1": PRIMARY, "s2": PAGES, "s3": PAGES})
-def test_a_node_without_a_peer_gets_a_warning_unless_nodes_are_named(cluster):
+def test_a_wait_is_a_gap_if_it_compared_no_two_nodes_or_left_out_a_named_one(cluster):
     s1, s2, s3 = cluster.nodes
     take_warnings = partial(take_unchecked, cluster)
     serve(s1, {"color": "red"})
@@ -127,8 +127,11 @@ def test_a_node_without_a_peer_gets_a_warning_unless_nodes_are_named(cluster):
     assert "s1 has red" in failure_of(cluster, nodes=cluster.nodes)
     assert take_warnings() == []
     cluster.wait_converged(within_s=0)
-    (warning,) = take_warnings()
-    assert "compared s1" in warning
+    assert take_warnings() == [], "s2 and s3 have been compared"
+    s3.pause()
+    cluster.wait_converged(within_s=0)
+    assert ["compared s1" in gap for gap in take_warnings()] == [True, False]
+    s3.resume()
     s1.kill()
     cluster.wait_converged(within_s=0, nodes=cluster.nodes)
     (warning,) = take_warnings()
@@ -210,24 +213,21 @@ def test_named_followers_are_compared_up_to_the_log_of_their_leader(cluster):
 @pytest.mark.parametrize(
     ("writes", "has_data", "warns"), [(True, False, True), (True, True, False), (False, False, False)]
 )
-def test_data_that_stays_empty_in_a_test_that_writes_gets_a_remark(cluster, writes, has_data, warns):
-    began = monotonic()
+def test_data_that_stays_empty_in_a_test_that_writes_is_a_gap(cluster, writes, has_data, warns):
     for body in ({"a": 1}, {}) if writes else ():
         for node in cluster.nodes:
             serve(node, body, path="/data" if has_data else "/elsewhere")
         cluster.wait_converged(within_s=0)
     cluster["s1"].api.get("/data")
     cluster.wait_converged(within_s=0)
-    cluster.parts.review(began)
     assert ["data=" in remark for remark in take_unchecked(cluster)] == [True] * warns
 
 
 @pytest.mark.parametrize("reader", READERS)
 @pytest.mark.parametrize(("target", "warns"), [("/login", True), ("/changing", True), ("/data/", False)])
-def test_data_behind_a_redirect_to_another_path_gets_a_remark(cluster_factory, reader, target, warns):
+def test_data_behind_a_redirect_to_another_path_is_a_gap(cluster_factory, reader, target, warns):
     program = ExternalProgram(Wsgi(make_app), connect=OwnClient, no_answer=(OSError,), **READERS[reader])
     cluster = cluster_factory(program=program, nodes=2)
-    began = monotonic()
     for node in cluster.nodes:
         serve(node, {"page": "constant"}, target)
         serve(node, None, status=302, location=f"{target}?token=secret")
@@ -235,19 +235,16 @@ def test_data_behind_a_redirect_to_another_path_gets_a_remark(cluster_factory, r
         for node in cluster.nodes:
             serve(node, {"color": color}, "/changing")
         cluster.wait_converged(within_s=0)
-    cluster.parts.review(began)
     remarks = take_unchecked(cluster)
     assert [target in remark and "secret" not in remark for remark in remarks] == [True] * warns
 
 
 def test_a_redirect_hides_neither_another_path_nor_empty_data(cluster_factory):
     cluster = cluster_factory(program=replace(PAGES, connect=OwnClient), nodes=2)
-    began = monotonic()
     for node in cluster.nodes:
         serve(node, {}, f"/login-{node.name}")
         serve(node, None, status=302, location=f"/login-{node.name}")
     cluster.wait_converged(within_s=0)
-    cluster.parts.review(began)
     redirects, emptiness = take_unchecked(cluster)
     assert "/login-s1" in redirects
     assert "/login-s2" in redirects
