@@ -207,4 +207,4 @@ def test_ends_right_after_the_server(cluster_factory, script):
 def test_the_end_of_a_test_reports_a_dead_server_and_a_doubtful_one_as_a_gap(inner):
     result = inner(test=INNER.format(scripts=[LEAVES_PROCESSES["the script goes on"], MANAGER]))
     result.assert_outcomes(passed=1, errors=1, failed=1)
-    result.stdout.fnmatch_lines(["FAILED *manager* - inconclusive*", "ERROR *script*"])
+    result.stdout.fnmatch_lines(["inconclusive: * s1 *failed-service*", "FAILED *manager*", "ERROR *script*"])

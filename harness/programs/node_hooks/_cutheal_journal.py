@@ -161,12 +161,12 @@ def _count_faults() -> int:
 
 
 def _on_start(thread_or_task: Any) -> None:
-    vars(thread_or_task)[_FAULTS_AT_START] = _count_faults()
+    setattr(thread_or_task, _FAULTS_AT_START, _count_faults())
 
 
 def _record_death(thread_or_task: Any, subject: str, error: str) -> None:
     _record(DIED, subject, error)
-    if vars(thread_or_task).get(_FAULTS_AT_START, 0) < _count_faults():
+    if getattr(thread_or_task, _FAULTS_AT_START, 0) < _count_faults():
         _record(OUTLIVED, subject, error)
 
 

@@ -3,7 +3,7 @@
 from cutheal.harness.search.replay_case import ReplayCase
 
 
-def test_a_trigger_that_is_left_waiting_is_an_error_unless_the_test_is_skipped(inner):
+def test_a_trigger_that_is_left_waiting_is_a_gap_unless_the_test_is_skipped(inner):
     result = inner(
         test="""
         pytestmark = pytest.mark.cluster(nodes=1)
@@ -16,8 +16,8 @@ def test_a_trigger_that_is_left_waiting_is_an_error_unless_the_test_is_skipped(i
             pytest.skip("for another reason")
         """
     )
-    result.assert_outcomes(passed=1, errors=1, skipped=1)
-    result.stdout.fnmatch_lines(["*ERROR at teardown of test_left_armed*", "*'never logged'*"])
+    result.assert_outcomes(failed=1, skipped=1)
+    result.stdout.fnmatch_lines(["*_ test_left_armed _*", "inconclusive: *'never logged'*"])
 
 
 def test_the_report_and_the_bundle_show_a_triggered_kill(inner):
@@ -63,12 +63,12 @@ def test_a_fault_that_never_started_cannot_pass_unnoticed(inner):
             pass
         """
     )
-    result.assert_outcomes(passed=3, failed=1, errors=2)
+    result.assert_outcomes(passed=1, failed=3)
     result.stdout.fnmatch_lines(
         [
-            "*ERROR at teardown of test_hidden_by_an_expected_error*",
-            "*'never logged'*",
-            "*ERROR at teardown of test_no_fault_was_chosen*",
-            "*'never armed'*",
+            "*_ test_hidden_by_an_expected_error _*",
+            "inconclusive: *'never logged'*",
+            "*_ test_no_fault_was_chosen _*",
+            "inconclusive: *'never armed'*",
         ]
     )
