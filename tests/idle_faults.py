@@ -20,6 +20,7 @@ MACHINERY = tuple(
         "nodecore_program",
         "programs",
         "released",
+        "report",
         "workload",
     )
 )

@@ -114,7 +114,7 @@ def test_a_variable_keeps_its_node_across_an_election() -> None:
     body = generated_body(
         "s1 s2 s3",
         (KillNode(node="s2"), "s2 s3 s1"),
-        (AskNode(node="s1", command=("date",)), "s1 s3"),
+        (AskNode(node="s1", argv=("date",)), "s1 s3"),
         (Restart(node="s2"), "s1 s3"),
     )
     assert body == dedent("""\

@@ -30,6 +30,7 @@ from cutheal import Command, ExternalProgram
 SERVER = Command([sys.executable, "-m", "http.server", "8000"], netns=True)
 PROGRAM = ExternalProgram(SERVER, connect=lambda node: node, leader=lambda _: "s2", boot_real_s=120)
 
+@pytest.mark.cutheal_accept("idle-fault")
 @pytest.mark.cluster(program=PROGRAM, nodes=2)
 def test_hits_a_follower(cluster):
     cluster.wait_leader(within_s=60)
