@@ -22,3 +22,8 @@ def take_doubtful_exits(cluster):
     cluster.parts.waits.final_check()
     cluster.parts.waits.observe_exited_servers()
     return take_observed(cluster, Case.FAILED_SERVICE, Case.DETAIL)
+
+
+def failed_tests(result):
+    """Return the names of the tests that have failed in an inner run with `-rf`."""
+    return {line.split("::")[1].split()[0] for line in result.outlines if line.startswith("FAILED ")}

@@ -5,6 +5,7 @@ Every cut and every heal is verified before the call returns.
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Protocol, cast
 
 from msgspec import structs
@@ -23,6 +24,7 @@ from cutheal.harness.faults.facts import FaultFacts, FaultKind
 from cutheal.harness.faults.model import NetworkFault
 from cutheal.harness.faults.selector import describe_selected_cut
 from cutheal.harness.faults.topology import Grudge, groups
+from cutheal.harness.network.traffic_wait import await_traffic
 from cutheal.harness.programs.protocol import Capability
 
 if TYPE_CHECKING:
@@ -116,7 +118,8 @@ class ClusterFaults:
     def heal(self) -> None:
         """Heal every network, clock and disk fault, and verify the result."""
         active = [fault for fault in self.injected if fault.ended is None]
-        steps = [fault.heal for fault in active if not fault.edges]
+        steps = [fault.await_traffic for fault in active]
+        steps += [fault.heal for fault in active if not fault.edges]
         steps.append(self._deployment.links.heal_all)
         errors = []
         for step in steps:
@@ -164,6 +167,8 @@ class ClusterFaults:
         self._deployment.node_warnings.before_fault()
         if selector is None:
             fault = self._deployment.links.cut(grudge.edges, cut, description, self._explain)
+            is_idle = partial(self._deployment.links.is_idle, fault)
+            fault.traffic_wait = partial(await_traffic, fault, is_idle, self._deployment.timeouts.time_scale)
         else:
             network = require_switch(
                 self._deployment.links, "selecting requests with matching=, times= or after="
@@ -174,6 +179,7 @@ class ClusterFaults:
         try:
             self.record(fault)
         except BaseException:  # The caller never gets the fault, and so could not heal it.
+            fault.traffic_wait = None
             fault.heal()
             raise
         return fault

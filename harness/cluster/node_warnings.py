@@ -1,18 +1,15 @@
 """Observes what the nodes of the user's own programs do unnoticed."""
 
-from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from cutheal.excerpt import join_words
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.shared_files import describe_shared_files
-from cutheal.harness.faults.topology import Edge
-from cutheal.harness.programs.protocol import names_of_container, uses_only_links
+from cutheal.harness.programs.protocol import names_of_container
 from cutheal.verdicts import Observation
 
 
 class NodeWarnings:
-    """Watches the nodes of the cluster in a directory for dead threads, shared files and unseen bypasses."""
+    """Watches the nodes of the cluster in a directory for dead threads and shared files."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -57,24 +54,6 @@ class NodeWarnings:
         """Describe the data files that `look` has found several nodes to use."""
         journals = {node.name: node.lifecycle.journal for node in self._nodes}
         return describe_shared_files(journals, self._started_ns, self._ready_ns or self._started_ns)
-
-    def unseen_bypasses(self, cut_edges: Iterable[Edge], journaled: Collection[str]) -> list[str]:
-        """Name the nodes that could have connected around the proxies of a cut without being noticed.
-
-        The `journaled` nodes report every connection. The others are polled, which misses short ones.
-        """
-        names = {node.name for node in self._nodes}
-        separated = {name for edge in cut_edges if names.issuperset(edge) for name in edge}
-        unseen = [
-            node.name
-            for node in self._nodes
-            if node.name in separated and node.name not in journaled and not uses_only_links(node.program)
-        ]
-        if not unseen:
-            return []
-        return [
-            f"cutheal can miss connections of {join_words(unseen)} in proxy mode, but not with netns=True"
-        ]
 
     def _file_time_ns(self) -> int:
         """Read the clock that dates files. It lags behind `time.time()`, which a test may have frozen."""

@@ -17,10 +17,8 @@ from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.waits import Waits
 from cutheal.harness.faults.idle_faults import idle_faults
 from cutheal.harness.faults.operation import MethodCall
-from cutheal.harness.faults.topology import Edge
 from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.processes.process import ProcessState
-from cutheal.harness.network.proxies.link_network import LinkNetwork
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.verdicts import Case, Observation, Observations
@@ -223,28 +221,22 @@ class ClusterParts:
         untested = self.faults.take_untested()
         if has_passed:  # A failure may have cut a fault short.
             self.observations.add(Case.UNSTARTED_FAULT, *untested)
-            self.observations.add(Case.UNWATCHED_BYPASS, *self._unseen_bypasses(edges))
             self.observations.extend(self._idle_faults(since))
             self.waits.observe_exited_servers()
+        self.observations.extend(self.deployment.links.review_bypasses(has_passed=has_passed))
 
     def _idle_faults(self, since: float) -> Iterator[Observation]:
-        if count_traffic := getattr(self.deployment.links, "count_traffic", None):
-            with suppress(LinkServerDied):  # That fails the test by itself.
-                count_traffic()  # of the cuts that the test has left active
         faults = [fault for fault in self.faults.injected if fault.active_since >= since]
+        with suppress(LinkServerDied):  # That fails the test by itself.
+            for fault in faults:
+                fault.await_traffic()
+            self.deployment.links.count_traffic()  # of the cuts that the test has left active
         has_stopped_node = any(
             at >= since and condition is not ProcessState.RUNNING
             for node in (*self.deployment.nodes, *self.deployment.removed)
             for at, condition in node.conditions
         )
         return idle_faults(faults, has_nemesis_stopped_node=has_stopped_node)
-
-    def _unseen_bypasses(self, edges: list[Edge]) -> list[str]:
-        links = self.deployment.links
-        if not isinstance(links, LinkNetwork):
-            return []
-        journaled = links.bypass_monitor.journals.names if links.bypass_monitor else ()
-        return self.node_warnings.unseen_bypasses(edges, journaled)
 
     def take_observations(self) -> list[Observation]:
         """Return the observations that no test has been given yet, and forget them."""

@@ -91,6 +91,8 @@ class ActiveFault:
         """Whether a nemesis injected it. Such a fault may well find nothing to affect."""
         self.is_exempt = False
         """Whether cutheal's own code reports `had_no_effect` itself."""
+        self.traffic_wait: Callable[[], object] | None = None
+        """Waits a little for traffic if a cut has met none. It is called once, before the cut is judged."""
         self.on_hidden_error: Callable[[Exception], object] = lambda _: None
         """Called with the error of a heal that the block's own exception has reduced to a note."""
         self.watchers: list[Callable[[float], None]] = []
@@ -114,6 +116,7 @@ class ActiveFault:
     def __exit__(self, _kind: object, raised: BaseException | None, *_: object) -> None:
         if raised is not None:
             mark_block_exit(raised)
+            self.traffic_wait = None
         try:
             if isinstance(raised, Exception) and self.ended is None:
                 raised.add_note(f"raised while {self.description} was active{self._explained(raised)}")
@@ -130,6 +133,8 @@ class ActiveFault:
     def heal(self) -> None:
         """End the fault, and verify that the links that no other fault affects work again.
 
+        In a test, a cut that has met no traffic first waits for some, for up to three scaled seconds.
+
         Example:
             fault = cluster.isolate(s1)
             fault.heal()
@@ -139,7 +144,16 @@ class ActiveFault:
             TargetNotAnswering: A node does not respond, even when its proxies are bypassed.
             LinkServerDied: The proxy backend has exited.
         """
-        self._heal(self)
+        try:
+            self.await_traffic()
+        finally:
+            self._heal(self)
+
+    def await_traffic(self) -> None:
+        """Wait a little for traffic, if this is an active cut that has met none and has not waited yet."""
+        wait, self.traffic_wait = self.traffic_wait, None
+        if wait and self.ended is None:
+            wait()
 
     def record_end(self, at: float | None = None) -> None:
         """Record that healing begins now, or that the fault ended at the time `at`."""

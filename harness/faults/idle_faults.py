@@ -33,9 +33,9 @@ def idle_faults(faults: Sequence[ActiveFault], *, has_nemesis_stopped_node: bool
             yield Observation(Case.IDLE_FAULT, f"{_describe(first)}; {_advice(first)}")
         else:
             yield from (Observation(Case.DETAIL, _describe(fault)) for fault in group if fault.had_no_effect)
-        if not first.is_scheduled and first.why_not_counted:
-            doubt = f"it is not known whether {first.description} met any traffic: {first.why_not_counted}"
-            yield Observation(Case.DETAIL, doubt)
+        if not any(fault.had_no_effect is False for fault in group):
+            for reason in filter(None, (fault.why_not_counted for fault in group)):
+                yield Observation(Case.PLATFORM_LIMIT, f"a cut may have met no traffic: {reason}")
 
 
 def _group_of(fault: ActiveFault) -> object:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from itertools import count
 
 from cutheal.clock import monotonic
@@ -17,6 +18,7 @@ from cutheal.harness.link.shared_link import SharedLink
 from cutheal.harness.network.forwarding.preview import is_tls, preview
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.network.proxies.verification.targets import TargetNotAnswering
+from cutheal.harness.network.traffic_wait import await_traffic
 
 __tracebackhide__ = True  # an error is shown at the test's own line
 
@@ -24,6 +26,8 @@ CLIENT = "client"
 """What reports call everything that connects through a link."""
 
 ACCEPT_TIMEOUT_S = 2.0
+
+_UNKNOWN_TRAFFIC = "the kernel does not report every attempt to connect that it has refused or dropped"
 
 _rule_ids = count(1)
 
@@ -72,6 +76,8 @@ class FaultInjector:
         link.execute(commands.AddRule(link.id, rule_id, rule))
         link.rules[rule_id] = rule
         fault.active_since = monotonic()
+        if rule.selector is None:
+            fault.traffic_wait = partial(await_traffic, fault, partial(self._is_idle, rule_id))
         self._on_inject(fault)
         return fault
 
@@ -94,6 +100,11 @@ class FaultInjector:
         finally:
             rule_ids = self._half_open_rules.union(rule_id for rule_id, _ in self._undecided.values())
             self.link.execute(commands.ForgetRules(self.link.id, frozenset(rule_ids)))
+
+    def _is_idle(self, rule_id: int) -> bool:
+        """A cut that has broken an idle connection is not, because its client may notice that later."""
+        outcome: RuleCounts | None = self.link.execute(commands.MeasureRule(self.link.id, rule_id))
+        return outcome is not None and outcome.affected_traffic is False and not outcome.may_affect_later
 
     def _check_server(self) -> None:
         """Refuse to cut the link to a server that is stuck, since the test would blame the cut for that."""
@@ -128,6 +139,7 @@ class FaultInjector:
 def _record_outcome(fault: LinkFault, rule: LinkRule, outcome: RuleCounts) -> None:
     fault.hits = outcome.hits
     fault.had_no_effect = None if outcome.affected_traffic is None else not outcome.affected_traffic
+    fault.why_not_counted = _UNKNOWN_TRAFFIC if fault.had_no_effect is None else None
     if rule.selector is not None:
         fault.impact = f"affected {pluralize(outcome.hits, 'request')}"
     else:

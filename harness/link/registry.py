@@ -99,10 +99,12 @@ class ServerLinks:
 
     def review(self, since: float) -> Iterator[Observation]:
         """Return the observations about the faults that were injected after a CLOCK_MONOTONIC time."""
+        faults = [fault for fault in self.cuts if fault.active_since >= since]
         if self._proxy.is_running:  # otherwise the fixture reports its death when it heals
+            for fault in faults:
+                fault.await_traffic()
             for injector in self._injectors:
                 injector.count_traffic()
-        faults = [fault for fault in self.cuts if fault.active_since >= since]
         return idle_faults(faults, has_nemesis_stopped_node=False)
 
     def messages_since(self, time_ns: int) -> dict[str, list[Message]]:

@@ -19,6 +19,7 @@ from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.proxies.advertised.address_proxy_process import RootPids
 from cutheal.harness.network.proxies.toxiproxy_api import ToxiproxyApi
 from cutheal.harness.programs.plan import NodePlan, Ports
+from cutheal.verdicts import Observation
 
 if TYPE_CHECKING:
     from toxiproxy import Toxiproxy
@@ -90,6 +91,15 @@ class Network(Protocol):
 
     def heal_all(self) -> None:
         """Heal every cut."""
+
+    def count_traffic(self) -> None:
+        """Set `had_no_effect` of the cuts that are still active, by the traffic so far."""
+
+    def is_idle(self, fault: ActiveCut) -> bool:
+        """Return whether an active cut is known to have met no traffic so far."""
+
+    def review_bypasses(self, *, has_passed: bool) -> list[Observation]:
+        """Observe what could have gone around the cuts unnoticed, when a test has ended."""
 
     def describe_cut_links(self) -> tuple[str, ...]:
         """Return one line for each link that a fault currently affects."""

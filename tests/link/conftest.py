@@ -7,12 +7,6 @@ from tests.fixtures.conftest import inner, link_server  # noqa: F401
 from tests.link.ends import Ends, accept_and_close
 
 
-@pytest.fixture(autouse=True)
-def _keep_idle_cuts_out_of_the_summary(monkeypatch):
-    """Many tests here cut an idle link on purpose."""
-    monkeypatch.setattr("cutheal.fixtures.reporting.ineffective_faults.links_of", lambda _item: None)
-
-
 @pytest.fixture
 def make_ends():
     """Return a function that puts a link, made by the function that it is given, before a new listener."""

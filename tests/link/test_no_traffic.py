@@ -7,6 +7,7 @@ from itertools import product
 import pytest
 
 from tests.link.ends import SILENCE_S, abort, assert_silent, exchange
+from tests.observations import failed_tests
 
 pytestmark = pytest.mark.usefixtures("needs_packet_drop")
 
@@ -82,7 +83,7 @@ def test_an_attempt_to_connect_is_never_reported_as_no_traffic(ends, kind, style
 
 
 PROJECT = """
-import socket
+import socket, threading
 import pytest
 
 @pytest.fixture
@@ -97,6 +98,13 @@ def test_bypassed(server):
 
 def test_left_active(server):
     server.cut("hold")
+
+@pytest.mark.parametrize("heals", [False, True])
+def test_used_late(server, heals):
+    server.cut("blackhole")
+    threading.Timer(0.5, lambda: socket.create_connection((server.host, server.port)).close()).start()
+    if heals:
+        server.heal()
 
 def test_used(server):
     with server.cut("blackhole"):
@@ -116,17 +124,7 @@ def test_broken(server, kind, later):
 """
 
 
-def test_the_summary_names_each_cut_that_affected_no_traffic(inner):
-    result = inner(test=PROJECT)
-    result.assert_outcomes(passed=7)
-    result.stdout.fnmatch_lines(
-        ["*::test_bypassed: *(blackhole)", "*::test_left_active: *(hold)", "*-idles?: *(reset)"]
-    )
-    for name in ("test_used", "sends", "reconnects"):
-        result.stdout.no_fnmatch_line(f"*{name}*")
-
-
-def test_strict_mode_fails_a_test_whose_cut_affected_no_traffic(inner):
-    result = inner("--cutheal-strict", test=PROJECT)
-    result.assert_outcomes(passed=6, failed=1, errors=2)
-    result.stdout.fnmatch_lines(["E *FaultNotApplied: *(blackhole)*"])
+def test_a_cut_that_affects_no_traffic_even_after_a_wait_fails_its_test(inner):
+    result = inner("-rf", test=PROJECT)
+    assert failed_tests(result) == {"test_bypassed", "test_left_active", "test_broken[reset-idles]"}
+    result.assert_outcomes(passed=6, failed=3)

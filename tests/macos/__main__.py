@@ -43,6 +43,7 @@ CORE_TESTS = (
     "tests/programs/test_node_warnings.py",
     "tests/programs/test_unchanged_nodes.py",
     "tests/network/proxies/test_borrowed_links.py",
+    "tests/network/proxies/test_watched_destinations.py",
     # The link fixture
     "tests/link/test_stream_faults.py",
     "tests/link/test_transparency.py",

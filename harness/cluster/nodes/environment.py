@@ -27,13 +27,16 @@ def is_ready_made(description: object) -> bool:
 
 
 def with_journal(launch: Launch, journal: Path) -> Launch:
-    """Make a process write a journal, if it is certain to remove the variables that ask for that."""
+    """Make a process write a journal, if it is certain to remove the variables that ask for that.
+
+    Any other process is marked, so that its network can watch it from the outside.
+    """
     variables = {hooks.JOURNAL_VARIABLE: str(journal)}
     if not (launch.entry or "").startswith(f"{RUNNER_MODULE}:"):
         own, directory = dict(launch.env), str(Path(hooks.__file__).parent)
         can_import = not (launch.user or os.pathsep in directory)  # Another user may be unable to read it.
         if launch.entry or not can_import or not _starts_python(launch.argv, own.get("PATH", os.defpath)):
-            return launch
+            return structs.replace(launch, destinations=f"{journal}{hooks.DESTINATIONS_SUFFIX}")
         variables["PYTHONPATH"] = os.pathsep.join(filter(None, (directory, own.get("PYTHONPATH"))))
         if "PYTHONPATH" in own:
             variables["CUTHEAL_PYTHONPATH"] = own["PYTHONPATH"]

@@ -64,7 +64,7 @@ class NodeJournal:
                 self._recorded_types |= {_type_of(detail), UNKNOWN_ERROR}
             elif kind == hooks.OUTLIVED:
                 self._has_met_fault[subject, detail] = True
-            elif kind != hooks.CONNECT:
+            else:
                 self.files[kind].add(os.path.realpath(subject))
         for death, follows_fault in logged:
             if _type_of(death[1]) not in self._recorded_types:

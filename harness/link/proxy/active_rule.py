@@ -27,6 +27,8 @@ class ActiveRule:
     disconnected: list[LingeringClose] = field(default_factory=list)
     """The idle clients whose connections it has closed. It has had an effect once one of them notices."""
     has_left_half_open: bool = False
+    may_have_refused: bool = False
+    """Whether a failed attempt to connect is unexplained. A later report of the kernel may explain it."""
     matches: int = 0
     uncounted_matches: int = 0
     hits: int = 0
@@ -80,7 +82,9 @@ class ActiveRule:
     def outcome(self) -> RuleCounts:
         """Return what the rule has done."""
         return RuleCounts(
-            affected_traffic=self.affected_traffic,
+            affected_traffic=None
+            if self.may_have_refused and not self.affected_traffic
+            else self.affected_traffic,
             may_affect_later=self.may_affect_later,
             matches=self.matches,
             uncounted_matches=self.uncounted_matches,

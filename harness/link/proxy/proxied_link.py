@@ -151,6 +151,7 @@ class ProxiedLink:
         for dropped in dropped_messages:
             self._state.transcript.add(dropped)
         self._syns_before.pop(rule, None)
+        rule.record_impact(None if rule.may_have_refused else False)
         if watch := self._refusal_watches.pop(rule, None):
             watch.close()
         rule.is_on = False
@@ -170,7 +171,9 @@ class ProxiedLink:
             rule.record_impact(self._listeners.dropped_syns() > self._syns_before[rule])
         if rule.is_on and rule.kind is CutKind.REFUSE:
             watch = self._refusal_watches.get(rule)
-            rule.record_impact(watch.has_refused() if watch else None)
+            has_refused = watch.has_refused() if watch else None
+            rule.may_have_refused = has_refused is None
+            rule.record_impact(bool(has_refused))
         return self._collect_dropped_messages(rule)
 
     def _has_client_noticed(self, rule: ActiveRule) -> bool:

@@ -23,7 +23,7 @@ from cutheal.harness.machine.disks.corruption import FileCorrupter
 from cutheal.harness.machine.disks.disk_control import BLOCK_SYNCS, NO_DISK
 from cutheal.harness.machine.disks.fuse_session import FuseSession
 from cutheal.harness.machine.disks.inodes import ROOT, DirectoryEntry
-from cutheal.harness.machine.disks.mount import ACK, FUSE_FD, diagnose_fuse
+from cutheal.harness.machine.disks.mount import ACK, FUSE_FD, SECCOMP_FD, diagnose_fuse
 from cutheal.harness.machine.disks.open_files import OpenFiles
 from cutheal.harness.machine.disks.recording.commands import REPLACING_COMMANDS, RecordingCommands
 from cutheal.harness.machine.disks.recording.recorder import Occasion
@@ -32,6 +32,7 @@ from cutheal.harness.machine.disks.sync_interception import supervise
 from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.machine.kernel import namespaces
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
+from cutheal.harness.machine.sockets.destination_watch import DestinationRecord
 
 _MESSAGE_BYTES_MAX = 1 << 16
 """Podman sends the state of its container along with the seccomp listener."""
@@ -89,7 +90,9 @@ class DiskServer:
                 self._sessions.append(session)
                 Thread(target=self._serve_mount, args=(session,), name="disk", daemon=True).start()
             else:
-                arguments = fd, self._sync, self._open_files.is_on_disk
+                path = message.split(b" ", 3)[3] if message.startswith(SECCOMP_FD) else b""
+                record = DestinationRecord(os.fsdecode(path)) if path else None
+                arguments = fd, self._sync, self._open_files.is_on_disk, record
                 Thread(target=supervise, args=arguments, name="syncs", daemon=True).start()
             with suppress(OSError):  # Podman does not wait for a response
                 connection.sendall(ACK)

@@ -7,6 +7,7 @@ descriptor. So the node's own process mounts the disk, and sends the descriptor 
 import os
 import socket
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -16,6 +17,7 @@ from cutheal.harness.machine.disks.open_files import SOURCE
 from cutheal.harness.machine.disks.sync_interception import install_sync_filter
 from cutheal.harness.machine.kernel import linux, namespaces
 from cutheal.harness.machine.kernel.namespace_diagnosis import Diagnosis, try_in_child
+from cutheal.harness.machine.sockets import destination_watch
 from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 
 DEVICE = "/dev/fuse"
@@ -51,12 +53,13 @@ def mount_disk(mount_point: Path) -> int:
     return fuse_fd
 
 
-def send_to_server(fd: int, server_socket: Path, kind: bytes = FUSE_FD) -> None:
+def send_to_server(fd: int, server_socket: Path, kind: bytes = FUSE_FD, path: str = "") -> None:
     """Pass a descriptor to the disk's process, and close it here. Raises OSError if that process is gone."""
-    with socket.socket(socket.AF_UNIX) as server, short_socket_path(server_socket) as path:
+    with socket.socket(socket.AF_UNIX) as server, short_socket_path(server_socket) as socket_path:
         try:
-            server.connect(path)
-            socket.send_fds(server, [b"%s %d %d" % (kind, os.getuid(), os.getgid())], [fd])
+            server.connect(socket_path)
+            message = b"%s %d %d %s" % (kind, os.getuid(), os.getgid(), os.fsencode(path))
+            socket.send_fds(server, [message], [fd])
             if server.recv(len(ACK)) != ACK:
                 raise ConnectionError(f"the disk's process at {server_socket} did not accept the descriptor")
         finally:
@@ -78,17 +81,30 @@ def attach(mount_point: str, server_socket: str) -> None:
     send_to_server(mount_disk(Path(mount_point)), Path(server_socket))
 
 
-def attach_and_watch_syncs(mount_point: str, server_socket: str) -> None:
+def attach_and_watch_syncs(mount_point: str, server_socket: str, destinations: str | None = None) -> None:
     """Mount a disk for this process and its descendants, and report their `sync()` calls to it."""
     attach(mount_point, server_socket)
-    watch_syncs(server_socket)
+    watch_syncs(server_socket, destinations)
 
 
-def watch_syncs(server_socket: str) -> None:
-    """Report the `sync()` and `syncfs()` calls of this process and its descendants to a disk."""
+def watch_syncs(server_socket: str, destinations: str | None = None) -> None:
+    """Report the `sync()` and `syncfs()` calls of this process and its descendants to a disk.
+
+    A process can have only one seccomp listener, so the disk also keeps the record of its `destinations`.
+    """
     try:
-        send_to_server(install_sync_filter(), Path(server_socket), SECCOMP_FD)
+        if destinations is None:
+            send_to_server(install_sync_filter(), Path(server_socket), SECCOMP_FD)
+            return
+        with ThreadPoolExecutor(1) as unfiltered:  # The filter would suspend the call that passes it on.
+            unfiltered.submit(os.getpid).result()
+            listener = install_sync_filter(destination_watch.RULES)
+            unfiltered.submit(
+                send_to_server, listener, Path(server_socket), SECCOMP_FD, destinations
+            ).result()
     except OSError as error:
+        if destinations:
+            destination_watch.DestinationRecord(destinations).add(f"{destination_watch.UNSUPPORTED} {error}")
         warning = f"cutheal: sync() has no effect on this simulated disk, but fsync() works: {error}"
         print(warning, flush=True)  # noqa: T201 - stdout is the node's log
 

@@ -8,12 +8,14 @@ import errno
 import json
 import os
 import select
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
+from threading import Thread
 from typing import Any
 
 from cutheal.harness.machine.kernel import seccomp
+from cutheal.harness.machine.sockets.destination_watch import DestinationRecord
 
 _SYSCALL_NAMES = ["sync", "syncfs"]
 _PODMAN_PROFILES = [Path(directory, "containers/seccomp.json") for directory in ("/etc", "/usr/share")]
@@ -41,22 +43,29 @@ def podman_profile(server_socket: str) -> dict[str, Any]:
     return profile | {"listenerPath": server_socket}
 
 
-def install_sync_filter() -> int:
+def install_sync_filter(other_rules: Sequence[seccomp.CallFilter] = ()) -> int:
     """Install the filter for this process and its descendants, and return its listener descriptor.
 
     Raises:
         OSError: The kernel or the architecture does not support it, or the process already has a listener.
     """
     try:
-        return seccomp.install_filter([seccomp.CallFilter(name) for name in _SYSCALL_NAMES])
+        rules = [*map(seccomp.CallFilter, _SYSCALL_NAMES), *other_rules]
+        return seccomp.install_filter(rules, defers_signals=bool(other_rules))
     except OSError as error:
         raise OSError(error.errno, f"cannot intercept sync(): {error.strerror}") from None
 
 
-def supervise(listener: int, sync: Callable[[], None], is_on_disk: Callable[[int, int], bool]) -> None:
+def supervise(
+    listener: int,
+    sync: Callable[[], None],
+    is_on_disk: Callable[[int, int], bool],
+    record: DestinationRecord | None = None,
+) -> None:
     """Call `sync` for each intercepted call, until all processes with the filter have exited.
 
     If `sync` raises OSError, the system call fails with it. A `syncfs` counts only if `is_on_disk(pid, fd)`.
+    The calls of the filter's other rules go to `record`.
     """
     poller = select.poll()
     poller.register(listener, select.POLLIN)
@@ -65,14 +74,19 @@ def supervise(listener: int, sync: Callable[[], None], is_on_disk: Callable[[int
         if events & (select.POLLHUP | select.POLLERR):
             break
         with suppress(OSError):  # the calling process was killed
-            _handle_notification(listener, sync, is_on_disk)
+            call = seccomp.Notification(listener)
+            if record is None:
+                _handle_sync(call, sync, is_on_disk)
+            elif call.syscall in _SYSCALL_NAMES:  # A slow sync must not hold up connections.
+                Thread(target=_handle_sync, args=(call, sync, is_on_disk), name="sync", daemon=True).start()
+            else:
+                record.examine(call)
     os.close(listener)
 
 
-def _handle_notification(
-    listener: int, sync: Callable[[], None], is_on_disk: Callable[[int, int], bool]
+def _handle_sync(
+    call: seccomp.Notification, sync: Callable[[], None], is_on_disk: Callable[[int, int], bool]
 ) -> None:
-    call = seccomp.Notification(listener)
     if call.syscall == "sync" or is_on_disk(call.thread_id, call.int_argument(0)):
         try:
             sync()

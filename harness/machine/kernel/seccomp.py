@@ -38,6 +38,8 @@ _NUMBERS_ON_X86_64_AND_AARCH64 = {
     "recvmsg": (47, 212),
     "seccomp": (317, 277),
     "select": (23, None),
+    "sendmmsg": (307, 269),
+    "sendmsg": (46, 211),
     "sendto": (44, 206),
     "setsockopt": (54, 208),
     "socket": (41, 198),
@@ -81,6 +83,8 @@ class CallFilter(NamedTuple):
     argument_index: int = 0
     mask: int = 0
     value: int = 0
+    is_negated: bool = False
+    """Whether it suspends the call if the two differ instead."""
 
 
 def syscall(name: str, *arguments: int | bytes) -> int:
@@ -134,7 +138,7 @@ def _compile(rules: Sequence[CallFilter]) -> list[tuple[int, int, int, int]]:
             verdict = [
                 (_BPF_LOAD_WORD, 0, 0, _DATA_ARGS + 8 * rule.argument_index),
                 (_BPF_AND, 0, 0, rule.mask),
-                (_BPF_JUMP_IF_EQUAL, 0, 1, rule.value),
+                (_BPF_JUMP_IF_EQUAL, int(rule.is_negated), int(not rule.is_negated), rule.value),
                 notify,
                 allow,
             ]

@@ -134,7 +134,8 @@ def _run_setup_hook(spec: ChildSpec) -> None:
     """Run the hook that needs this process's private mount namespace, such as mounting the node's disk."""
     if spec.launch.mount_setup:
         function, *arguments = spec.launch.mount_setup
-        _resolve_function(function)(*arguments)
+        destinations = spec.launch.destinations
+        _resolve_function(function)(*arguments, **({"destinations": destinations} if destinations else {}))
 
 
 def _set_cwd_and_name(spec: ChildSpec) -> None:
@@ -148,6 +149,10 @@ def _supervise(spec: ChildSpec, report_started: Callable[[int], None]) -> int:
     launch = spec.launch
     assert spec.signal_pipe_fd is not None, "a supervised launch has a signal pipe"
     linux.set_process_name(f"supervisor {launch.name}")
+    if launch.destinations and not launch.mount_setup:  # A process can have only one seccomp listener.
+        from cutheal.harness.machine.sockets import destination_watch  # noqa: PLC0415 - few commands need it
+
+        destination_watch.watch_descendants(launch.destinations, launch.argv)
     start = partial(_fork_entry, spec) if launch.entry else partial(execute, launch.argv, launch.user)
     supervisor = Supervisor(start, spec.signal_pipe_fd, may_leave_daemon=launch.is_service)
     report_started(supervisor.pid)

@@ -58,6 +58,7 @@ class Launch(Struct, frozen=True, kw_only=True):
             the program starts.
         is_service: Whether the command may daemonize. The daemon's exit then counts as the exit of the
             process.
+        destinations: The file in which `destination_watch` records where a command connects.
     """
 
     name: str
@@ -73,6 +74,7 @@ class Launch(Struct, frozen=True, kw_only=True):
     container: ContainerRef | None = None
     mount_setup: tuple[str, ...] = ()
     is_service: bool = True
+    destinations: str | None = None
 
     @property
     def is_supervised(self) -> bool:

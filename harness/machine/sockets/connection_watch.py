@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
+from cutheal.clock import monotonic
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.sockets import sock_diag
 from cutheal.harness.machine.sockets.socket_state import INET_DIAG_INFO, subscribe_to_destroyed_sockets
@@ -22,6 +23,9 @@ _BUFFER_BYTES = 1 << 22
 
 _HIDDEN_RATE = 0x7FFF_C0DE
 """A limit of 2 GB/s, which serves as a mark. Few settings of a socket are still reported when it is freed."""
+
+UNKNOWN_PORT = 0
+"""The port that the kernel reports for a socket whose blocking connect() has failed."""
 
 REPORT_DELAY_REAL_S = 0.1
 """How long the kernel may take to report a socket that has just been closed."""
@@ -41,6 +45,8 @@ class Usage(NamedTuple):
     port: int
     received: int
     sent: int
+    sent_bytes: int
+    """How many bytes the server has acknowledged since the connection began. The handshake counts as one."""
     is_new: bool = True
     silent_real_s: float = 0.0
     """How long it had heard nothing from the server when the kernel reported it. It is 0 if it never did."""
@@ -54,22 +60,22 @@ def hide_from_watches(sock: socket.socket) -> None:
 
 
 class ConnectionWatch:
-    """Watches the connections to some ports from now on.
+    """Watches the connections to some ports from now on, and those to others while they are open.
 
     Raises:
         OSError: The kernel does not report on sockets.
     """
 
-    def __init__(self, ports: Collection[int]) -> None:
-        self._ports = frozenset(ports)
+    def __init__(self, ports: Collection[int], while_open: Collection[int] = ()) -> None:
+        self._ports = frozenset((*ports, *while_open))
+        self._began = monotonic()
         self._closed: dict[bytes, Usage] = {}
-        self._has_overflowed = False
-        self.is_complete = True
-        """Whether the last result of `usage` covers every connection."""
+        self.has_overflowed = False
+        """Whether the kernel has dropped reports, so that connections may be missing."""
         self._kernel = subscribe_to_destroyed_sockets()
         try:
             self._kernel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
-            _receive_only(self._kernel, self._ports)
+            _receive_only(self._kernel, ports)
             self._at_start = self._open_connections()
         except BaseException:
             self.close()
@@ -79,19 +85,11 @@ class ConnectionWatch:
         """Return what each connection has carried since the start of the watch."""
         current = self._open_connections()
         self._read_closed()
-        # A socket that was reset is reported nowhere until its process closes it. So one that was open at the
-        # start may be missing, and one that turns up after a silence may be older than the watch.
-        undated = {
-            cookie
-            for cookie, usage in self._closed.items()
-            if cookie not in self._at_start and usage.silent_real_s > REPORT_DELAY_REAL_S
-        }
-        current |= {cookie: usage for cookie, usage in self._closed.items() if cookie not in undated}
-        self.is_complete = not (self._has_overflowed or undated) and self._at_start.keys() <= current.keys()
+        current |= self._closed
         for cookie in current.keys() & self._at_start.keys():
             now, before = current[cookie], self._at_start[cookie]
-            current[cookie] = Usage(
-                now.port, now.received - before.received, now.sent - before.sent, is_new=False
+            current[cookie] = now._replace(
+                received=now.received - before.received, sent=now.sent - before.sent, is_new=False
             )
         return list(current.values())
 
@@ -118,23 +116,31 @@ class ConnectionWatch:
     def _read_closed(self) -> None:
         while True:
             try:
-                self._closed |= self._by_cookie(filter(None, sock_diag.receive(self._kernel)))
+                closed = self._by_cookie(filter(None, sock_diag.receive(self._kernel)))
+                # A socket that was reset is listed nowhere until it is closed, which may be much later.
+                age_real_s = monotonic() - self._began + REPORT_DELAY_REAL_S
+                self._closed |= {
+                    cookie: usage
+                    for cookie, usage in closed.items()
+                    if cookie in self._at_start or usage.silent_real_s <= age_real_s
+                }
             except BlockingIOError:
                 return
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     raise
-                self._has_overflowed = True
+                self.has_overflowed = True
 
     def _by_cookie(self, entries: Iterable[sock_diag.Entry]) -> dict[bytes, Usage]:
         found = {}
         for entry in entries:
-            if entry.remote_port in self._ports and (info := entry.attribute(INET_DIAG_INFO)):
+            is_watched = entry.remote_port in self._ports and any(entry.remote_ip)
+            if is_watched and (info := entry.attribute(INET_DIAG_INFO)):
                 last_ack_ms, rate, acked_bytes, received, sent = _TCP_INFO.unpack_from(info)
-                silent_real_s = last_ack_ms / 1000 if acked_bytes else 0.0  # The handshake counts as a byte.
+                silent_real_s = last_ack_ms / 1000 if acked_bytes else 0.0
                 if rate != _HIDDEN_RATE:
                     found[entry.cookie] = Usage(
-                        entry.remote_port, received, sent, silent_real_s=silent_real_s
+                        entry.remote_port, received, sent, acked_bytes, silent_real_s=silent_real_s
                     )
         return found
 

@@ -132,6 +132,10 @@ class SocketTable(AbstractContextManager["SocketTable"]):
         found = self._dump(LISTENING, among)
         return [sock for sock in found if at is None or sock.local in (at, (ANY, at[1]))]
 
+    def datagram_sockets(self, among: Iterable[int]) -> list[Socket]:
+        """Return the UDP sockets that are bound. The remote port of one that is not connected is 0."""
+        return list(_sockets_without_diag(socket.IPPROTO_UDP, among=among))
+
     def close(self) -> None:
         """Close the netlink socket."""
         self._netlink.close()

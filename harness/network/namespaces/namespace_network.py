@@ -136,7 +136,11 @@ class NamespaceNetwork(SwitchFaults):
         if launch.user and argv != launch.argv:
             argv = (self.hosts.shim_for(launch.user), *argv[1:])
         return structs.replace(
-            launch, entry=entry, argv=argv, namespaces=self.hosts.namespaces_of(launch.name)
+            launch,
+            entry=entry,
+            argv=argv,
+            namespaces=self.hosts.namespaces_of(launch.name),
+            destinations=None,
         )
 
     def listening(self, name: str) -> dict[int, str]:

@@ -26,6 +26,7 @@ from cutheal.harness.network.namespaces.switch.switch_control import PacketCount
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.harness.programs.protocol import Unsupported
+from cutheal.verdicts import Observation
 
 _ALTERNATIVES = {
     CutKind.SLICE: "rate(kb)",
@@ -192,6 +193,18 @@ class SwitchFaults:
             for fault, watch_id in self._watch_ids.items():
                 with switch_must_respond():
                     record_counts(fault, self.hosts.switch.watch_counts(watch_id))
+
+    def is_idle(self, fault: ActiveCut) -> bool:
+        """Return whether an active cut of all traffic has met none so far."""
+        with self._lock:
+            return fault in self._faults and not self._faults[fault].had_traffic(self._counts())
+
+    def review_bypasses(self, *, has_passed: bool) -> list[Observation]:
+        """Raise FaultNotApplied if a test has passed, and a client has bypassed a cut that is active."""
+        with self._lock, suppress(LinkServerDied):  # That fails the test by itself.
+            for fault, state in self._faults.items() if has_passed else ():
+                self._check_not_bypassed(fault, state)
+        return []
 
     def reset_half_open(self) -> None:
         """Reset the connections that `half_open` has silenced, so that no client waits on them forever."""

@@ -95,6 +95,12 @@ class UdpLinks:
             self._lost_edges = edges_lost
             self._send_drop_rules()
 
+    def count_dropped(self, edges: Collection[Edge]) -> int:
+        """Return how many datagrams have been dropped on these edges, not counting probes."""
+        with self._lock:
+            names = [name for name, link in self._links.items() if (link.source, link.target) in edges]
+            return int(self._control.request(do="dropped", links=names)["count"]) if names else 0
+
     def inspect(self) -> VerificationResult:
         """Probe every link, and compare the results with the active cuts.
 

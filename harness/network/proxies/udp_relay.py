@@ -17,6 +17,8 @@ from cutheal.harness.machine.event_loop import EventLoop
 from cutheal.harness.machine.sockets.sockets import SocketAddress
 from cutheal.harness.network.forwarding.udp_sockets import DATAGRAM_BYTES_MAX, NatTable, open_udp_socket
 
+_PROBE = b"cutheal-probe"
+
 SENDERS_MAX = 16
 """A link normally has two senders, its source and the prober. The limit guards against stray traffic."""
 
@@ -52,10 +54,14 @@ class UdpRelay:
             case "close":
                 for name in command["links"]:
                     self._links.pop(name).close()
+            case "dropped":
+                return {"count": sum(self._links[name].dropped for name in command["links"])}
             case "status":  # report the configuration
                 return {name: [link.drops_requests, link.drops_replies] for name, link in self._links.items()}
             case unknown:
-                raise ValueError(f"expected open, set_upstream, set_drops, close or status, got {unknown!r}")
+                raise ValueError(
+                    f"expected open, set_upstream, set_drops, dropped, close or status, got {unknown!r}"
+                )
         return {}
 
 
@@ -70,6 +76,8 @@ class _RelayedLink:
         self.listen = address_text(*self._socket.getsockname())
         self.drops_requests = False
         self.drops_replies = False
+        self.dropped = 0
+        """How many of the source's datagrams it has dropped."""
 
     def set_upstream(self, upstream: SocketAddress) -> None:
         self._upstream = upstream
@@ -82,6 +90,7 @@ class _RelayedLink:
     def _forward_request(self, sock: socket.socket) -> None:
         datagram, sender = sock.recvfrom(DATAGRAM_BYTES_MAX)
         if self._upstream is None or self.drops_requests:
+            self.dropped += self.drops_requests and _PROBE not in datagram
             return
         outgoing = self._nat.socket_for(sender, lambda readable: self._forward_reply(readable, sender))
         outgoing.connect(self._upstream)  # accept replies from the upstream only

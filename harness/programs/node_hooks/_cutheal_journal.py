@@ -19,13 +19,12 @@ if TYPE_CHECKING:
     from typing import Any
 
 JOURNAL_VARIABLE = "CUTHEAL_JOURNAL"
-BARRED_SUFFIX = ".barred"
-"""The file with this suffix beside the journal lists the addresses to which a connection is recorded."""
+DESTINATIONS_SUFFIX = ".destinations"
+"""The file with this suffix beside the journal is the record that `destination_watch` describes."""
 FAULTS_SUFFIX = ".faults"
 """The file with this suffix grows by a byte before each fault. Unlike a clock, no fault distorts it."""
 
 READ, WRITE, LOG = "read", "write", "log"
-CONNECT = "connect"
 DIED, RETRACTED = "died", "retracted"
 OUTLIVED = "outlived"
 """It follows the entry of a death if a fault began while that thread or task was running."""
@@ -38,6 +37,8 @@ _GRACE_S = 0.02
 
 _journal = ""
 _files: set[tuple[str, str]] = set()
+_destinations: dict[str, bytes] = {}
+"""Each line of that record, with the list of ports for which it was written."""
 _watched_classes: set[type] = set()
 _failed_tasks: dict[tuple[str, str], Callable[[], Any]] = {}
 """A weak reference to each task that is on record, by its entry."""
@@ -81,10 +82,14 @@ def _contained(hook: Callable[..., None]) -> Callable[..., None]:
 
 
 def _record(kind: str, subject: str, detail: str = "") -> None:
-    """Open the journal each time, because a daemon closes the descriptors that it has inherited."""
-    descriptor = posix.open(_journal, os.O_WRONLY | os.O_APPEND)
+    _append(_journal, f"{(kind, subject, detail)!a}")
+
+
+def _append(path: str, line: str) -> None:
+    """Open the file each time, because a daemon closes the descriptors that it has inherited."""
+    descriptor = posix.open(path, os.O_WRONLY | os.O_APPEND)
     try:
-        posix.write(descriptor, f"{(kind, subject, detail)!a}\n".encode())
+        posix.write(descriptor, f"{line}\n".encode())
     finally:
         posix.close(descriptor)
 
@@ -119,34 +124,55 @@ def _text_of(path: Any) -> str:
     return name if isinstance(name, str) else name.decode(sys.getfilesystemencoding(), "surrogateescape")
 
 
-def _on_connect(sock: Any, address: Any) -> None:
-    if sock.type == sys.modules["_socket"].SOCK_STREAM:
-        _note_connection(address[0], address[1])
+def _on_destination(sock: Any, address: Any) -> None:
+    if isinstance(address, tuple):
+        _note_destination("udp" if sock.type == sys.modules["_socket"].SOCK_DGRAM else "tcp", *address[:2])
 
 
-def _note_connection(host: object, port: object) -> None:
-    target = f"{'127.0.0.1' if host == 'localhost' else host}:{port}"
-    descriptor = posix.open(_journal + BARRED_SUFFIX, os.O_RDONLY)
+def _note_destination(protocol: str, host: object, port: object) -> None:
+    _record_destination(f"{protocol} {host} {port}", str(port).encode())
+
+
+def _on_new_program(*_: object) -> None:
+    _record_destination("unseen a Python node has started another program during the cut", None)
+
+
+def _record_destination(line: str, port: bytes | None) -> None:
+    descriptor = posix.open(f"{_journal}{DESTINATIONS_SUFFIX}.ports", os.O_RDONLY)
     try:
-        barred = posix.read(descriptor, 65_536).decode().split()
+        ports = posix.read(descriptor, 65_536)
     finally:
         posix.close(descriptor)
-    if target in barred:
-        _record(CONNECT, target)
+    if ports and _destinations.get(line) != ports and (port is None or port in ports.split()):
+        _destinations[line] = ports
+        _append(_journal + DESTINATIONS_SUFFIX, line)
 
 
 def _watch_connections(loop_class: Any) -> None:
     """Record the connections of uvloop, which opens them in C, without an audit event."""
-    create, on_connection = loop_class.create_connection, _contained(_note_connection)
+    create, on_connection = loop_class.create_connection, _contained(_note_destination)
 
     async def create_connection(
         loop: object, protocol_factory: object, host: object = None, port: object = None, **keywords: object
     ) -> object:
-        on_connection(host, port)
+        on_connection("tcp", host, port)
         return await create(loop, protocol_factory, host, port, **keywords)
 
     create_connection.__wrapped__ = create  # type: ignore[attr-defined]
     loop_class.create_connection = create_connection
+    create_endpoint = loop_class.create_datagram_endpoint
+    on_endpoint = _contained(_on_unseen_datagrams)
+
+    async def create_datagram_endpoint(*arguments: object, **keywords: object) -> object:
+        on_endpoint()
+        return await create_endpoint(*arguments, **keywords)
+
+    create_datagram_endpoint.__wrapped__ = create_endpoint  # type: ignore[attr-defined]
+    loop_class.create_datagram_endpoint = create_datagram_endpoint
+
+
+def _on_unseen_datagrams() -> None:
+    _append(_journal + DESTINATIONS_SUFFIX, "unwatched uvloop sends datagrams without the socket module")
 
 
 def _describe(error: BaseException) -> str:
@@ -287,7 +313,12 @@ _HANDLERS: dict[str, Callable[..., None]] = {
     "_thread.start_new_thread": _before_thread,
     "open": _on_open,
     "os.rename": lambda _source, target, *_: _note_file(WRITE, target),
-    "socket.connect": _on_connect,
+    "os.posix_spawn": _on_new_program,
+    "os.system": _on_new_program,
+    "socket.connect": _on_destination,
+    "socket.sendmsg": _on_destination,
+    "socket.sendto": _on_destination,
     "socket.__new__": _on_socket,
     "sqlite3.connect": _on_sqlite_connect,
+    "subprocess.Popen": _on_new_program,
 }

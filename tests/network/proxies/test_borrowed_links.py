@@ -1,6 +1,5 @@
 """A node that uses the link of another node bypasses a cut, however short its connection is."""
 
-import re
 import socket
 import sys
 from http.client import HTTPConnection
@@ -8,9 +7,6 @@ from http.client import HTTPConnection
 import pytest
 
 from cutheal import Command, ExternalProgram, FaultNotApplied, Wsgi
-from cutheal.clock import monotonic
-from cutheal.verdicts import Case
-from tests.observations import take_observed
 from tests.programs import careless_node
 
 
@@ -51,33 +47,12 @@ def test_a_connection_that_is_already_open_fails_the_cut(cluster):
         cluster.isolate("s3")
 
 
-def test_a_node_without_a_journal_is_found_by_polling(cluster_factory):
+def test_an_open_connection_of_a_node_without_a_journal_fails_the_heal(cluster_factory):
     cluster = cluster_factory(program=WITHOUT_JOURNAL, nodes=3)
     link = cluster["s1"].plan.links["s2"]
     connect = f"import socket; kept = socket.create_connection({(link.host, link.port)})"
     with pytest.raises(FaultNotApplied, match=r"s3 .* s2 .* s1"), cluster.isolate("s3"):
         cluster["s3"].api.post("/", connect)
-
-
-def take_unseen_bypasses(cluster, since=0.0):
-    cluster.parts.review(since)
-    return take_observed(cluster, Case.UNWATCHED_BYPASS)
-
-
-def test_a_remark_names_the_polled_nodes_of_the_cuts_of_this_test(cluster_factory):
-    cluster = cluster_factory(program=WITHOUT_JOURNAL, nodes=3)
-    assert take_unseen_bypasses(cluster) == []
-    cluster.partition(["s1"], ["s3"]).heal()
-    (remark,) = take_unseen_bypasses(cluster)
-    assert re.findall(r"s\d", remark) == ["s1", "s3"]
-    assert take_unseen_bypasses(cluster, since=monotonic()) == []
-
-
-def test_nodes_with_a_journal_get_no_remark_even_after_their_cluster_is_closed(cluster_factory):
-    cluster = cluster_factory(program=CALLER, nodes=2)
-    cluster.isolate("s1").heal()
-    cluster.close()
-    assert take_unseen_bypasses(cluster) == []
 
 
 SHORT_CONNECTION_OF_UVLOOP = """

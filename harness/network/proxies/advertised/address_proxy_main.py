@@ -7,7 +7,7 @@ Run it as `main(["127.0.0.1:CONTROL_PORT"])`. No input on any of its ports ends 
 - `set_cuts`: as `set_processes`, and set the active cuts. `refusing` lists the proxies that refuse
   connections, as "s2" for all of a node's or "s1 -> s2" for that of one client. `reject_unidentified` lists
   nodes, `lost` the edges that drop datagrams, and `cut_pairs` the pairs that must not be connected.
-  `barred` has the links that each node must not borrow.
+  `barred` has the links that each node must not borrow. It responds with the endpoints' `ports`.
 - `status`: report the connections that went around a cut (`bypasses`), and count by node those that were
   `rejected`, or whose process was `uninspectable`. `set_cuts` responds with this too.
 - `messages`: return the recorded messages after `since_ns`.
@@ -75,6 +75,7 @@ class AddressProxyServer:
             cut_pairs = set(map(frozenset, command["cut_pairs"]))
             self._detector.watch(command["roots"], cut_pairs, command.get("barred", {}))
             self._detector.poll()
+            response["ports"] = self._detector.describe_ports()
             if not self._is_polling:
                 self._poll_while_cut()
         return response | {"bypasses": self._detector.take_bypasses()}

@@ -3,6 +3,7 @@
 The process learns of each cut and heal before they are verified, so its findings are part of the result.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import starmap
 from pathlib import Path
@@ -10,7 +11,7 @@ from typing import Any
 
 from msgspec import to_builtins
 
-from cutheal.harness.faults.effects import Effect
+from cutheal.harness.faults.effects import Effect, EffectKind
 from cutheal.harness.faults.ledger import Wanted
 from cutheal.harness.faults.node_links import Channel, Link
 from cutheal.harness.faults.topology import Edge
@@ -21,7 +22,13 @@ from cutheal.harness.machine.sockets.sockets import SocketTable
 from cutheal.harness.network.forwarding.message_log import CapturedMessage
 from cutheal.harness.network.proxies.advertised.address_proxies import AdvertisedAddress
 from cutheal.harness.network.proxies.advertised.bypass_detector import Bypass
-from cutheal.harness.network.proxies.advertised.journaled_bypasses import JournaledBypasses
+from cutheal.harness.network.proxies.advertised.node_destinations import (
+    TCP,
+    UDP,
+    Destination,
+    NodeDestinations,
+    bypasses_among,
+)
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 
 ENTRY = "cutheal.harness.network.proxies.advertised.address_proxy_main:main"
@@ -59,7 +66,7 @@ class AddressProxyProcess:
         self._advertised_by_upstream: dict[str, str] = {}
         self._system_nodes: set[str] = set()
         self._lost_edges: frozenset[Edge] = frozenset()
-        self.journals = JournaledBypasses()
+        self.destinations = NodeDestinations()
         directory.mkdir(parents=True, exist_ok=True)
         self.process = launcher.fork("guard", directory, ENTRY, control_address)
         self._control = wait_until_reachable(
@@ -105,10 +112,8 @@ class AddressProxyProcess:
             barred=barred,
         )
         separated = {frozenset(edge) for edge in cut_links if set(edge).isdisjoint(dead)}
-        for link in links:
-            if {link.source, link.target} in separated:
-                barred.setdefault(link.source, {})[link.upstream] = link.target
-        found = [*starmap(Bypass, report["bypasses"]), *self.journals.take(barred)]
+        recorded = self._recorded_bypasses(links, wanted, separated, barred, report["ports"])
+        found = [*starmap(Bypass, report["bypasses"]), *recorded]
         bypasses = [self._describe(bypass, cut_links, lenders) for bypass in found]
         if bypasses:
             bypasses.append(_GOSSIP_REMEDY)
@@ -119,7 +124,24 @@ class AddressProxyProcess:
         ]
         return (*dict.fromkeys(bypasses), *rejections)
 
-    def dropped_datagrams(self, edges: Iterable[Edge]) -> int:
+    def count_unreported(self, links: Collection[Link], edges: Iterable[Edge]) -> int:
+        """Count the refused attempts on these links, and the dropped datagrams on these edges."""
+        return self.destinations.attempts([link.name for link in links]) + self._dropped_datagrams(edges)
+
+    def entrances_of(self, link: Link) -> set[str]:
+        """Return the addresses of this process through which a link's source reaches that link."""
+        behind = (link.listen, link.upstream)
+        return {
+            self._advertised_by_upstream[address]
+            for address in behind
+            if address in self._advertised_by_upstream
+        }
+
+    def watches(self, node: str) -> bool:
+        """Return whether every attempt of a node to connect is recorded."""
+        return self.destinations.watches(node)
+
+    def _dropped_datagrams(self, edges: Iterable[Edge]) -> int:
         """Return how many datagrams have been dropped on these edges."""
         return int(self.send(do="dropped", edges=list(edges))["count"])
 
@@ -134,6 +156,42 @@ class AddressProxyProcess:
     def close(self) -> None:
         """Stop the process."""
         self.process.end()
+
+    def _recorded_bypasses(
+        self,
+        links: Collection[Link],
+        wanted: Wanted,
+        separated: Collection[frozenset[str]],
+        barred_links: Mapping[str, Mapping[str, str]],
+        ports: Iterable[tuple[str, str, tuple[str, int], tuple[str, int]]],
+    ) -> list[Bypass]:
+        """Return the bypasses in the nodes' records, and the UDP sockets that are connected across a cut."""
+        places: defaultdict[str, set[Destination]] = defaultdict(set)
+        udp_peers: defaultdict[str, set[Destination]] = defaultdict(set)
+        for endpoint, protocol, local, remote in ports:
+            places[endpoint].add(Destination(protocol, *local))
+            if protocol == UDP and remote[1]:
+                udp_peers[endpoint].add(Destination(UDP, *remote))
+        barred: defaultdict[str, dict[Destination, str]] = defaultdict(dict)
+        closed_links: defaultdict[str, dict[Destination, str]] = defaultdict(dict)
+        for source, targets in barred_links.items():
+            barred[source] = {Destination.at(TCP, address): target for address, target in targets.items()}
+        for link in links:
+            if {link.source, link.target} in separated:
+                protocols = (TCP, UDP) if (link.source, link.target) in self._lost_edges else (TCP,)
+                real = {Destination.at(protocol, link.upstream) for protocol in protocols}
+                real |= {place for place in places[link.target] if place.protocol in protocols}
+                barred[link.source] |= dict.fromkeys(real, link.target)
+            if any(effect.kind in (EffectKind.REFUSED, EffectKind.RESET) for effect in wanted[link.name]):
+                addresses = {link.listen, *self.entrances_of(link)}
+                closed_links[link.source] |= {
+                    Destination.at(TCP, address): link.name for address in addresses
+                }
+        proxies = {*self._advertised_by_upstream.values(), *(link.listen for link in links)}
+        bypasses = self.destinations.take_bypasses(barred, closed_links, proxies)
+        for node, peers in udp_peers.items():
+            bypasses += bypasses_among(node, peers, barred[node], proxies)
+        return bypasses
 
     def _entry_of(self, link: Link) -> str:
         """Return the address that the link's source is given. Recorded messages pass a proxy before it."""
@@ -157,6 +215,8 @@ class AddressProxyProcess:
         source, target, address = bypass
         if lent := lenders.get(address):
             return f"{source} is connected to {target} through the link of {lent.source}, bypassing the cut"
+        if address.endswith("UDP"):
+            return f"{source} sends to {target} at {address}, bypassing the cut"
         link = cut_links.get((source, target)) or cut_links.get((target, source))
         link_address = self._entry_of(link) if link else "its link"
         correct_address = self._advertised_by_upstream.get(address, link_address)

@@ -2,14 +2,14 @@
 
 A connection is reported if its two sockets belong to endpoints that are cut off from each other, or if it
 leads to a link that its endpoint must not borrow. One that opens and closes between two polls is missed, so
-an empty result proves nothing.
+the user's nodes are also watched by `node_destinations`.
 """
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from cutheal.harness.machine.kernel.linux import with_descendants
-from cutheal.harness.machine.sockets.sockets import Socket, SocketTable, inodes_of
+from cutheal.harness.machine.sockets.sockets import Socket, SocketAddress, SocketTable, inodes_of
 
 EndpointPair = frozenset[str]
 
@@ -77,6 +77,21 @@ class BypassDetector:
         bypasses = list(self._bypasses.values())
         self._bypasses.clear()
         return bypasses
+
+    def describe_ports(self) -> list[tuple[str, str, SocketAddress, SocketAddress]]:
+        """Return the endpoint, the protocol and both addresses of each listener and UDP socket in a cut."""
+        if not self.cut_pairs:
+            return []
+        sockets = {
+            "tcp": self._table.listening(among=self._pids),
+            "udp": self._table.datagram_sockets(self._pids),
+        }
+        return [
+            (self._owners[sock.inode], protocol, sock.local, sock.remote)
+            for protocol, found in sockets.items()
+            for sock in found
+            if sock.inode in self._owners
+        ]
 
     def _find_owners(self) -> dict[int, str]:
         trees = {name: with_descendants(pids) for name, pids in self._root_pids.items()}
