@@ -889,6 +889,7 @@ class Cluster(NodecoreClusterMembers):
         connect: Callable[[NodePlan], Any] | None = None,
         no_answer: Sequence[type[Exception]] = (),
         stories: Sequence[str] | Callable[[str], object] | None = None,
+        refills: bool | None = None,
         **functions: Callable[..., Any],
     ) -> "lazy_types.ReplicationResult":
         """Write and delete keys during a fault, and check that all nodes end with the same, correct data.
@@ -912,10 +913,12 @@ class Cluster(NodecoreClusterMembers):
             connect: As in `check`.
             no_answer: As in `check`.
             stories: The names of the stories to play, or a predicate on a name. The default is all.
+            refills: Whether a node that has lost its data rejoins by itself. False rules the scenarios with
+                an empty node out. Unless it is True, such a node that refuses to run is a gap.
             functions: `write`, `delete` and `read` in place of a store, as in `check`.
 
         Returns:
-            A result with the `verdict`, such as "passed" or "not tested", and `notes` on what was not staged.
+            A result with the `verdict`, such as "passed" or "not tested", and `notes` on what it has noticed.
 
         Raises:
             AssertionError: The nodes differ, a value is back or lost, or a key cannot be changed.
@@ -937,6 +940,7 @@ class Cluster(NodecoreClusterMembers):
             connect,
             no_answer,
             stories,
+            refills,
         )
         with skimming_logs():
             return preparation.check_replication(self.parts, plan)

@@ -5,7 +5,8 @@ from collections import defaultdict
 import pytest
 
 from cutheal import Inconclusive, WorkloadPlan
-from tests.observations import take_unchecked
+from cutheal.verdicts import Case
+from tests.observations import take_observed, take_unchecked
 from tests.replication.stores import add_wins, quirks
 from tests.replication.subjects import KEYS, on_store, program
 
@@ -44,6 +45,17 @@ def test_a_replica_without_clients_has_to_get_the_deletes(cluster, model):
 def test_a_store_that_ignores_deletes_fails(cluster, model):
     with pytest.raises(AssertionError, match="deleted"), cluster.check(model, KEYS, within_s=0) as clients:
         wait_for_changes(cluster, clients, 300)
+
+
+@on_store(quirks.KeepsCustomersToItself)
+@pytest.mark.parametrize(("key", "count"), [("customer1", 1), ("product1", 0)])
+def test_a_key_of_the_test_must_not_differ_both_before_and_after_a_check(cluster, key, count):
+    with cluster.isolate("s1"):
+        cluster["s1"].api.put(f"/keys/{key}", json="new")
+        cluster.run_for(0.5)
+    with cluster.check("eventual", KEYS, within_s=5) as clients:
+        wait_for_changes(cluster, clients)
+    assert len(take_observed(cluster, Case.DIFFERING_DATA)) == count
 
 
 @on_store(quirks.RetriesAWriteLate)

@@ -16,12 +16,11 @@ HARDEST = {
 }
 
 LONG_ROUNDS = [
-    (design, scenario)
-    for scenario in SCENARIOS
-    for design in FACTORIES
-    if scenario not in SHORT_ROUNDS and not (design == "elections" and scenario.startswith("empty_node"))
+    (design, scenario) for scenario in SCENARIOS for design in FACTORIES if scenario not in SHORT_ROUNDS
 ]
-"""Raft does not allow a member to return without its log."""
+
+BEYOND_RAFT = ("elections", "empty_node_meets_stale_node")
+"""An empty voter and an outdated one are a majority, which rightly knows nothing of the latest writes."""
 
 
 def check(cluster_factory, design, scenario):
@@ -31,14 +30,16 @@ def check(cluster_factory, design, scenario):
 
 @pytest.mark.parametrize(("design", "scenario"), HARDEST.items())
 def test_a_correct_store_passes(cluster_factory, design, scenario):
-    assert check(cluster_factory, design, scenario).acknowledged > 0
+    result = check(cluster_factory, design, scenario)
+    assert (result.verdict, result.acknowledged > 0) == ("passed", True)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("design", "scenario"), LONG_ROUNDS)
+@pytest.mark.parametrize(("design", "scenario"), [pair for pair in LONG_ROUNDS if pair != BEYOND_RAFT])
 def test_a_correct_store_passes_in_every_scenario(cluster_factory, design, scenario):
     has_no_quorum = design in ("quorum", "elections") and scenario == "three_way_partition"
-    assert (check(cluster_factory, design, scenario).acknowledged == 0) is has_no_quorum
+    result = check(cluster_factory, design, scenario)
+    assert (result.verdict, result.acknowledged == 0) == ("passed", has_no_quorum)
 
 
 @pytest.mark.slow

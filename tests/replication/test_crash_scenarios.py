@@ -112,6 +112,7 @@ def test_a_change_that_was_acknowledged_before_a_point_must_not_be_lost(cluster_
 
 
 @pytest.mark.usefixtures("small_run")
+@pytest.mark.cutheal_accept("outside-state")
 def test_a_store_with_its_data_elsewhere_is_not_tested(cluster_factory):
     cluster = cluster_of(cluster_factory, quirks.LogsHereAndKeepsItsJournalElsewhere)
     result = cluster.check_replication("crash_points", KEYS, **BRIEFLY)
@@ -120,6 +121,7 @@ def test_a_store_with_its_data_elsewhere_is_not_tested(cluster_factory):
 
 
 @pytest.mark.usefixtures("small_run")
+@pytest.mark.cutheal_accept("outside-state")
 def test_data_elsewhere_is_noticed_even_if_only_the_last_point_is_tried(cluster_factory, monkeypatch):
     monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
     cluster = cluster_of(cluster_factory, quirks.KeepsItsJournalElsewhere)
@@ -129,6 +131,7 @@ def test_data_elsewhere_is_noticed_even_if_only_the_last_point_is_tried(cluster_
 
 
 @pytest.mark.usefixtures("small_run")
+@pytest.mark.cutheal_accept("outside-state")
 def test_a_failure_that_a_shared_mapping_may_have_caused_is_not_tested(cluster_factory, monkeypatch):
     monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
     cluster = cluster_of(cluster_factory, quirks.CountsInAMapping)
@@ -138,7 +141,15 @@ def test_a_failure_that_a_shared_mapping_may_have_caused_is_not_tested(cluster_f
 
 
 @pytest.mark.usefixtures("small_run")
-def test_a_pass_has_notes_for_a_refused_load_and_for_untried_points(cluster_factory, monkeypatch):
+def test_a_mapped_file_of_metrics_excuses_no_failure(cluster_factory):
+    cluster = cluster_of(cluster_factory, quirks.MapsMetricsAndRewritesItsState)
+    with pytest.raises(NodeDied, match="ValueError"):
+        cluster.check_replication("crash_points", KEYS, **BRIEFLY)
+
+
+@pytest.mark.usefixtures("small_run")
+@pytest.mark.cutheal_accept("missed-round")
+def test_a_refused_load_is_a_gap_and_untried_points_are_a_fact(cluster_factory, monkeypatch):
     def write(api, key, value):
         if key.startswith("many-changes") and any(fault.ended is None for fault in cluster.faults):
             raise Refused("too busy")
@@ -148,7 +159,7 @@ def test_a_pass_has_notes_for_a_refused_load_and_for_untried_points(cluster_fact
     monkeypatch.setattr(load, "ENOUGH_FRACTION", 0.9)
     cluster = cluster_of(cluster_factory, quirks.LastWriterWins)
     result = cluster.check_replication("crash_points", KEYS, write=write, **BRIEFLY)
-    assert result.verdict == "passed"
+    assert result.verdict == "not tested"
     assert any("snapshot" in note and "too busy" in note for note in result.notes)
     assert any("fewer than half" in note for note in result.notes)
 
@@ -177,6 +188,7 @@ class AlwaysNeedsAnOperator(DistributedSystem):
 
 
 @pytest.mark.usefixtures("small_run")
+@pytest.mark.cutheal_accept("unstarted-fault")
 def test_a_store_whose_points_are_all_skipped_is_not_tested(cluster_factory, monkeypatch):
     monkeypatch.setattr(crash_rounds, "BUDGET_REAL_S", 0)
     cluster = cluster_factory(program=AlwaysNeedsAnOperator(), disk=True)

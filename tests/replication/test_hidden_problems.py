@@ -4,8 +4,11 @@ from dataclasses import dataclass
 
 import pytest
 
-from cutheal import DistributedSystem, Refused
-from tests.replication.stores import quirks
+from cutheal import DistributedSystem, ExternalProgram, Function, NodeDied, Refused, read_history
+from cutheal.harness.checkers import Outcome
+from cutheal.verdicts import Case
+from tests.observations import take_observed
+from tests.replication.stores import one_way, quirks
 from tests.replication.subjects import KEYS, on_store, program
 
 pytestmark = pytest.mark.takes_long
@@ -35,10 +38,11 @@ def is_down(cluster, *names):
 
 
 @on_store(leader=lambda _api: "s1")
-def test_a_majority_that_takes_no_write_in_a_failover_has_tested_nothing(cluster):
+@pytest.mark.cutheal_accept("no-successor")
+def test_a_majority_that_takes_no_write_in_a_failover_is_a_violation(cluster):
     write = refusing_while(lambda: is_down(cluster, "s2", "s3"))
     result = cluster.check_replication("failover", KEYS, write=write, for_s=0.3, within_s=3)
-    assert result.verdict == "not tested"
+    assert result.verdict == "failed"
     assert notes_with("majority", result)
 
 
@@ -63,8 +67,14 @@ class Pairs(DistributedSystem):
         return None if old.is_running else self.explanation
 
 
-@pytest.mark.parametrize(("explanation", "verdict"), [("it needs s2", "passed"), (None, "not tested")])
-def test_an_outage_is_only_a_note_if_the_system_explains_it(cluster_factory, explanation, verdict):
+@pytest.mark.parametrize(
+    ("explanation", "verdict"),
+    [
+        ("it needs s2", "passed"),
+        pytest.param(None, "not tested", marks=pytest.mark.cutheal_accept("unstated-promise")),
+    ],
+)
+def test_an_outage_is_only_a_fact_if_the_system_explains_it(cluster_factory, explanation, verdict):
     cluster = cluster_factory(program=Pairs(explanation))
     write = refusing_while(lambda: is_down(cluster, "s1", "s2") and not is_slowed(cluster))
     result = cluster.check_replication("failover", KEYS, write=write, for_s=0.3, within_s=3)
@@ -100,6 +110,7 @@ def test_a_node_that_takes_no_write_while_another_is_away_gets_a_note(cluster):
     ],
     ids=["by_the_file", "by_the_restart", "by_a_read"],
 )
+@pytest.mark.cutheal_accept("outside-state")
 def test_a_wipe_that_leaves_the_data_has_tested_nothing(cluster_factory, quirk, scenario, durable):
     cluster = cluster_factory(program=program(quirks.make_app, {"QUIRK": quirk.__name__}), nodes=3)
     result = cluster.check_replication(scenario, KEYS, durable=durable, **BRIEFLY)
@@ -108,9 +119,10 @@ def test_a_wipe_that_leaves_the_data_has_tested_nothing(cluster_factory, quirk, 
 
 
 @on_store(quirks.HidesItsJournalElsewhere)
-def test_a_file_elsewhere_that_may_be_an_export_gets_only_a_note(cluster):
+@pytest.mark.cutheal_accept("outside-state")
+def test_a_file_elsewhere_that_may_be_an_export_is_a_gap_too(cluster):
     result = cluster.check_replication("empty_node", KEYS, durable=False, **BRIEFLY)
-    assert result.verdict == "passed"
+    assert result.verdict == "not tested"
     assert notes_with("s3.db", result)
 
 
@@ -140,21 +152,94 @@ def nested_contents(api):
         pytest.param("tables", marks=on_store(quirks.ForgetsCustomersInARestart, data=nested_contents)),
     ],
 )
-def test_earlier_data_that_vanishes_from_all_nodes_gets_a_note(cluster, entry):
+@pytest.mark.cutheal_accept("changed-data")
+def test_earlier_data_that_vanishes_from_all_nodes_is_a_violation(cluster, entry):
     for key in ("customer1", "product1"):
         WRITE(cluster["s1"].api, key, "kept")
     cluster.wait_converged(within_s=30)
     result = cluster.check_replication("no_fault", KEYS, **BRIEFLY)
     (note,) = result.notes
-    assert (result.verdict, note.split()[-1]) == ("passed", entry)
+    assert (result.verdict, note.split()[-1]) == ("failed", entry)
 
 
 @pytest.mark.parametrize("data", ["/keys", None])
-def test_an_agreed_value_that_changes_without_a_write_gets_a_note(cluster_factory, data):
+@pytest.mark.cutheal_accept("changed-data")
+def test_an_agreed_value_that_changes_without_a_write_is_a_violation(cluster_factory, data):
     store = program(quirks.make_app, {"QUIRK": "ReversesConflictsInARestart"}, data=data)
     result = cluster_factory(program=store, nodes=3).check_replication(
-        "partition", KEYS, stories=["both-create"], for_s=0.3
+        "partition", KEYS, stories=["both-create"], for_s=0.3, within_s=5
     )
     (note,) = result.notes
-    assert result.verdict == "passed"
+    assert result.verdict == "failed"
     assert "both-create-1-" in note
+
+
+@on_store(quirks.AltersCustomersInARestart)
+def test_earlier_data_that_changes_on_all_nodes_is_a_gap_because_the_store_may_write_it(cluster):
+    WRITE(cluster["s1"].api, "customer1", "kept")
+    cluster.wait_converged(within_s=30)
+    assert cluster.check_replication("no_fault", KEYS, **BRIEFLY).verdict == "not tested"
+    assert len(take_observed(cluster, Case.CHANGED_DATA)) == 1
+
+
+@on_store(quirks.RenewsLeases)
+def test_leases_from_before_a_check_are_neither_changed_nor_differing_data(cluster):
+    WRITE(cluster["s1"].api, "customer1", "kept")
+    cluster.wait_until(lambda: len(cluster["s1"].api.get("/keys").json()), 4, within_s=30)
+    assert cluster.check_replication("partition", KEYS, **BRIEFLY).verdict == "passed"
+
+
+@on_store(quirks.KeepsCustomersToItself, data=None, digest=lambda api: repr(sorted(api.get("/keys").json())))
+def test_digests_that_differ_from_the_start_are_a_violation(cluster):
+    WRITE(cluster["s1"].api, "customer1", "only here")
+    assert cluster.check_replication("no_fault", KEYS, **BRIEFLY).verdict == "failed"
+    assert len(take_observed(cluster, Case.DIFFERING_DATA)) == 1
+
+
+@on_store(quirks.ReplaysItsLogSlowly, data=None)
+def test_a_write_with_an_unknown_outcome_is_not_repeated_and_excuses_a_replayed_value(cluster):
+    assert cluster.check_replication("no_fault", KEYS, stories=["both-create"], for_s=0.5).verdict == "passed"
+    operations = read_history(cluster.histories[-1]).operations
+    writes = [(write.key, write.value) for write in operations if write.f == "write"]
+    unknown = [(write.key, write.value) for write in operations if write.outcome is Outcome.INFO]
+    assert {writes.count(write) for write in unknown if write in writes} == {1}
+
+
+@on_store(quirks.NeverElects, leader=lambda _api: "s1")
+def test_a_check_that_raises_leaves_only_facts_for_a_test_that_expects_its_error(cluster):
+    write = refusing_while(lambda: cluster["s2"].pid != first_pid)
+    first_pid = cluster["s2"].pid
+    with pytest.raises(AssertionError):
+        cluster.check_replication("failover", KEYS, write=write, for_s=0.3, within_s=3)
+    assert any("took a write" in text for text in take_observed(cluster, Case.DETAIL))
+
+
+# ---- rounds that are played again ----
+
+
+@on_store(quirks.GivesUpOnSlowLinks)
+def test_a_catch_up_that_has_missed_its_moment_is_played_again(cluster):
+    result = cluster.check_replication("crash_in_catch_up", KEYS, stories=["bulk-update"], for_s=1)
+    assert result.verdict == "passed"
+    assert len({fault.description for fault in cluster.faults if "slow" in fault.description}) > 1
+
+
+@pytest.mark.needs_linux
+@pytest.mark.cluster(
+    program=ExternalProgram(Function(one_way.serve, peer_port=True, netns=True), data="/keys"), nodes=3
+)
+def test_a_store_without_replies_has_none_to_lose(cluster):
+    assert cluster.check_replication("lost_replies", KEYS, **BRIEFLY).verdict == "not applicable"
+    assert cluster.check_replication("partition", KEYS, **BRIEFLY).verdict == "passed"
+
+
+# ---- nodes that refuse to start empty ----
+
+
+@on_store(quirks.RefusesToStartEmpty)
+def test_the_promise_to_refill_decides_about_a_node_that_refuses_to_start_empty(cluster):
+    assert cluster.check_replication("empty_node", KEYS, refills=False).verdict == "not applicable"
+    with pytest.raises(ValueError, match="refills"):
+        cluster.check_replication("empty_node", KEYS, refills="no")
+    with pytest.raises(NodeDied):
+        cluster.check_replication("empty_node", KEYS, refills=True, **BRIEFLY)

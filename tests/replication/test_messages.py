@@ -44,21 +44,21 @@ def stories_played(cluster):
     return {re.sub(r"-\d+-\d+.*", "", key) for key in keys} - {"first-write", "first-delete"}
 
 
-def test_the_summary_says_each_weakness_and_each_limit_once(inner, pytester):
+def test_the_summary_says_each_weakness_once_and_has_the_facts_with_v(inner, pytester):
     pytester.makepyfile(test_store=INNER_TESTS)
-    result = inner("-k", "not idle")
+    result = inner("-v", "-k", "not idle")
     result.assert_outcomes(passed=2, failed=2)
     summary = result.stdout.str().partition("= replication checks =")[2].partition("= short test summary")[0]
     assert len(re.findall(r"test_restart\S+ +\w+ +failed after", summary)) == 2
     assert len(re.findall(r"test_primary\S+ +\w+ +passed +\d", summary)) == 2
     assert re.findall(r"2 checks \((.*)\):\n.*restarted", summary) == ["no_fault, node_paused"]
-    assert summary.count("s1 was never emptied") == 1
+    assert result.stdout.str().count("s1 was never emptied") == 2
     assert [summary.count(f"({scenario})") for scenario in LONG_SCENARIOS] == [1] * 4
 
 
 @pytest.mark.parametrize(
     ("verdict", "is_recommended"),
-    [("passed, with 1 note", False), ("failed", False), ("not applicable", False), ("not tested", True)],
+    [("passed", False), ("failed", False), ("not applicable", False), ("not tested", True)],
 )
 def test_the_summary_recommends_a_scenario_until_it_has_settled_its_kind_of_fault(verdict, is_recommended):
     [(_, text)] = replication_table.LAYOUT.footer([("test", "far_behind", verdict, "1", "1 of 1", "1 s")])
@@ -72,13 +72,12 @@ def test_the_summary_recommends_nothing_after_all_scenarios():
     assert {name for names in SCENARIOS_BY_KIND.values() for name in names} <= {row[1] for row in rows}
 
 
-def test_a_check_that_has_tested_nothing_fails_only_a_strict_run(inner, pytester):
+def test_a_check_that_has_tested_nothing_fails_its_test_and_has_that_in_its_row(inner, pytester):
     pytester.makepyfile(test_store=INNER_TESTS)
-    for options, outcome in (([], "passed"), (["--cutheal-strict"], "failed")):
+    for options, outcome in (([], "failed"), (["--cutheal-accept=idle-fault"], "passed")):
         result = inner("-k", "idle", *options)
         result.assert_outcomes(**{outcome: 1})
         result.stdout.re_match_lines([r"test_store.py::test_idle +partition +not tested"])
-    result.stdout.fnmatch_lines(["*FaultNotApplied*--cutheal-strict*"])
 
 
 @on_store(quirks.KeepsDeletesToItself)
@@ -110,7 +109,7 @@ def test_the_summary_has_the_measured_duration_of_the_longest_fault(cluster):
     cuts = [fault for fault in read_history(cluster.histories[-1]).faults if fault.facts.cut]
     longest_s = max(cut.until_ns - cut.since_ns for cut in cuts) / 1e9 / cluster.time_scale
     (row,) = cluster.parts.replication_rows
-    assert float(row[-1].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06 if longest_s < 2 else 0.6)
+    assert float(row[-2].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06 if longest_s < 2 else 0.6)
 
 
 def failure_of(cluster, scenario, **arguments):

@@ -9,12 +9,14 @@ import pytest
 
 from cutheal import HttpClient, read_history
 from cutheal.harness.checkers.model_registry import check_history
+from cutheal.harness.machine.kernel.linux import LINUX
 from tests.replication.subjects import KEYS, on_store
 
-pytestmark = pytest.mark.takes_long
+pytestmark = [pytest.mark.takes_long, pytest.mark.cutheal_accept("unchecked-data")]
 
 ONE_STORY = {"stories": ["update"], "for_s": 0.3, "within_s": 3}
 FUNCTIONS = KEYS["eventual"]
+UNSEEN = "not tested" if LINUX else "passed"
 
 
 def unseen(function):
@@ -91,6 +93,7 @@ def test_reads_over_an_unseen_connection_to_the_only_writer_test_nothing(cluster
 @on_store(data=None)
 def test_reads_that_one_of_several_writers_serves_get_a_note_for_each_other_node(cluster, shared):
     result = cluster.check_replication("no_fault", KEYS, read=through(shared, FUNCTIONS["read"]), **ONE_STORY)
+    assert result.verdict == "not tested"
     assert [[node in note for node in ("s1", "s2", "s3")] for note in sorted(result.notes)] == [
         [True, True, False],
         [True, False, True],
@@ -99,10 +102,10 @@ def test_reads_that_one_of_several_writers_serves_get_a_note_for_each_other_node
 
 @on_store(data=None)
 @pytest.mark.parametrize("hidden", [["read"], list(FUNCTIONS)], ids=["only the reads", "the writes too"])
-def test_reads_whose_connections_cannot_be_seen_pass_with_a_note(cluster, hidden):
+def test_reads_whose_connections_cannot_be_seen_are_a_gap_that_data_closes(cluster, hidden):
     functions = FUNCTIONS | {name: unseen(partial(once_connected, FUNCTIONS[name])) for name in hidden}
     result = cluster.check_replication("no_fault", **ONE_STORY, **functions)
-    assert result.verdict == "passed"
+    assert result.verdict == UNSEEN
     assert ["s1, s2 and s3" in note for note in result.notes] == [True]
 
 
@@ -156,5 +159,5 @@ def test_occasional_traffic_of_another_node_is_not_taken_for_the_answer_to_a_rea
         return once_connected(FUNCTIONS["read"], api, key)
 
     result = cluster.check_replication("no_fault", KEYS, read=read, nodes=["s1"], **ONE_STORY)
-    assert result.verdict == "passed"
+    assert result.verdict == UNSEEN
     assert ["s2 and s3" in note for note in result.notes] == [True]

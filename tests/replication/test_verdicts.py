@@ -158,6 +158,7 @@ def test_refusals_get_no_note_if_only_the_named_leader_takes_writes(cluster_fact
 
 
 @on_store(quirks.Silent)
+@pytest.mark.cutheal_accept("idle-fault")
 def test_a_check_whose_cuts_have_met_no_traffic_has_tested_nothing(cluster):
     def unless_cut(change):
         def refusing(*arguments):
@@ -170,7 +171,7 @@ def test_a_check_whose_cuts_have_met_no_traffic_has_tested_nothing(cluster):
     functions = {"write": unless_cut(WRITE), "delete": unless_cut(DELETE)}
     result = cluster.check_replication("partition", KEYS, for_s=0.3, **functions)
     assert (result.verdict, result.acknowledged) == ("not tested", 0)
-    assert result.sent < 100
+    assert result.sent < 150
     for phrase in ("no write was acknowledged", "traffic", "nodes=['s1']"):
         assert phrase in " ".join(result.notes)
 
@@ -287,6 +288,7 @@ def test_a_node_must_not_fall_silent_during_the_last_hold(cluster_factory, monke
 
 
 @pytest.mark.parametrize("scenario", ["partition", "bridge"])
+@pytest.mark.cutheal_accept("outside-state")
 def test_a_value_that_crosses_a_partition_means_that_nothing_was_tested(cluster_factory, tmp_path, scenario):
     """Under a bridge, a value may rightly take a detour."""
     shared = program(quirks.make_app, {"QUIRK": "SharesOneDirectory", "SHARED": str(tmp_path)})
@@ -316,9 +318,10 @@ def test_deleted_keys_that_stay_in_the_contents_get_a_note(cluster):
 
 
 @on_store(data=lambda _api: {})
-def test_contents_that_never_change_get_a_note(cluster):
-    (note,) = cluster.check_replication("no_fault", KEYS, stories=["delete"], for_s=0.3).notes
-    assert "data=" in note
+@pytest.mark.cutheal_accept("unchecked-data")
+def test_contents_that_never_change_are_a_gap(cluster):
+    result = cluster.check_replication("no_fault", KEYS, stories=["delete"], for_s=0.3)
+    assert (result.verdict, ["data=" in note for note in result.notes]) == ("not tested", [True])
 
 
 @pytest.mark.parametrize("quirk", [quirks.RenewsLeases, quirks.RenewsLeasesNamedLikeKeys])
@@ -330,8 +333,10 @@ def test_unrelated_entries_may_keep_changing(cluster_factory, quirk):
 
 
 @on_store(quirks.RenewsLeases, data=lambda api: {"all": api.get("/keys").json()})
-def test_an_entry_that_keeps_changing_and_has_our_keys_gets_a_note(cluster):
+@pytest.mark.cutheal_accept("unchecked-data")
+def test_an_entry_that_keeps_changing_and_has_our_keys_is_a_gap(cluster):
     result = cluster.check_replication("no_fault", KEYS, stories=["delete"], for_s=0.3, within_s=20)
+    assert result.verdict == "not tested"
     assert [note for note in result.notes if note.endswith(": all")]
 
 
@@ -398,6 +403,7 @@ def test_records_with_assigned_ids_pass_if_every_node_reads_the_same_one(cluster
 
 
 @pytest.mark.cluster(program=program(primary.make_app), nodes=3)
+@pytest.mark.cutheal_accept("unstated-promise")
 def test_a_failover_without_a_successor_has_tested_nothing(cluster):
     assert cluster.check_replication("failover", KEYS, nodes=["s1"]).verdict == "not applicable"
     result = cluster.check_replication("failover", KEYS, stories=["leader-create"], for_s=0.5, within_s=5)

@@ -33,6 +33,8 @@ from cutheal.systems import (
     RedisSentinel,
 )
 from cutheal.systems.redis_server import LOSS_IN_FAILOVER, LOSS_IN_RESTART
+from cutheal.verdicts import Case
+from tests.observations import take_observed
 from tests.systems.contract import require
 
 pytestmark = pytest.mark.timeout(900)
@@ -146,10 +148,10 @@ def test_a_system_says_what_it_leaves_out_until_a_setting_changes_that(system, s
     assert not replace(system, settings=changed).clients().replicated.left_out
 
 
-def test_what_a_system_leaves_out_is_in_the_summary_and_is_no_note(cluster_factory):
+def test_what_a_system_leaves_out_is_a_fact_and_no_note(cluster_factory):
     cluster = cluster_factory(program=require(Etcd()))
     assert cluster.check_replication("no_fault", **BRIEFLY).notes == []
-    assert any("snapshot-count" in remark.text for remark in cluster.parts.remarks.take())
+    assert any("snapshot-count" in text for text in take_observed(cluster, Case.DETAIL))
 
 
 @pytest.mark.parametrize(
@@ -258,6 +260,7 @@ class SentinelWithoutStore(RedisSentinel):
         return replace(super().clients(), replicated=None)
 
 
+@pytest.mark.cutheal_accept("unchecked-data")
 def test_a_check_that_has_hit_only_the_helpers_of_a_system_has_tested_nothing(cluster_factory):
     cluster = cluster_factory(program=require(SentinelWithoutStore(nodes=3)))
     result = cluster.check_replication("node_down", REDIS, **BRIEFLY)
@@ -279,12 +282,14 @@ class RedisWithUnreadReplica(Redis):
         return replace(clients, replicated=replace(clients.replicated, connect=connect))
 
 
-def test_a_stated_store_that_reads_from_another_node_gets_a_note(cluster_factory):
+@pytest.mark.cutheal_accept("unchecked-data")
+def test_a_stated_store_that_reads_from_another_node_is_a_gap(cluster_factory):
     cluster = cluster_factory(program=require(RedisWithUnreadReplica(nodes=3)))
     notes = cluster.check_replication("no_fault", **BRIEFLY).notes
     assert any("redis3" in note and "redis2" in note and "connect=" in note for note in notes)
 
 
+@pytest.mark.cutheal_accept("unchecked-data")
 def test_connections_of_libpq_that_all_lead_to_the_primary_test_nothing(cluster_factory):
     system = require(STORES["postgres"])
     cluster = cluster_factory(program=system)

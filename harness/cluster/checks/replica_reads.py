@@ -54,7 +54,7 @@ class ReplicaReads:
     def check_eventual(self, *, routes_by_key: bool) -> Conclusion:
         """Read each key until all nodes agree on a legal value, and do that again a little later.
 
-        A client that has read from another node than its own gets a note, unless it rightly routes by key.
+        A client that has read from another node than its own is a gap, unless it rightly routes by key.
         """
         if obstacle := self._obstacle():
             raise Inconclusive(
@@ -105,7 +105,7 @@ class ReplicaReads:
                 name for name in self._replicas.clients if self._cluster.deployment.node(name).is_running
             ]
             self._replicas.read(keys, running)
-            self._note_unconfirmed(obstacle)
+            self._note_unconfirmed(f"{obstacle}; end all faults inside its block")
             return check_deletes(self._recording.history().operations)
         result = self._await_deletes(keys)
         deletes = successful(self._recording.history().operations, "delete")
@@ -113,7 +113,9 @@ class ReplicaReads:
         if result.verdict is not Verdict.NO and deleters and not self._replicas.errors:
             result = self._try_deletes(keys, deleters, needs_setup=needs_setup)
         if self._replicas.errors:
-            self._note_unconfirmed(f"a node did not respond: {self._replicas.describe_errors()}")
+            self._note_unconfirmed(
+                f"a node did not respond: {self._replicas.describe_errors()}; raise within_s="
+            )
         return result
 
     def _try_deletes(self, keys: Sequence[str], nodes: Collection[str], *, needs_setup: bool) -> Conclusion:
@@ -153,7 +155,7 @@ class ReplicaReads:
         deleters = dict(zip(agreed, sorted(nodes), strict=False))
         outcomes = {replicas.change(node, key, None)[0] for key, node in deleters.items()}
         if outcomes != {Kind.OK}:
-            self._note_unconfirmed(obstacle)
+            self._note_unconfirmed(f"{obstacle}; let the functions take any key")
         result = self._await_deletes(keys)
         for key, node in deleters.items():
             self._restore(node, key, agreed[key])
@@ -172,7 +174,7 @@ class ReplicaReads:
         read = Call(f="read", key=key)
         if not self._repeat(lambda: all(perform(node, read) == value for node in replicas.clients)):
             note = f'check("deletes") has deleted {key!r}, and could not restore its value on every node'
-            self._cluster.observations.add(Case.UNCHECKED_DATA, note)
+            self._cluster.observations.add(Case.UNCHECKED_DATA, f"{note}; raise within_s=")
 
     def _write_and_delete(
         self, replicas: Replicas, keys: Iterable[str], nodes: Collection[str]

@@ -254,7 +254,7 @@ class Replicas:
         )
 
     def describe_stand_ins(self) -> list[str]:
-        """Return a note for each node whose own copy of the data has not been read."""
+        """Return a line for each node whose own copy of the data has not been read."""
         return [
             f"the client for {node} has read from {serving}; to read {node} itself, pass connect="
             for node, serving in self.stand_ins.items()

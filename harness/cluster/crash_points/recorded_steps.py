@@ -30,6 +30,12 @@ _NUMBER = re.compile(
 _BYTE = re.compile(r"(?<![^/])[0-9a-f]{2}(?![^/])", re.IGNORECASE)
 """A name that may be one byte of a hash, as in `ae/4f/...`. It may also be a word, such as `db` or `ca`."""
 
+_UNRELATED = re.compile(
+    r"(^|[/._-])(metrics|stats|statistics|prometheus|hsperfdata)([/._-]|$)|\.(lock|lck|pid)$|queries\.active$",
+    re.IGNORECASE,
+)
+"""Files of monitoring and locks. Programs often map them, but recover no data from them."""
+
 HASH_NAMES_MIN = 3
 """Such names count as numbers only where a directory has this many of them, because a hash scatters."""
 
@@ -144,6 +150,8 @@ class RecordedSteps:
                 if step.action is Action.CREATE:
                     created.add(step.paths[0])
                 elif step.action is Action.WRITE_MAPPED and step.paths[0] not in created:
+                    if _UNRELATED.search(step.paths[0]):
+                        continue
                     return f"`{printable(step.paths[0])}` of {node}"
         return None
 

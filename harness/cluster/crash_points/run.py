@@ -285,7 +285,7 @@ class CrashPointRun:
         return "; ".join(clauses)
 
     def add_summary(self) -> None:
-        """Add a remark with the `summary`, unless no point has had its turn since the last one."""
+        """Observe the `summary` as a fact, unless no point has had its turn since the last one."""
         if (self.tried or self.skipped) and (summary := self.summary()) != self._reported_summary:
             self._reported_summary = summary
             self._cluster.observations.add(Case.DETAIL, summary)

@@ -16,8 +16,10 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.data_files import Files, describe_files, has_data_files
 from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.stage import FAILED_REPLICATION_WAIT, QUICK_POLL_REAL_S, Round, Stage
+from cutheal.harness.cluster.replication.store import PATIENCE_GROWTH
 from cutheal.harness.cluster.replication.stories import DELETE
 from cutheal.harness.programs.protocol import Capability
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -26,6 +28,7 @@ MANY_KEYS = 120
 """A store may send the few as entries of its log, and the many in pages or as a snapshot."""
 
 LATENCY_MS = 100
+"""A round that is played again has less, because the store's own timeouts may have kept its node behind."""
 
 WATCHED_KEYS = 4
 """About so many keys, spread over the batch, are read to see how far the node has come."""
@@ -45,9 +48,7 @@ def few_changes(stage: Stage, a: Node, b: Node, c: Node) -> None:
     """
     with _catching_up(stage, a, b, c, FEW_KEYS) as victim:
         if not victim.kill_at_progress():
-            stage.store.verdict.note(
-                f"{c.name} did not begin to catch up in time to be killed at that moment; raise for_s="
-            )
+            victim.observe_miss()
         elif victim.is_behind():
             victim.kill_at_progress()
 
@@ -95,7 +96,9 @@ class _Victim:
         self._node = node
         self._cuts = cuts
         self._cut = cuts.enter_context(stage.separate(node))
-        self._latency_real_s = LATENCY_MS / 1000 / stage.speed
+        self._latency_real_s = _latency_ms(stage) / 1000 / stage.speed
+        self.can_miss_changes = True
+        """False if the store has taken no write without the node, for as long as `within_s`."""
         step = max(1, len(batch) // (WATCHED_KEYS - 1))
         self._outdated = [*batch[:-1:step], *batch[-1:]]
         """The watched keys in the order of their changes, without the leading ones that have arrived.
@@ -120,12 +123,21 @@ class _Victim:
         has_progressed = self._store.poll(
             f"{self._node.name} to catch up",
             lambda: any(map(self._has_caught_up_on, self._outdated)),
-            self._store.for_real_s,
+            self._store.within_real_s if self._store.attempt else self._store.for_real_s,
             every_real_s=READ_POLL_REAL_S,
         )
         if has_progressed:
             self._stage.restart(self._node)
         return has_progressed
+
+    def observe_miss(self) -> None:
+        """Say that `kill_at_progress` has found no moment."""
+        name, verdict = self._node.name, self._store.verdict
+        if self.can_miss_changes:
+            text = f"{name} did not begin to catch up in time to be killed at that moment; raise within_s="
+            verdict.observe(Case.MISSED_ROUND, text)
+        else:
+            verdict.observe(Case.DETAIL, f"the store takes no write without {name}, so that missed nothing")
 
     def kill_at_writes(self) -> None:
         """Kill the node at its first write and, if it is then still behind, at its second.
@@ -183,12 +195,18 @@ def _catching_up(stage: Stage, a: Node, b: Node, c: Node, key_count: int) -> Ite
     batch = stage.prepare_bulk(key_count)
     with stage.short_round(Event.KILLED_IN_CATCH_UP.of(c, key_count)), ExitStack() as cuts:
         victim = _Victim(stage, c, batch, cuts)
+        if stage.store.attempt:  # The others may have to notice the cut first.
+            victim.can_miss_changes = stage.await_write([a, b], overlap=False) is not None
         stage.play(batch, a, b)
         if not stage.is_durable:  # Otherwise a kill would excuse the loss of these changes.
             stage.read(batch, a)
         stage.wait(FAILED_REPLICATION_WAIT)
-        with stage.separate(c, cut=f"slow({LATENCY_MS})"):
+        with stage.separate(c, cut=f"slow({_latency_ms(stage)})"):
             yield victim
+
+
+def _latency_ms(stage: Stage) -> int:
+    return int(LATENCY_MS / PATIENCE_GROWTH**stage.store.attempt)
 
 
 def _stores_in_files(stage: Stage, node: Node) -> bool:

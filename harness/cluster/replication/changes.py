@@ -11,6 +11,7 @@ from cutheal.harness.cluster.replication.keys import Change
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.suspects import Suspects
 from cutheal.harness.cluster.replication.write_probe import WriteProbe
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -38,6 +39,9 @@ def _retry_until_done(store: CheckedStore, change: Change, accepting: Sequence[s
     errors: dict[str, str] = {}
 
     def is_done_on(node: str) -> bool:
+        nonlocal value
+        if errors:
+            value = store.keys.renewed(key, value)
         error = _error_of(store, Change(node, key, value))
         if error is None:
             return True
@@ -53,7 +57,9 @@ def _retry_until_done(store: CheckedStore, change: Change, accepting: Sequence[s
         remark = f"The nodes had {store.format_duration(store.within_real_s)} for {abbreviate(key)}."
         raise failure_with_lines(store, f"No node takes {what} of a key", errors.values(), remark, key=key)
     if error := next((errors[node] for node in accepting if node in errors), None):
-        store.verdict.note(f"{what} failed although no fault was active", excerpt(error, LINE_CHARS_MAX))
+        store.verdict.observe(
+            Case.DETAIL, f"{what} failed although no fault was active", excerpt(error, LINE_CHARS_MAX)
+        )
 
 
 def _retry_refused_delete(store: CheckedStore, node: str, key: str) -> bool:

@@ -69,7 +69,7 @@ def _written_ahead(stage: Stage, node: Node, stories: Sequence[Story]) -> list[s
         # The end of the skew finds every wait that it has prolonged. That explains a failure, but no crash.
         if skew.impact != MISTIMED_WAITS or isinstance(error, NodeDied):
             raise
-        stage.store.verdict.withdraw_failure()
+        stage.store.verdict.failure = None  # The error below fails the test in its place.
     if skew.impact == MISTIMED_WAITS:
         raise Unsupported(
             f"{node.name} waits for a time of day, so a clock skew in proxy mode would stall it for a "

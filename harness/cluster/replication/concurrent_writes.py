@@ -15,6 +15,7 @@ from cutheal.harness.cluster.replication.player import Player
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import STREAM_STORIES
 from cutheal.harness.cluster.replication.writer_health import TIMEOUT_AFTER
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -71,8 +72,10 @@ def in_lockstep(
         if client_count:
             has_begun.wait(store.within_real_s)
         yield
-        if not ends_with_block and not threads.await_end(store.within_real_s):
-            store.verdict.note("writes were too slow to send all concurrent changes; raise within_s=")
+        if not ends_with_block and not threads.await_end(store.patience_real_s):
+            store.verdict.observe(
+                Case.MISSED_ROUND, "writes were too slow to send all concurrent changes; raise within_s="
+            )
 
 
 def _times_out(store: CheckedStore, replicas: Replicas, change: Change) -> bool:

@@ -14,6 +14,7 @@ from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Stage
 from cutheal.harness.cluster.replication.store import WITHIN_NODE_S
 from cutheal.harness.cluster.replication.stories import MANY_CHANGES
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -62,7 +63,9 @@ def crash_points(stage: Stage, a: Node, b: Node, c: Node, *, power_loss: bool = 
     except FaultNotApplied:
         if not is_recorded:  # It is about a cut, and not about an empty recording.
             raise
-        store.verdict.note_not_tested("no node has changed a file in node.data_dir; keep the data there")
+        store.verdict.observe(
+            Case.OUTSIDE_STATE, "no node has changed a file in node.data_dir; keep the data there"
+        )
         return
     # A write that is acknowledged too early is lost at the most common kind of point, which would come last.
     points.run.try_end_first()

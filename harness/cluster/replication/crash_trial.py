@@ -25,9 +25,10 @@ from cutheal.harness.cluster.replication.failure import explain_broken_node
 from cutheal.harness.cluster.replication.keys import Change
 from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.rejoin import await_return
-from cutheal.harness.cluster.replication.store import CheckedStore
+from cutheal.harness.cluster.replication.store import CannotGoOn, CheckedStore
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.workload.workload import Indeterminate, Refused
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -38,15 +39,11 @@ _STATE_ELSEWHERE = "the store keeps its state outside node.data_dir, which alone
 _SHARED_MAPPING = "a failure may be due to a shared mapping, whose changes the disk sees out of order"
 
 
-class StateElsewhere(Exception):
-    """The nodes have kept what happened after a point. The check's history then no longer describes them."""
-
-
 def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
     """Check the store at each point that fits into the budget, and then put its latest files back.
 
     Raises:
-        StateElsewhere: The verdict is "not tested", and the check cannot go on.
+        CannotGoOn: The nodes have kept what happened after a point, so the history no longer describes them.
     """
     step, evidence = store.progress.step, None
     trial_keys: list[str] = []  # Only the points have written these.
@@ -60,17 +57,17 @@ def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
         client.close()  # Otherwise its next request would fail on the connection to a killed process.
     store.restarted += store.nodes
     store.moment = Event.RESTARTED.of("all nodes")
-    store.verdict.add_figures(run.summary())  # The summary of the run has this line already.
+    store.verdict.result.notes.append(run.summary())  # The run observes this by itself.
     await_return(store, store.nodes)
     if not evidence and trial_keys:
         evidence = _leftover(store, trial_keys[-1])
     if evidence:
-        store.verdict.note_not_tested(_STATE_ELSEWHERE, evidence)
-        raise StateElsewhere
+        store.verdict.observe(Case.OUTSIDE_STATE, f"{_STATE_ELSEWHERE}; keep it there", evidence)
+        raise CannotGoOn
     if not run.tried:
-        store.verdict.note_not_tested("no crash point could be tried", run.summary())
+        store.verdict.observe(Case.UNSTARTED_FAULT, "no crash point could be tried", run.summary())
     elif 2 * run.tried < run.kinds:
-        store.verdict.note("fewer than half of the kinds of crash points were tried")
+        store.verdict.observe(Case.DETAIL, "fewer than half of the kinds of crash points were tried")
 
 
 def _try_point(
@@ -94,10 +91,16 @@ def _try_point(
                 for node in store.parts.nodes:  # The files that have stopped one node often stop others too.
                     node.lifecycle.crashes.excuse_current_process()
                 raise
-            store.verdict.withdraw_failure()
+            store.verdict.failure = None  # It becomes a gap, and a later point may still show a violation.
             run.skip(_STATE_ELSEWHERE if evidence else _SHARED_MAPPING)
             if not evidence:
-                store.verdict.note_not_tested(_SHARED_MAPPING, point.mapped_file)
+                headline = str(error).partition("\n")[0]
+                store.verdict.observe(
+                    Case.OUTSIDE_STATE,
+                    f"{_SHARED_MAPPING}; if the recovery does not use that file, this is a bug, which shows "
+                    "once the file is outside node.data_dir",
+                    f"{point.mapped_file} is mapped, and the failure was: {headline}",
+                )
             return evidence
         agreed = trial.keys.agreed_values
         trial_keys += [key for key in agreed if agreed[key] is not None and key not in store.keys.stories]

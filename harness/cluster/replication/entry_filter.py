@@ -20,7 +20,7 @@ An entry that differs counts against the store, except in these cases:
 Take a lease that is renewed every second. If the nodes happen to hold the same lease at some look, its later
 differences do not count in that wait. If they never do, the wait goes on until the lease has proved restless,
 and from then on no wait counts it. An entry that holds all data, with the lease inside, has to prove restless
-anew in each wait, and the check gets a note, because its own keys are then not compared.
+anew in each wait, and the check has a gap, because its own keys are then not compared.
 """
 
 from collections import Counter, defaultdict
@@ -65,13 +65,15 @@ class EntryFilter:
 
     def __init__(self, keys: Keys, restless_after_real_s: float) -> None:
         self.ignored: set[str] = set()
-        """The entries of the last `ignore` that have not been equal since. A note names them."""
+        """The entries of the last `ignore` that have not been equal since."""
         self.uncompared: set[str] = set()
         """The entries that were ever restless and not unrelated. This is only a record for others, because
         equal contents prove nothing about a key once there is such an entry.
         """
         self._left_out_for_good: set[str] = set()
         """The entries that were ever restless and unrelated."""
+        self._ignored_values: defaultdict[tuple[str, str], set[int]] = defaultdict(set)
+        """For each ignored and unrelated entry and each node, the hashes of its values so far."""
         self._keys = keys
         self.restless_after_real_s = restless_after_real_s
         self._has_seen_own_data = False
@@ -112,6 +114,13 @@ class EntryFilter:
         wait.unrelated = self._unrelated_among(views, foreign)
         if is_in_sync:  # Otherwise an entry may be equal only because all nodes have yet to load it.
             self.ignored &= differing
+        # No wait lasts for an ignored entry, so it has the whole check to prove restless.
+        for entry in self.ignored & wait.unrelated:
+            for name, view in views.items():
+                self._ignored_values[entry, name].add(hash(tuple(view.data.get(entry, ()))))
+            if all(len(self._ignored_values[entry, name]) >= RESTLESS_VALUES for name in views):
+                self.ignored.remove(entry)
+                self._left_out_for_good.add(entry)
 
         for entry in foreign:
             wait.values_seen.setdefault(entry, defaultdict(set))

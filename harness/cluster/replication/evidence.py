@@ -12,6 +12,8 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import CutKind
+from cutheal.harness.machine.kernel.linux import LINUX
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -42,9 +44,10 @@ def look_across_partition(
     for read in successful(store.history.operations_since(earlier_count), "read"):
         write = new_writes.get((read.key, read.result))
         if write and sides[write.node] != sides[read.node] and not store.replicas.do_clients_roam:
-            store.verdict.note_not_tested(
-                "a new value crossed a partition, so the nodes share their storage or bypass their links, or "
-                "your functions reach another node than the one that they are given",
+            store.verdict.observe(
+                Case.OUTSIDE_STATE,
+                "a new value crossed a partition; give each node its own storage, make the nodes use their "
+                "links, and let your functions reach only the node that they are given",
                 f"{read.node} showed {describe_value(read.result)} for {abbreviate(read.key)}, which was "
                 f"written on {write.node} while the two were cut off from each other",
             )
@@ -75,7 +78,8 @@ def account_for_cuts(store: CheckedStore, rounds: Sequence[Sequence[ActiveCut]])
     cuts = [cut for of_round in rounds for cut in of_round]
     if cuts and all(cut.had_no_effect for cut in cuts):
         described = join_words(list(dict.fromkeys(cut.description for cut in cuts)))
-        store.verdict.note_not_tested(
+        store.verdict.observe(
+            Case.IDLE_FAULT,
             "no cut met any traffic; make the nodes use their links, or raise for_s= above the interval of "
             "replication",
             described,
@@ -88,7 +92,7 @@ def account_for_cuts(store: CheckedStore, rounds: Sequence[Sequence[ActiveCut]])
             doubt = (
                 "met no traffic" if cut.had_no_effect else f"may have met no traffic: {cut.why_not_counted}"
             )
-            store.verdict.note(f"{cut.description} {doubt}")
+            store.verdict.observe(Case.DETAIL, f"{cut.description} {doubt}")
 
 
 def account_for_comparisons(store: CheckedStore) -> None:
@@ -99,25 +103,21 @@ def account_for_comparisons(store: CheckedStore) -> None:
     if not store.choice.routes_by_key:
         _account_for_stand_ins(store)
     if contents.have_stood_still:
-        verdict.note("data= or digest= never changed with the writes, so only the reads were compared")
-    if contents.filter.ignored:
-        verdict.note(
-            "not compared, because the nodes' contents differed without any fault",
-            _some(contents.filter.ignored),
+        verdict.observe(
+            Case.DETAIL if store.choice.declared else Case.UNCHECKED_DATA,
+            "data= or digest= never changed with the writes; make it cover the keys, or remove it",
         )
     if contents.filter.uncompared:
-        verdict.note(
-            "not compared, because the nodes' contents kept changing", _some(contents.filter.uncompared)
+        verdict.observe(
+            Case.UNCHECKED_DATA,
+            "contents were not compared, because they kept changing; leave leases and clocks out of data=",
+            _some(contents.filter.uncompared),
         )
-    if vanished := contents.vanished_entries():
-        verdict.note(
-            "data that the nodes had before the check is gone from all of them; unless it has expired, the "
-            "store has lost it",
-            f"{len(vanished):,} of the entries of data=, namely {_some(vanished)}",
-        )
+    _account_for_earlier_data(store)
     deleted = [key for key, value in store.keys.agreed_values.items() if value is None]
     if listed := [contents.entries_by_key[key] for key in deleted if key in contents.entries_by_key]:
-        verdict.note(
+        verdict.observe(
+            Case.DETAIL,
             "data= still lists deleted keys on all nodes, although reads find no value; if those entries are "
             "tombstones, leave them out of data=",
             excerpt(listed[0].removesuffix("; "), LINE_CHARS_MAX),
@@ -128,8 +128,38 @@ def account_for_comparisons(store: CheckedStore) -> None:
         else [node.name for node in store.nodes]
     )
     if others := [node.name for node in store.parts.nodes if node.name not in known]:
-        verdict.note_limit(
-            f"not compared, because they do not seem to belong to the store: {join_words(others)}"
+        verdict.observe(
+            Case.DETAIL,
+            f"not compared, because they do not seem to belong to the store: {join_words(others)}",
+        )
+
+
+def _account_for_earlier_data(store: CheckedStore) -> None:
+    """Report what has become of the data that the nodes had before the check."""
+    verdict, contents = store.verdict, store.contents
+    differing = contents.filter.ignored - contents.filter.uncompared
+    if differing := {entry for entry in differing if not store.keys.is_leftover(entry)}:
+        verdict.observe(
+            Case.DIFFERING_DATA,
+            "the nodes' contents differed before the check's faults, and still do; if an entry is not meant "
+            "to be replicated, leave it out of data=",
+            _some(differing),
+        )
+    vanished, altered = contents.damaged_entries()
+    if vanished:
+        verdict.observe(
+            Case.CHANGED_DATA,
+            "data that the nodes had before the check is gone from all of them; unless it has expired, the "
+            "store has lost it",
+            f"{len(vanished):,} of the entries of data=, namely {_some(vanished)}",
+        )
+    if altered:
+        verdict.observe(
+            Case.CHANGED_DATA,
+            "data that the nodes had before the check has changed on all of them; if the store itself writes "
+            "an entry, leave it out of data=",
+            _some(altered),
+            is_doubtful=True,
         )
 
 
@@ -140,17 +170,20 @@ def _account_for_reads(store: CheckedStore) -> None:
     reached_by_client = [sources[node] | client.nodes_used for node, client in replicas.clients.items()]
     all_reached = set[str]().union(*reached_by_client)
     if len(all_reached) == 1 and all(reached_by_client):
-        store.verdict.note_not_tested(
+        store.verdict.observe(
+            Case.UNCHECKED_DATA,
             f"all functions reach {all_reached.pop()}, so no other node was compared; use the client that "
-            "each function receives, pass a connect= that stays with its node, or give the program data="
+            "each function receives, pass a connect= that stays with its node, or give the program data=",
         )
         return
     # A node is confirmed if it was seen to answer its own client. One with a stand-in is known not to.
     unconfirmed = [node for node, answering in sources.items() if node not in answering]
-    if unseen := [node for node in unconfirmed if node not in replicas.stand_ins]:  # Those get another note.
-        store.verdict.note_limit(
+    if unseen := [node for node in unconfirmed if node not in replicas.stand_ins]:
+        # The test of a whole system cannot give it `data=`, and only Linux shows what a library in C does.
+        store.verdict.observe(
+            Case.UNCHECKED_DATA if LINUX and not store.system else Case.DETAIL,
             f"cutheal could not follow the reads of {join_words(unseen)}, so it cannot confirm that they "
-            "reach their nodes; to be sure, give the program data="
+            "reach their nodes; to be sure, give the program data=",
         )
 
 
@@ -159,12 +192,13 @@ def _account_for_stand_ins(store: CheckedStore) -> None:
     # A system's clients may get the addresses of helpers, such as sentinels, which the faults have then hit.
     serving = set(store.replicas.stand_ins.values()) - store.replicas.clients.keys()
     if store.system and (unhurt := sorted(serving & store.system.programs.keys())):
-        store.verdict.note_not_tested(
+        store.verdict.observe(
+            Case.UNCHECKED_DATA,
             f"the reads were served by {join_words(unhurt)}, which the check did not take for a node of the "
-            "store; pass the nodes that hold data as nodes=, with a connect= that stays with its node"
+            "store; pass the nodes that hold data as nodes=, with a connect= that stays with its node",
         )
-    for note in store.replicas.describe_stand_ins():
-        store.verdict.note(note)
+    for text in store.replicas.describe_stand_ins():
+        store.verdict.observe(Case.DETAIL if store.contents.reflect_changes else Case.UNCHECKED_DATA, text)
 
 
 def _some(entries: Iterable[str]) -> str:

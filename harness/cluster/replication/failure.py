@@ -111,8 +111,8 @@ def explain_moment(store: CheckedStore) -> list[str]:
 
 def explain_broken_node(store: CheckedStore, error: Exception) -> None:
     """Complete the error of a node that exits or does not start. Other failures already have these texts."""
-    if store.verdict.result.verdict != "failed":
-        store.verdict.fail(f"A node does not work {store.moment}")
+    if not store.verdict.failure:
+        store.verdict.failure = f"A node does not work {store.moment}"
         for text in explain_moment(store):
             error.add_note(text)
 
@@ -140,8 +140,13 @@ def _known_losses(store: CheckedStore, history: History, findings: Sequence[Find
 def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence[str]) -> AssertionError:
     """Record a failure in the verdict, and return its error, which ends with a call that repeats it."""
     scenario = store.verdict.result.scenario
-    store.verdict.fail(problem)
+    store.verdict.failure = problem
     lines += explanation_lines(store)
+    if store.moment.event is Event.EMPTIED_NEAR_STALE_NODE and store.refills is None:
+        lines += _paragraph(
+            "If the nodes vote, an empty one and an outdated one are a majority. If your store leaves it to "
+            "an operator to prevent that, pass refills=False for this scenario."
+        )
     if store.verdict.has_scenario_passed:
         lines += _paragraph(
             f'The scenario "{scenario}" itself had passed. This is {store.progress.step}, '

@@ -21,6 +21,7 @@ from cutheal.harness.cluster.replication.stage import REPLICATION_ATTEMPT, Round
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import LARGE_VALUES, MANY_CHANGES
 from cutheal.harness.programs.wrapped_errors import is_error_of
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -110,15 +111,18 @@ def long_absence(stage: Stage, a: Node, b: Node, c: Node) -> None:
     ]
     await_catch_up(store, c, source=writer, watched=watched, since=started_at)
     duration = store.format_duration(monotonic() - started_at)
-    store.verdict.add_figures(f"{c.name} had missed {missed}, and had caught up {duration} after its start")
+    store.verdict.observe(
+        Case.DETAIL, f"{c.name} had missed {missed}, and had caught up {duration} after its start"
+    )
 
 
 def _accepted_sizes_kb(stage: Stage) -> list[int]:
-    """Return the sizes of values that some node stores without a fault. The others get a note."""
+    """Return the sizes of values that some node stores without a fault."""
     store = stage.store
     samples = {f"{size_kb} KB": Sample(value=new_label(store.keys, size_kb)) for size_kb in SIZES_KB}
     if refused := refused_samples(store, stage.await_writers(), samples):
-        store.verdict.note(
+        store.verdict.observe(
+            Case.DETAIL,
             f"values of {join_words(list(refused))} were left out, because the node that is sent them "
             "refuses or alters them, or is too slow",
             next(iter(refused.values())),
@@ -169,8 +173,9 @@ def _do_housekeeping(store: CheckedStore) -> None:
 
     for node in (node for node in store.nodes if node.is_running):
         if not store.poll(f"the housekeeping of {node.name}", partial(is_done_on, node), store.within_real_s):
-            store.verdict.note(
-                "the housekeeping failed, so the log may not have been shortened",
+            store.verdict.observe(
+                Case.MISSED_ROUND,
+                "the housekeeping failed, so the log may not have been shortened; look into its error",
                 excerpt(errors[-1], LINE_CHARS_MAX),
             )
 

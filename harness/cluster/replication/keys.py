@@ -23,6 +23,7 @@ _CANDIDATES_MAX = 50
 """So many keys are offered to a predicate before one is taken regardless."""
 
 _VALUE = re.compile(r"\bv\d+\b")
+_SERIES = re.compile(r"[a-z]-(\d{1,4})-\d")
 
 
 class Change(NamedTuple):
@@ -55,6 +56,8 @@ class Keys:
         """The value of each key when the nodes last agreed on it."""
         self.agreed_changes: dict[str, int] = {}
         """How many changes each of those keys had had by then."""
+        self.displaced: set[tuple[str, int, Hashable]] = set()
+        """Each agreed value that a change with an unknown outcome has replaced, with its key and count."""
         self._series = series
         self._key_numbers, self._value_numbers = count(1), count(1)
         self._names: dict[str, str] = {}
@@ -91,6 +94,7 @@ class Keys:
         other = copy(self)
         other.stories, other.first_values = dict(self.stories), dict(self.first_values)
         other.skipped, other.agreed_values, other.agreed_changes = {}, {}, {}
+        other.displaced = set()
         return other
 
     def new_unchecked(self, suffix: str) -> str:
@@ -102,6 +106,18 @@ class Keys:
     def new_value(self) -> str:
         """Return an unused value."""
         return f"v{next(self._value_numbers)}"
+
+    def renewed(self, key: str, value: str | None) -> str | None:
+        """Return the value with which to repeat a change that has failed.
+
+        A write with an unknown outcome stays legal forever, and would excuse the return of an equal value.
+        """
+        if value is None or not _VALUE.fullmatch(value):  # An unusual value is the point of its story.
+            return value
+        new = self.new_value()
+        if self.first_values.get(key) == value:
+            self.first_values[key] = new
+        return new
 
     def new_values(self, key: str, actions: Iterable[Action]) -> list[str | None]:
         """Return what each action writes. None stands for a delete."""
@@ -126,6 +142,10 @@ class Keys:
         """Return whether a text contains a key of `new_unchecked`, and no other."""
         names = set(self._names_in(text))
         return bool(names) and names.isdisjoint(self._checked)
+
+    def is_leftover(self, text: str) -> bool:
+        """Return whether a text has what looks like a key of an earlier check, which has had its verdict."""
+        return any(0 < int(series) < self._series for series in _SERIES.findall(text))
 
     def are_named_in(self, text: str) -> bool:
         """Return whether a text contains any of the keys."""

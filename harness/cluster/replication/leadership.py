@@ -10,6 +10,7 @@ from cutheal.harness.cluster.systems.failover import Failover, FailoverKind, ste
 from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.programs.protocol import Unsupported
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -37,6 +38,12 @@ class Leadership:
         """A key of the shard that the check follows, or None if there are no shards."""
         names = [node.name for node in self._store.nodes]
         return self._parts.leaders.key_or_default(names, None) if self.has_shards else None
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether the program or its system says who leads, as opposed to a guess from the logs."""
+        leaders = self._parts.leaders
+        return self.is_of_system or (leaders.is_supported and leaders.is_reported)
 
     def leader(self, among: Sequence[Node], key: str | None = None) -> Node | None:
         """Return the leader, if the program names one."""
@@ -88,7 +95,9 @@ class Leadership:
     def note_promotion(self, occasion: str) -> None:
         """Say that a new leader was not the work of the system itself, if it was not."""
         if self.has_operator:
-            self._store.verdict.note(f"cutheal has promoted a replica {occasion}, as an operator would")
+            self._store.verdict.observe(
+                Case.DETAIL, f"cutheal has promoted a replica {occasion}, as an operator would"
+            )
 
     def _failover(self, within_real_s: float | None) -> Failover:
         assert self._system is not None, "only a whole system describes its failover"

@@ -13,6 +13,7 @@ from cutheal.harness.cluster.replication.concurrent_writes import start_client
 from cutheal.harness.cluster.replication.keys import Change
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import Story
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -20,10 +21,12 @@ BACKLOG_CHANGES = 6000
 """A node misses so many changes before a large catch-up. etcd sends a snapshot only beyond 5,000."""
 
 ENOUGH_FRACTION = 0.9
-"""If less of a load is acknowledged, a note says so."""
+"""If less of a load is acknowledged, the rest is sent again, and in the end that is a gap."""
+
+ATTEMPTS = 3
 
 TIME_FACTOR = 3
-"""A load gets so many times `within_s`."""
+"""Each attempt at a load gets so many times `within_s`."""
 
 CLIENTS = 3
 
@@ -70,23 +73,29 @@ def send_small_changes(store: CheckedStore, writer: Node, keys: LoadKeys, count:
 def send_load(store: CheckedStore, writer: Node, clients: Sequence[Iterable[Change]], count: int) -> SentLoad:
     """Send so many changes, in equal shares from several clients, as far as the time allows."""
     earlier_count, share = store.history.operation_count, -(-count // len(clients))
-    with ClientThreads(store) as threads:
-        for changes in clients:
-            start_client(threads, islice(changes, share))
-        threads.await_end(TIME_FACTOR * store.within_real_s, is_long_as_a_rule=True)
-    sent = store.history.operations_since(earlier_count)
-    errors = Counter(str(change.error) for change in sent if change.outcome is not Outcome.OK)
-    return SentLoad(writer, share * len(clients), len(sent) - errors.total(), errors)
+    planned, acknowledged = share * len(clients), 0
+    for _ in range(ATTEMPTS):
+        with ClientThreads(store) as threads:
+            for changes in clients:
+                start_client(threads, islice(changes, -(-(planned - acknowledged) // len(clients))))
+            threads.await_end(TIME_FACTOR * store.within_real_s, is_long_as_a_rule=True)
+        sent = store.history.operations_since(earlier_count)
+        errors = Counter(str(change.error) for change in sent if change.outcome is not Outcome.OK)
+        acknowledged = len(sent) - errors.total()
+        if acknowledged >= ENOUGH_FRACTION * planned:
+            break
+    return SentLoad(writer, planned, acknowledged, errors)
 
 
 def note_if_too_small(store: CheckedStore, load: SentLoad, problem: str, noun: str = "changes") -> None:
-    """Add a note if too little of a load was acknowledged, and say whether errors or the time caused that."""
+    """Observe a gap if too little of a load was acknowledged, for errors or for lack of time."""
     if load.acknowledged >= ENOUGH_FRACTION * load.planned:
         return
     evidence = f"{load.writer.name} took {load.acknowledged:,} of {load.planned:,} {noun}"
     unsent_count = load.planned - load.acknowledged - load.errors.total()
     if load.errors.total() > unsent_count:
         [(error, _)] = load.errors.most_common(1)
-        store.verdict.note(problem, f"{evidence}, and mostly failed with {excerpt(error, LINE_CHARS_MAX)}")
+        quote = excerpt(error, LINE_CHARS_MAX)
+        store.verdict.observe(Case.MISSED_ROUND, problem, f"{evidence}, and mostly failed with {quote}")
     else:
-        store.verdict.note(f"{problem}; raise within_s=", evidence)
+        store.verdict.observe(Case.MISSED_ROUND, f"{problem}; raise within_s=", evidence)

@@ -17,6 +17,7 @@ from cutheal.harness.cluster.replication.moments import Event, Moment
 from cutheal.harness.cluster.replication.stage import Round, Stage
 from cutheal.harness.cluster.replication.stories import LONG_CUT_STORIES
 from cutheal.harness.cluster.replication.succession import await_successor
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -78,9 +79,10 @@ def _await_write_without(stage: Stage, killed: Node, running: Sequence[Node]) ->
     """Wait until the running nodes have noticed a kill, so that each half is half of the members."""
     if not stage.await_write(running):
         waited = stage.store.format_duration(stage.store.within_real_s)
-        stage.store.verdict.note(
+        stage.store.verdict.observe(
+            Case.DETAIL,
             f"no node took a write within {waited} while {killed.name} was down, so the nodes may not have "
-            "seen the split as even; raise within_s=, unless a write needs all nodes"
+            "seen the split as even; raise within_s=, unless a write needs all nodes",
         )
 
 

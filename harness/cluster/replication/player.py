@@ -42,6 +42,7 @@ from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import Story
 from cutheal.harness.cluster.replication.write_probe import WriteProbe
 from cutheal.harness.cluster.replication.writer_health import TIMEOUT_AFTER, WriterHealth, WriterState
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -111,11 +112,11 @@ class Player:
     def play(self, keys: Sequence[str], here: str, there: str) -> None:
         """Play the stories of some keys, with their first parts on `here`, and their second on `there`.
 
-        The stories that do not fit into `within_s` are skipped, with a note.
+        The stories that do not fit into `within_s` are skipped.
         """
         store = self._store
         self.phase.partners |= {here: there, there: here}
-        deadline = monotonic() + store.within_real_s
+        deadline = monotonic() + store.patience_real_s
         for played, key in enumerate(keys):
             if self._errors_depend_on_key and self._replicas.can_call_in_parallel:
                 self._play_in_parallel(keys[played:], here, there)
@@ -123,7 +124,11 @@ class Player:
             if monotonic() > deadline:
                 self._keys.skipped |= dict.fromkeys(keys[played:], "The story was skipped for lack of time.")
                 left = pluralize(len(keys) - played, "key")
-                store.verdict.note(f"writes were too slow to play the stories of {left}; raise within_s=")
+                # The keys of a shard that is out of reach rightly use up the time.
+                case = Case.DETAIL if self._errors_depend_on_key else Case.MISSED_ROUND
+                store.verdict.observe(
+                    case, f"writes were too slow to play the stories of {left}; raise within_s="
+                )
                 return
             store.progress.report_step()
             if self._await_writer(here):  # Its probe may find that a node which has failed accepts again.

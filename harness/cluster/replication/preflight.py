@@ -17,6 +17,7 @@ from cutheal.harness.cluster.replication.store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.stories import Story
 from cutheal.harness.cluster.replication.write_probe import WriteProbe
 from cutheal.harness.workload.workload import Indeterminate, Refused
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -89,14 +90,15 @@ def _write_through_each_node(store: CheckedStore) -> dict[str, str]:
 
 
 def _note_refusals(store: CheckedStore, accepting: list[str], leadership: Leadership) -> None:
-    """Add a note about the writers that refuse without a fault, unless they follow a known leader."""
+    """Name the writers that refuse without a fault, unless they follow a known leader."""
     # For followers, the advice to pass `nodes=` would keep a failover from being tested.
     leader = leadership.leader(store.nodes)
     if leader is None or accepting != [leader.name]:
         refusing = [name for name in store.writers if name not in accepting]
-        store.verdict.note(
+        store.verdict.observe(
+            Case.DETAIL,
             f"{join_words(refusing)} took no write even without a fault; if that never changes, pass "
-            f"nodes={accepting!r}, and if the nodes elect a leader, give their program leader="
+            f"nodes={accepting!r}, and if the nodes elect a leader, give their program leader=",
         )
 
 
@@ -106,7 +108,9 @@ def _read_back(store: CheckedStore, node: str, key: str) -> None:
     store.poll(
         "a write to show", lambda: _perform_with_retries(store, node, read) is not None, store.within_real_s
     )
-    if (found := _perform_with_retries(store, node, read)) != store.keys.first_values[key]:
+    # An earlier attempt with an unknown outcome may have taken effect too.
+    sent = [write.value for write in store.history.subhistory(key) if write.f == "write"]
+    if (found := _perform_with_retries(store, node, read)) not in sent:
         written, read_back = describe_value(store.keys.first_values[key]), describe_value(frozen(found))
         raise _mistake(
             f"{node} took the write of {written} to {key!r} without any fault, but a read returns "
@@ -116,9 +120,12 @@ def _read_back(store: CheckedStore, node: str, key: str) -> None:
 
 def _perform_with_retries(store: CheckedStore, node: str, call: Call) -> object:
     """Return the result of an operation. Raises ValueError if it keeps failing for `for_s`."""
-    results = []
+    results: list[Any] = []
 
     def succeeds() -> bool:
+        nonlocal call
+        if results and call.f == "write":
+            call = change_of(call.key, store.keys.renewed(call.key, str(call.value)))
         kind, result = store.replicas.perform(node, call)
         results.append(result)
         return kind is Kind.OK

@@ -1,7 +1,7 @@
 """Validates the arguments of `cluster.check_replication`, and runs the check with its clients and history."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import cast
 
@@ -18,7 +18,6 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.replication.check import run_check
 from cutheal.harness.cluster.replication.contents import Contents
-from cutheal.harness.cluster.replication.crash_trial import StateElsewhere
 from cutheal.harness.cluster.replication.failure import explain_broken_node
 from cutheal.harness.cluster.replication.keys import Keys
 from cutheal.harness.cluster.replication.large_values import LargeValueClient
@@ -28,13 +27,21 @@ from cutheal.harness.cluster.replication.results import ReplicationResult, Resul
 from cutheal.harness.cluster.replication.scenarios import BY_NAME
 from cutheal.harness.cluster.replication.selection import Selection, selected_names
 from cutheal.harness.cluster.replication.stage import BACKLOG_KEYS, Stage
-from cutheal.harness.cluster.replication.store import CALL, FOR_NODE_S, WITHIN_NODE_S, CheckedStore
+from cutheal.harness.cluster.replication.store import (
+    CALL,
+    FOR_NODE_S,
+    WITHIN_NODE_S,
+    CannotGoOn,
+    CheckedStore,
+)
 from cutheal.harness.cluster.replication.stories import LARGE_VALUES, LAST_DELETE
+from cutheal.harness.cluster.replication.wipes import expecting_refusal
 from cutheal.harness.cluster.systems.failover import ELECTION_WITHIN_S
 from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.programs.protocol import Capability, Unsupported, require
 from cutheal.harness.programs.replicated_store import FUNCTIONS
 from cutheal.harness.workload.clients import FunctionClient, Functions, Store
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -56,6 +63,7 @@ class ReplicationPlan:
     connect: Connect | None = None
     no_answer: Sequence[type[Exception]] = ()
     stories: Selection | None = None
+    refills: bool | None = None
     backlog_keys: int = BACKLOG_KEYS
 
 
@@ -64,18 +72,18 @@ def check_replication(parts: ClusterParts, plan: ReplicationPlan) -> Replication
     parts.deployment.require(CALL)
     if plan.scenario not in tuple(BY_NAME):
         raise ValueError(f"{CALL}: unknown scenario {plan.scenario!r}; expected one of {', '.join(BY_NAME)}")
+    if not isinstance(plan.refills, bool | None):
+        raise ValueError(f"refills: expected True or False, got {plan.refills!r}")  # noqa: TRY004 - as for durable=
     verdict = ResultBuilder(plan.scenario)
     choice = _choose_store(parts, plan)
     with outside_hosts(), _open(parts, plan, choice, verdict) as store:
         stage = Stage(store, plan.backlog_keys)
         if reason := _why_not_applicable(stage, plan.scenario):
-            verdict.rule_out(reason)
+            verdict.observe(Case.NOT_APPLICABLE, reason)
         else:
-            parts.checked_at = monotonic()
             _run(stage, plan.scenario)
         # These may also be why the scenario is not applicable, and say how to change that.
-        for text in choice.declared.left_out if choice.declared else ():
-            verdict.note_limit_of_system(text)
+        parts.observations.add(Case.DETAIL, *(choice.declared.left_out if choice.declared else ()))
     return verdict.result
 
 
@@ -87,13 +95,11 @@ def _run(stage: Stage, name: str) -> None:
     if setup := store.choice.functions.get("setup"):
         set_up(store, setup, store.choice.setup_connect)
     try:
-        run_check(stage, scenario)
-    except StateElsewhere:
-        pass  # The verdict has the reason.
+        with suppress(CannotGoOn), expecting_refusal(store):
+            run_check(stage, scenario)
     except NodeDied as error:
         explain_broken_node(store, error)
         raise
-    store.verdict.conclude()
 
 
 def _choose_store(parts: ClusterParts, plan: ReplicationPlan) -> StoreChoice:
@@ -120,6 +126,8 @@ def _why_not_applicable(stage: Stage, name: str) -> str | None:
     store, scenario, declared = stage.store, BY_NAME[name], stage.store.choice.declared
     if declared and name in declared.ruled_out:
         return declared.ruled_out[name]
+    if scenario.wipes and store.refills is False:
+        return "a node cannot return without its data, as refills=False states"
     if scenario.records_disks and not stage.is_durable:
         return "the store is not durable, so it promises nothing after a crash of all nodes"
     if scenario.needs_successor and len(store.writers) == 1:
@@ -150,6 +158,7 @@ def _open(
     client_type = LargeValueClient if LARGE_VALUES in BY_NAME[plan.scenario].stories else FunctionClient
     client_for = choice.factory(parts, plan.no_answer, client_type)
     replicas = Replicas(nodes, client_for, recording.writer, in_parallel=_are_our_own(plan, choice, nodes))
+    began, has_raised = monotonic(), True
     try:
         with recording, closing(replicas):
             yield CheckedStore(
@@ -167,16 +176,21 @@ def _open(
                 election_real_s=election_real_s,
                 verdict=verdict,
                 progress=Progress(plan.scenario, nodes[0].state.on_progress),
+                # A system states with `ruled_out` which wipes it does not allow.
+                refills=True if choice.declared and plan.refills is None else plan.refills,
                 arguments=_describe_arguments(plan),
             )
+        has_raised = False
     except AssertionError as error:
-        if verdict.result.verdict != "failed":  # A wait for a node has failed, or a function of the test.
-            verdict.fail(str(error).partition("\n")[0])
+        # A wait for a node, or a function of the test, names no problem.
+        verdict.failure = verdict.failure or str(error).partition("\n")[0]
         raise
     finally:
         verdict.result.keys = len(keys.stories)
+        parts.observations.extend(verdict.conclude(has_raised=has_raised))
         parts.replication_rows.append(verdict.row)
-        parts.observations.extend(verdict.observations)
+        if verdict.result.verdict != "not applicable":
+            parts.checked_at = began
 
 
 def _require_fit(parts: ClusterParts, scenario: str, nodes: Sequence[Node]) -> None:
@@ -212,6 +226,7 @@ def _describe_arguments(plan: ReplicationPlan) -> list[str]:
     values = {
         "conflicts": plan.conflicts,
         "durable": plan.durable,
+        "refills": plan.refills,
         "nodes": [node.name if isinstance(node, Node) else node for node in listed] or None,
         "for_s": plan.for_s,
         "within_s": plan.within_s,

@@ -101,7 +101,7 @@ def _wait_on(store: CheckedStore, wait: Callable[[float], object], delay: _Delay
         error.args = (
             "\n".join([headline, *comparison, *delay.log_lines, *explanation_lines(store), str(error)]),
         )
-        store.verdict.fail(headline)
+        store.verdict.failure = headline
         raise with_facts(error, headline=headline) from None
 
 

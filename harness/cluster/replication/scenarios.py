@@ -38,6 +38,7 @@ from cutheal.harness.cluster.replication.stories import (
 )
 from cutheal.harness.cluster.replication.unusual_data import UNUSUAL_STORIES
 from cutheal.harness.programs.protocol import Capability
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -115,10 +116,17 @@ def _late_messages(stage: Stage, a: Node, b: Node, c: Node) -> None:
     with stage.during(stage.cut(b, [a], "hold"), Event.MESSAGES_HELD.of(b, a)):
         stage.play(first, b, c)
         stage.play(second, c, b)
-        if not stage.finish_stories():
-            stage.store.verdict.note(
-                f"some changes did not pass between {b.name} and {c.name} in time to be overtaken; "
-                "raise for_s="
+        waiting_count = stage.waiting_count
+        # If `a` leads, every change may have to pass through it. Otherwise at least one has to arrive.
+        is_possible = a is stage.follower
+        if not stage.finish_stories() and is_possible and stage.waiting_count == waiting_count:
+            stage.finish_stories(stage.store.within_real_s)
+        if stage.waiting_count:
+            is_missed = is_possible and stage.waiting_count == waiting_count
+            stage.store.verdict.observe(
+                Case.MISSED_ROUND if is_missed else Case.DETAIL,
+                f"{stage.waiting_count} of {waiting_count} changes did not pass between {b.name} and "
+                f"{c.name} in time to be overtaken; raise for_s=",
             )
 
 
@@ -289,6 +297,7 @@ class Scenario(NamedTuple):
         kills: Whether it kills `a`, which empties a node that is not durable.
         deposes: Whether it has to hit the leader. If no leader is known, each node is `a` in turn.
         needs_successor: Whether it is pointless unless another node can replace `a`.
+        needs_replies: Whether it is pointless unless the nodes reply on the connections of their peers.
         skews: Whether a clock is wrong, so that no store can tell which of two changes is the later.
         records_disks: Whether it restarts the nodes from crash points, which takes `disk=True`.
     """
@@ -300,6 +309,7 @@ class Scenario(NamedTuple):
     kills: bool = False
     deposes: bool = False
     needs_successor: bool = False
+    needs_replies: bool = False
     skews: bool = False
     records_disks: bool = False
 
@@ -315,7 +325,7 @@ _SHORT_BY_NAME = {
     "partition": Scenario(_partition, _CUTS),
     "bridge": Scenario(_bridge, _CUTS),
     "one_way": Scenario(_one_way, _CUTS),
-    "lost_replies": Scenario(_lost_replies, _CUTS),
+    "lost_replies": Scenario(_lost_replies, _CUTS, needs_replies=True),
     "late_messages": Scenario(_late_messages, _CUTS),
     "moving_partition": Scenario(_moving_partition, _CUTS),
     "three_way_partition": Scenario(_three_way_partition, _CUTS),

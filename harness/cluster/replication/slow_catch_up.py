@@ -19,6 +19,7 @@ from cutheal.harness.cluster.replication.agreement import fail_unless_correct
 from cutheal.harness.cluster.replication.data_files import describe_files
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.suspects import Suspects
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -61,7 +62,8 @@ def await_catch_up(
         )
         fail_unless_correct(store, watch.content_lines, Suspects(names, preamble))
     if monotonic() - since > store.within_real_s:
-        store.verdict.note(
+        store.verdict.observe(
+            Case.DETAIL,
             "a node made progress, but needed more than within_s to catch up",
             f"{behind.name} took {store.format_duration(monotonic() - since)}",
         )

@@ -26,8 +26,15 @@ FOR_NODE_S = 3.0
 WITHIN_NODE_S = 30.0
 """The defaults of `for_s` and `within_s`, in seconds on the nodes' own clocks."""
 
+PATIENCE_GROWTH = 4
+"""A round that is played again gets so many times as long for its steps."""
+
 POLL_REAL_S = 0.1
 """The usual time between two polls. It is long, because a poll reads all data or adds to the history."""
+
+
+class CannotGoOn(Exception):
+    """Ends a check early, for a gap that it has observed."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -49,6 +56,7 @@ class CheckedStore:
         election_real_s: How long a whole system gets to replace its leader.
         verdict: What the check has shown so far.
         progress: Tells the user what a slow check is doing.
+        refills: Whether a node can return without its data, or None if nothing states that.
         arguments: The test's arguments other than the store, as source code.
     """
 
@@ -66,6 +74,7 @@ class CheckedStore:
     election_real_s: float
     verdict: ResultBuilder
     progress: Progress
+    refills: bool | None
     arguments: Sequence[str]
 
     began: float = field(default_factory=monotonic)
@@ -77,8 +86,17 @@ class CheckedStore:
     """False if some writers have refused in the preflight, as the followers of a leader may."""
     restarted: list[Node] = field(default_factory=list)
     """The nodes that have been started since the last agreement."""
+    wiped: list[Node] = field(default_factory=list)
+    """Those of them that have started without their data."""
+    attempt: int = 0
+    """How often the current round has missed its moment before."""
     latest_tasks: dict[int, Future[None]] = field(default_factory=dict)
     """For each number that marks a thread's operations in the history, the task that has had it last."""
+
+    @property
+    def patience_real_s(self) -> float:
+        """How long the steps of a round may take. It never applies to a wait for agreement."""
+        return float(self.within_real_s * PATIENCE_GROWTH**self.attempt)
 
     @property
     def system(self) -> Part | None:

@@ -1,13 +1,10 @@
-"""Waits for the nodes that should take over from a leader, and reports it if they accept no write.
-
-A round of `failover` in which they accept none has tested nothing. It is no failure, because the time that an
-election takes is not part of what the check promises.
-"""
+"""Waits for the nodes that should take over from a leader, and reports it if they accept no write."""
 
 from cutheal.clock import monotonic
 from cutheal.excerpt import join_words
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.stage import Stage
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -37,9 +34,10 @@ def await_successor(stage: Stage, old: Node, *, overlap: bool = True) -> Node | 
         successor = writer and (leadership.leader(others) or writer)
     if successor is None:
         leadership.irreplaceable.add(old.name)
-        store.verdict.note_not_tested(
+        _observe_outage(
+            stage,
             f"no other node took a write within {store.format_duration(within_real_s)} "
-            f"without {old.name}; raise within_s=, or pass nodes=[{old.name!r}] if it is a fixed primary"
+            f"without {old.name}; raise within_s=, or pass nodes=[{old.name!r}] if it is a fixed primary",
         )
     return successor
 
@@ -52,14 +50,16 @@ def require_successor_write(stage: Stage, successor: Node, old: Node, *, overlap
     if stage.await_write(writers, overlap=overlap):
         return True
     waited = store.format_duration(store.within_real_s)
-    store.verdict.note_not_tested(f"the successor {successor.name} took no write within {waited}")
+    store.verdict.observe(
+        Case.MISSED_ROUND, f"the successor {successor.name} took no write within {waited}; raise within_s="
+    )
     return False
 
 
 def require_majority_write(stage: Stage, killed: Node) -> None:
     """Wait until any node has accepted a write, while only the leader is down and no cut is active.
 
-    Some systems rightly stay unavailable then. If a system says so, the outage is only a note.
+    Some systems rightly stay unavailable then. If a system says so, the outage is only a fact.
     """
     store, leadership = stage.store, stage.leadership
     others, began = [node for node in stage.nodes if node is not killed], monotonic()
@@ -67,12 +67,18 @@ def require_majority_write(stage: Stage, killed: Node) -> None:
         return
     outage = "a majority took no write after the successor had been killed, although it was up and connected"
     if reason := leadership.why_no_writes_without(killed):
-        store.verdict.note(outage, reason)
+        store.verdict.observe(Case.DETAIL, outage, reason)
         return
     while leadership.is_of_system and monotonic() - began < store.election_real_s:
         if stage.await_write(others):
             return
     names, waited = join_words([node.name for node in others]), store.format_duration(monotonic() - began)
-    store.verdict.note_not_tested(
-        f"{outage}; look into its election, or raise within_s=", f"{names} had {waited}"
-    )
+    _observe_outage(stage, f"{outage}; {names} had {waited}; look into its election, or raise within_s=")
+
+
+def _observe_outage(stage: Stage, text: str) -> None:
+    """Only a store that declares a leader has promised a successor."""
+    store = stage.store
+    case = Case.NO_SUCCESSOR if stage.leadership.is_declared else Case.UNSTATED_PROMISE
+    # The successor may be a node that `nodes=` keeps the check from writing to.
+    store.verdict.observe(case, text, is_doubtful=len(store.writers) < len(store.nodes))

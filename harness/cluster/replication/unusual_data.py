@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from cutheal.harness.cluster.replication.sample_writes import Sample, refused_samples
 from cutheal.harness.cluster.replication.store import CheckedStore
 from cutheal.harness.cluster.replication.stories import DELETE, RESTORE, WRITE, Story
+from cutheal.verdicts import Case
 
 KEY_SUFFIXES = {
     "key-with-colon": ":a:b",
@@ -38,16 +39,20 @@ UNUSUAL_STORIES = tuple(story for stories in _STORIES_BY_KIND.values() for story
 
 
 def unusual_batches(store: CheckedStore, writers: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return two batches with the kinds of data that the store accepts. Each other kind gets a note."""
+    """Return two batches with the kinds of data that the store accepts."""
     kinds = [kind for kind, stories in _STORIES_BY_KIND.items() if store.keys.select(stories)]
     samples = {
         kind: Sample(value=VALUES[kind]) if kind in VALUES else Sample(KEY_SUFFIXES[kind]) for kind in kinds
     }
     failures = refused_samples(store, writers, samples)
     for kind, reason in failures.items():
-        store.verdict.note(
-            f"{kind} was not staged, because the node that is sent it refuses or alters it", reason
+        store.verdict.observe(
+            Case.DETAIL,
+            f"{kind} was not staged, because the node that is sent it refuses or alters it",
+            reason,
         )
+    if failures and len(failures) == len(kinds):
+        store.verdict.observe(Case.NOT_APPLICABLE, "the store accepts none of the unusual keys and values")
 
     def batch() -> list[str]:
         return [

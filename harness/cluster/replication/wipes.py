@@ -1,22 +1,24 @@
-"""Looks for evidence that a wipe has not emptied its node, because the store keeps its data elsewhere.
+"""Finds the wipes that test nothing, because the data is elsewhere, or the empty node refuses to run.
 
 A wipe removes only `node.data_dir`. An empty directory proves nothing, because a store in memory has one too,
 and neither does a node that soon shows its old values, because it may have fetched them from its peers.
 """
 
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cutheal.excerpt import printable
+from cutheal.excerpt import LINE_CHARS_MAX, excerpt, printable
 from cutheal.harness.checkers.eventual.checker import describe_value
 from cutheal.harness.checkers.formatting import abbreviate
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.replication.data_files import Files, describe_files
-from cutheal.harness.cluster.replication.store import CheckedStore
+from cutheal.harness.cluster.replication.store import CannotGoOn, CheckedStore
 from cutheal.harness.cluster.shared_files import is_named_like_data
+from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.programs.node_hooks._cutheal_journal import LOG, READ, WRITE
-from cutheal.harness.programs.protocol import names_of_container
+from cutheal.harness.programs.protocol import View, names_of_container
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -25,6 +27,31 @@ SEARCHED_BYTES = 4 << 20
 
 _NOT_EMPTIED = "no node was emptied, because the data is not in node.data_dir; keep each node's files there"
 _PERHAPS_NOT_EMPTIED = "a wipe may have emptied nothing; keep each node's data in node.data_dir"
+
+
+@contextmanager
+def expecting_refusal(store: CheckedStore) -> Iterator[None]:
+    """Turn the error of a wiped node that exits or never gets ready into a gap, unless it has to refill."""
+    try:
+        yield
+    except (NodeDied, ConditionNotMet) as error:
+        is_exit = isinstance(error, NodeDied)
+        failed = [node for node in store.nodes if not (node.is_running if is_exit else _is_ready(node))]
+        if store.refills or not failed or any(node not in store.wiped for node in failed):
+            raise
+        store.verdict.failure = None
+        store.verdict.observe(
+            Case.UNSTATED_PROMISE,
+            f"{failed[0].name} does not run after it has lost its data; pass refills=False if your store "
+            "needs an operator for that, or refills=True if this is a bug",
+            excerpt(str(error).partition("\n")[0], 2 * LINE_CHARS_MAX),
+        )
+        raise CannotGoOn from None
+
+
+def _is_ready(node: Node) -> bool:
+    view = node.lifecycle.outline_or_reason()
+    return isinstance(view, View) and view.ready
 
 
 class WipeAudit:
@@ -60,10 +87,12 @@ class WipeAudit:
         elsewhere = [path for path in sorted(files[WRITE] - files[LOG]) if self._is_data_outside(node, path)]
         # A file that the node only writes may be an export or an audit trail.
         if loaded := [path for path in elsewhere if path in files[READ]]:
-            self._store.verdict.note_not_tested(_NOT_EMPTIED, f"{node.name} uses {printable(loaded[0])}")
+            self._store.verdict.observe(
+                Case.OUTSIDE_STATE, _NOT_EMPTIED, f"{node.name} uses {printable(loaded[0])}"
+            )
         elif elsewhere and not any(map(is_named_like_data, self._files_in_use(node))):
             evidence = f"{node.name} writes the keys to {printable(elsewhere[0])}"
-            self._store.verdict.note(_PERHAPS_NOT_EMPTIED, evidence)
+            self._store.verdict.observe(Case.OUTSIDE_STATE, _PERHAPS_NOT_EMPTIED, evidence)
 
     def after_isolated_start(self, node: Node, keys: Sequence[str]) -> None:
         """Read an earlier key on a wiped node that has had no contact with any other node since its start."""
@@ -71,7 +100,8 @@ class WipeAudit:
         with_values = [key for key in keys if store.keys.agreed_values.get(key) is not None]
         for key, shown in store.replicas.read(with_values[:1], [node.name]).items():
             if shown.get(node.name) is not None and not store.replicas.do_clients_roam:
-                store.verdict.note_not_tested(
+                store.verdict.observe(
+                    Case.OUTSIDE_STATE,
                     _NOT_EMPTIED,
                     f"{node.name} showed {describe_value(shown[node.name])} for {abbreviate(key)} after its "
                     "wipe, while it was cut off from all other nodes",
@@ -81,7 +111,7 @@ class WipeAudit:
         """Draw the conclusion from the fact that the data has survived a kill of all nodes at once."""
         if self._are_directories_unused:
             evidence = "the writes changed no file there, and yet they survived a kill of all nodes"
-            self._store.verdict.note_not_tested(_NOT_EMPTIED, evidence)
+            self._store.verdict.observe(Case.OUTSIDE_STATE, _NOT_EMPTIED, evidence)
 
     def _files_in_use(self, node: Node) -> list[str]:
         """Return the files in a node's directory that the scenario's writes may have gone to."""

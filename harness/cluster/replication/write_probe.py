@@ -122,7 +122,10 @@ class WriteProbe:
         return idle.popleft() if len(idle) >= self._keys_per_node else self._store.keys.new(PROBE)
 
     def _write(self, node: str, key: str, replicas: Replicas) -> bool:
-        kind, _ = replicas.change(node, key, self._store.keys.first_values[key])
+        keys = self._store.keys
+        kind, _ = replicas.change(node, key, keys.first_values[key])
+        if kind is Kind.INFO:
+            keys.renewed(key, keys.first_values[key])
         self.last_outcomes[node] = kind
         self._idle_keys[node].append(key)
         if kind is Kind.OK:

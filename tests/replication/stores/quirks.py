@@ -538,6 +538,18 @@ class CountsInAMapping(LastWriterWins):
             super().commit(record)
 
 
+class MapsMetricsAndRewritesItsState(RewritesItsStateInPlace):
+    def start(self):
+        with (self.directory / "metrics.db").open("a+b") as file:
+            file.truncate(mmap.PAGESIZE)
+            self.metrics = memoryview(mmap.mmap(file.fileno(), mmap.PAGESIZE)).cast("Q")
+        return super().start()
+
+    def commit(self, record):
+        self.metrics[0] += 1
+        super().commit(record)
+
+
 class AcknowledgesBeforeItStores(LastWriterWins):
     """On s1, a record reaches the journal only along with the next one, or before the next sync."""
 
@@ -568,6 +580,71 @@ class ForgetsCustomersInARestart(LastWriterWins):
             self.apply(entry)
         else:
             super().commit(entry)
+
+
+class AltersCustomersInARestart(LastWriterWins):
+    def start(self):
+        super().start()
+        with self.lock:
+            for key in [key for key in self.entries if key.startswith("customer")]:
+                self.entries[key] = {**self.entries[key], "value": "?"}
+        return self
+
+
+class KeepsCustomersToItself(LastWriterWins):
+    def merge(self, entry):
+        if not entry["key"].startswith("customer") or entry["stamp"][1] == self.name:
+            super().merge(entry)
+
+
+class NeverElects(LastWriterWins):
+    def change(self, key, value):
+        if self.name != "s1":
+            raise NoSuchKey
+        super().change(key, value)
+
+
+class RefusesToStartEmpty(LastWriterWins):
+    def start(self):
+        marker = Path(f"{self.directory}.started")
+        if marker.exists() and not self.journal.tell():
+            raise SystemExit("this member has already been bootstrapped")
+        marker.touch()
+        return super().start()
+
+
+class GivesUpOnSlowLinks(LastWriterWins):
+    """This is correct. A pull counts only if it is faster than the slow links of a catch-up allow."""
+
+    def call(self, peer, method, **arguments):
+        began = time.monotonic()
+        result = super().call(peer, method, **arguments)
+        if time.monotonic() - began > 0.095:
+            raise Unavailable
+        return result
+
+
+class ReplaysItsLogSlowly(LastWriterWins):
+    """This is correct. It shows each key's first value for a while after a restart.
+
+    The response to its very first write is lost.
+    """
+
+    def start(self):
+        self.is_new = not self.journal.tell()
+        self.replayed_at = time.monotonic() + (0 if self.is_new else 2)
+        return super().start()
+
+    def change(self, key, value):
+        super().change(key, value)
+        if self.is_new:
+            self.is_new = False
+            raise Unavailable
+
+    def value(self, key):
+        if time.monotonic() < self.replayed_at:
+            return next((entry["value"] for entry in self.feed if entry["key"] == key), None)
+        return super().value(key)
 
 
 class ReversesConflictsInARestart(LastWriterWins):
