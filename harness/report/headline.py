@@ -161,7 +161,7 @@ def _crash_point_headline(record: RunRecord, point: CrashPointRecord) -> str:
         text = f"{text}; after {point.description}"
     if point.mapped_file:
         return (
-            f"not tested: {point.mapped_file} has a shared mapping, so this crash may be impossible; {text}"
+            f"inconclusive: {point.mapped_file} has a shared mapping, so this crash may be impossible; {text}"
         )
     return text
 

@@ -93,9 +93,9 @@ def test_a_failure_lists_the_steps_on_both_sides_of_its_point_in_their_order(inn
     result.stdout.fnmatch_lines([*done, *not_done], consecutive=True)
 
 
-def test_a_failure_at_a_point_with_a_shared_mapping_is_marked_as_not_tested(inner):
+def test_a_failure_at_a_point_with_a_shared_mapping_is_marked_as_inconclusive(inner):
     headline = headline_of(run_shop(inner, "mapped", body="assert False"))
-    assert headline.startswith("not tested: `orders.json` of s2")
+    assert headline.startswith("inconclusive: `orders.json` of s2")
 
 
 OWN_ADDRESSES = {
