@@ -190,14 +190,11 @@ class ClusterParts:
         """Return the drills that have begun since a CLOCK_MONOTONIC time."""
         return [drill for drill in self.drills if drill.since_ns >= since * 1e9]
 
-    def settle_failovers(self) -> None:
-        """Observe each failover that has not tested the clients."""
-        for failover in [failover for failover in self.failovers if failover.audit]:
+    def settle_failovers(self, since: float = 0.0) -> None:
+        """Observe each failover that has not tested the clients of a test, which began at a time."""
+        for failover in self.failovers:
             with suppress(LinkServerDied):  # That fails the test by itself.
-                failover.settle()
-            if failover.doubt:
-                doubt = f"fail_over() from {failover.old} to {failover.new}: {failover.doubt}"
-                self.observations.add(Case.IDLE_FAULT, doubt)
+                self.observations.extend(failover.settle(since))
 
     def has_checked_since(self, since: float) -> bool:
         """Return whether a check that applies, a drill or crash points have run since a time."""
@@ -205,7 +202,7 @@ class ClusterParts:
 
     def review(self, since: float, *, has_passed: bool) -> None:
         """Observe what shows only when a test has ended. It began at the CLOCK_MONOTONIC time."""
-        self.settle_failovers()
+        self.settle_failovers(since)
         faults = [fault for fault in self.faults.injected if fault.ended is None or fault.ended >= since]
         edges = [edge for fault in faults for edge in fault.edges]
         self.node_warnings.look()
@@ -216,8 +213,6 @@ class ClusterParts:
         self.observations.extend(self.waits.doubtful_data.take(since))
         for run in self.crash_point_runs:
             run.add_summary()
-        for drill in self.drills_since(since):
-            self.observations.add(Case.DETAIL, *(f"{drill.title}: {text}" for text in drill.warnings))
         untested = self.faults.take_untested()
         if has_passed:  # A failure may have cut a fault short.
             self.observations.add(Case.UNSTARTED_FAULT, *untested)

@@ -169,6 +169,7 @@ class Contract:
             cluster.wait_ready(within_s=within_s(cluster))
             wait_for_writes(cluster, clients)
 
+    @pytest.mark.cutheal_accept("idle-fault", reason="the isolated application is idle")
     def test_an_unmodified_client_follows_two_failovers_in_a_row_and_loses_nothing(self, cluster, client):
         """The smallest cluster survives one failure, so the old leader returns, but nothing waits for it."""
         numbers = [self.store(cluster, client)]
@@ -182,6 +183,7 @@ class Contract:
                 old.restart()
         cluster.wait_ready(within_s=within_s(cluster))
 
+    @pytest.mark.cutheal_accept("idle-fault", reason="the client is used only before and after")
     def test_a_failover_too_many_is_refused_and_a_wiped_node_joins_again(self, cluster, client):
         number = self.store(cluster, client)
         cluster.wait_ready(within_s=within_s(cluster))

@@ -24,6 +24,7 @@ def enable_authentication(cluster):
 
 
 @pytest.mark.parametrize("also_guarded", [(), ("maintenance/", "cluster/")])
+@pytest.mark.cutheal_accept("idle-fault", reason="it examines the servers, and needs no client")
 def test_with_authentication_it_forms_and_fails_over_but_refuses_what_needs_a_login(
     cluster, monkeypatch, also_guarded
 ):

@@ -78,6 +78,7 @@ def test_only_the_application_inherits_the_environment(two_systems):
     assert "PYTEST_CURRENT_TEST" not in variables("db-etcd1")
 
 
+@pytest.mark.cutheal_accept("idle-fault", reason="it examines the edges of the cuts")
 def test_a_key_selects_a_system(two_systems):
     cluster = two_systems
     assert cluster.leader(among=["cache"]) is cluster["cache"].leader() is cluster["cache-redis1"]
@@ -185,6 +186,7 @@ class Files(DistributedSystem):
 
 
 @pytest.mark.cluster(program=Files())
+@pytest.mark.cutheal_accept("idle-fault", reason="it examines the servers, and needs no client")
 def test_a_users_own_system_is_formed_and_fails_over(cluster):
     assert cluster.leader() is cluster["a"]
     assert cluster.fail_over() is cluster["b"]

@@ -96,6 +96,7 @@ def test_a_partition_cuts_an_application_off_from_the_primary_address(cluster):
 
 
 @pytest.mark.parametrize("kind", ["blackhole", "refuse"])
+@pytest.mark.cutheal_accept("idle-fault", reason="the switchover only sets the roles")
 def test_a_partition_stops_replication_after_a_switchover_but_not_the_tests_own_requests(cluster, kind):
     replica = cluster.leader()
     primary = cluster.fail_over(by="switchover")
@@ -204,6 +205,7 @@ class FilesInEitherMode(Files):
 
 
 @pytest.mark.usefixtures("without_namespaces")
+@pytest.mark.cutheal_accept("idle-fault", reason="it examines the servers, and needs no client")
 def test_a_users_own_system_falls_back_too_if_it_has_a_fixed_port(cluster_factory):
     with pytest.raises(ProgramError, match="port="):
         cluster_factory(program=FilesInEitherMode())

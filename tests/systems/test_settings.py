@@ -44,6 +44,7 @@ def test_postgres_reads_quotes_and_fails_over_with_strict_settings(start):
         cluster.fail_over()
 
 
+@pytest.mark.cutheal_accept("idle-fault", reason="it examines the servers, and needs no client")
 def test_postgres_does_not_fail_over_to_a_replaced_primary_that_is_cut_off(start):
     cluster = start(Postgres())
     new = cluster.fail_over(by="partition")

@@ -1,4 +1,4 @@
-"""Every fault in the recipes tests something. The suite `servers` runs them too, but cannot be strict."""
+"""The recipes and the examples of the manual have no gap, and accept no case that does not occur."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ from tests.suites import ROOT, USUAL_SCENARIO
 pytestmark = [pytest.mark.slow, pytest.mark.systems]
 
 ONE_SCENARIO = f"not reach_every_node or {USUAL_SCENARIO}"
-"""The suite `replication` runs the other scenarios of each recipe in strict mode, and in parallel."""
+"""The suite `replication` runs the other scenarios of each recipe, in parallel."""
 
 
 @pytest.mark.parametrize("name", sorted(path.name for path in ROOT.glob("examples/test_*.py")))

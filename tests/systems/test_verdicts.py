@@ -193,26 +193,35 @@ def test_first(cluster):
     cluster.wait_ready(within_s=120)
     assert [fault.kind for fault in cluster.nemesis.done().faults] == ["partition"]
 
+@pytest.mark.cutheal_accept("idle-fault")
 def test_second(cluster):
     cluster.fail_over()
 
 def test_third(cluster):
     pass
+
+def test_fourth(cluster):
+    cluster.restore()
+    cluster.fail_over()
+
+def test_the_clients_of_the_first_do_not_count_here(cluster):
+    cluster.restore()
+    cluster.fail_over().api.query("SELECT 1")
 """
 
 
-def test_a_summary_has_only_what_its_own_test_did_and_strict_mode_wants_a_client(inner, monkeypatch):
+def test_a_summary_has_only_what_its_own_test_did_and_a_failover_needs_a_client(inner, monkeypatch):
     require(Postgres())
     monkeypatch.delenv("TMPDIR")  # Under root, the servers' user could not reach the directory of this test.
-    result = inner("-rPE", "--cutheal-report-passed", "--cutheal-strict", test=SHARED_CLUSTER)
-    result.assert_outcomes(passed=3, errors=1)
+    result = inner("-rPf", "--cutheal-report-passed", test=SHARED_CLUSTER)
+    result.assert_outcomes(passed=4, failed=1)
     output = result.stdout.str()
-    first, second, third = re.findall(r"^  (passed .*)", output, re.MULTILINE)
+    first, second, third, _ = re.findall(r"^  (passed .*)", output, re.MULTILINE)
     assert re.fullmatch(r"passed with 1 fault; the leader changed once; .* succeeded", first)
     assert re.fullmatch(r"passed with 1 fault; the leader changed once; no client[^;]*", second)
     assert third == "passed without any fault"
     assert re.search(r"isolate pg1 .* s without a success", output)
-    assert re.search(r"^ERROR .*test_second", output, re.MULTILINE)
+    assert re.search(r"^FAILED .*test_fourth", output, re.MULTILINE)
 
 
 @dataclass(frozen=True)

@@ -99,6 +99,7 @@ def test_redis_is_replaced_by_valkey_with_the_replica_first(cluster_factory):
     assert all("valkey_version" in node.api.info("server") for node in cluster.nodes)
 
 
+@pytest.mark.cutheal_accept("idle-fault", reason="it examines the servers, and needs no client")
 def test_the_sentinels_of_valkey_form_again_after_each_failover(cluster_factory):
     settings = {"down-after-milliseconds": 2000}
     cluster = cluster_factory(program=require(RedisSentinel(settings=settings, version=VALKEY)))

@@ -371,6 +371,7 @@ class Nemesis(ThreadedAsyncContext):
         if fault.target is None and len(aimed_at) == 1:
             fault = SwitchOver(target=aimed_at[0])
         self._cluster.perform(fault.call)
+        self._cluster.failovers[-1].is_scheduled = True
         return lambda: None
 
     def _restart(self, names: Iterable[str]) -> None:

@@ -140,6 +140,7 @@ class Failover:
                 old.injector.silence()
             case FailoverKind.PARTITION:
                 cut = self._cluster.faults.isolate(old, Cut.BLACKHOLE, CutScope(None, None, None, None))
+                cut.is_exempt = True  # A successor shows its effect, and the audit looks at the clients.
                 cut.watchers.append(lambda _: on_return())
             case FailoverKind.SWITCHOVER:
                 on_return()  # Clients may rightly go on using it as a replica.

@@ -12,6 +12,7 @@ from cutheal.clock import monotonic
 from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
+from cutheal.verdicts import Case, Observation
 
 MOVES_ON_WITHIN_REAL_S = 1.0
 """A client that goes through a list of servers tries the next one this soon after it has rejected one."""
@@ -57,7 +58,7 @@ class FailoverAudit:
         self._was_met |= bool(served)
         self._has_stayed = not all(self._has_moved_on(seen, connections) for seen in served)
 
-    def doubt(self) -> str | None:
+    def doubt(self, test_began: float) -> str | None:
         """Return why the failover has not tested the clients, with the remedy. Call this at the end."""
         self.on_return()
         if self._has_stayed:
@@ -65,17 +66,27 @@ class FailoverAudit:
                 f"a client kept talking to the isolated {self._old}: no cut applies to the test's own "
                 "connections; use by='silence', or run the client as a node"
             )
-        if self._was_met or (self._was_connected and self._has_sent()) or self._tests_only_servers():
+        if (
+            self._was_met
+            or (self._was_connected and self._has_sent())
+            or self._tests_only_servers(test_began)
+        ):
             return None
         return (
             "no client met the failover: none sent anything between the fault and the new leader, or came "
             f"back to a connection to {self._old}; use cluster.drill(), which keeps a client busy"
         )
 
-    def _tests_only_servers(self) -> bool:
+    def _tests_only_servers(self, test_began: float) -> bool:
         """Return whether there is no client, and the test has examined the outcome with `node.api`."""
-        has_client = self._traffic.connections() or self._traffic.packets().total()
-        return not has_client and self._traffic.has_used_api(self._ended)
+        # The closed connections of an earlier test that has shared the cluster do not count.
+        has_client = any(
+            seen.is_open or max(seen.accepted, seen.last_sent) >= test_began
+            for seen in self._traffic.connections()
+        )
+        return (
+            not has_client and not self._traffic.packets().total() and self._traffic.has_used_api(self._ended)
+        )
 
     def _has_sent(self) -> bool:
         return any(seen.last_sent > self._began for seen in self._traffic.connections())
@@ -103,10 +114,17 @@ class PastFailover:
     """This is None once it has been settled."""
     is_counted: bool
     """Whether the traffic of the clients is known."""
+    is_scheduled: bool = False
+    """Whether it is one of the faults of a nemesis, of which no client has to meet every one."""
     doubt: str | None = None
 
-    def settle(self) -> None:
-        """Set `doubt` by what the clients have done so far. Only the first call has an effect."""
+    def settle(self, test_began: float) -> list[Observation]:
+        """Set `doubt` by what the clients have done so far, and return it. Only the first call does that."""
         audit, self.audit = self.audit, None
-        if audit is not None:
-            self.doubt = audit.doubt()
+        if audit is None:
+            return []
+        self.doubt = audit.doubt(test_began)
+        text = f"fail_over() from {self.old} to {self.new}: {self.doubt}"
+        return (
+            [Observation(Case.DETAIL if self.is_scheduled else Case.IDLE_FAULT, text)] if self.doubt else []
+        )

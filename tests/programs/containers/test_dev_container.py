@@ -25,6 +25,7 @@ import pytest
 from cutheal.systems import Redis
 
 @pytest.mark.cluster(program=Redis(netns=True))
+@pytest.mark.cutheal_accept("idle-fault", reason="it examines the servers, and needs no client")
 def test_partition(cluster):
     old = cluster.leader()
     cluster.fail_over(by="partition")
