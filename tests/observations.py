@@ -1,11 +1,16 @@
 """Reads the observations about a cluster, which otherwise decide the verdict of the test."""
 
-from cutheal.verdicts import Case
+from cutheal.verdicts import Case, decide
 
 
 def take_observed(cluster, *cases):
     """Return the texts of some cases, and forget all observations."""
     return [found.text for found in cluster.parts.take_observations() if found.case in cases]
+
+
+def take_problems(cluster):
+    """Return the cases of the violations and gaps, and forget all observations."""
+    return [problem.case for problem in decide(cluster.parts.take_observations()).problems]
 
 
 def take_unchecked(cluster):

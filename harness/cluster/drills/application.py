@@ -1,6 +1,6 @@
 """The application of a drill, as the thread that conducts the drill sees and steers it."""
 
-import threading
+from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from math import inf
@@ -8,9 +8,9 @@ from statistics import median_high
 
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.drills.calling.caller import Caller
-from cutheal.harness.cluster.drills.calling.failures import raised
 from cutheal.harness.cluster.drills.calling.ledger import JOB_MIN_REAL_S, Ledger
 from cutheal.harness.cluster.drills.node_errors import RestartWatch, last_error
+from cutheal.harness.cluster.drills.thread_deaths import ThreadDeaths
 from cutheal.harness.cluster.drills.verdict.observations import Period, Snapshot, Surroundings
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
@@ -28,15 +28,21 @@ AIM_JOBS = 10
 class Application:
     """The callers of a drill, the ledger of their work, and the nodes that belong to no system."""
 
-    def __init__(self, parts: ClusterParts, callers: Sequence[Caller], ledger: Ledger | None = None) -> None:
+    def __init__(
+        self,
+        parts: ClusterParts,
+        callers: Sequence[Caller],
+        ledger: Ledger | None = None,
+        loop: AbstractEventLoop | None = None,
+    ) -> None:
         self.callers, self.ledger = callers, ledger
+        self.thread_deaths = ThreadDeaths(loop)
         self.nodes = [node for node in parts.nodes if node.state.part is None]
         self.restart_watches = [RestartWatch(node) for node in self.nodes]
         self.call_real_s = 0.0
         """How long a call takes without a fault."""
         self._parts = parts
         self._began = monotonic()
-        self._dead_threads: list[str] = []
         self._abandoned_for: Exception | None = None
 
     def snapshot(self) -> Snapshot:
@@ -51,7 +57,7 @@ class Application:
         stacks = (caller.function.stack() for caller in self.callers)
         return Surroundings(
             restarts=tuple(filter(None, (watch.restarts() for watch in self.restart_watches))),
-            dead_threads=tuple(dict.fromkeys(self._dead_threads)),
+            dead_threads=self.thread_deaths.so_far(),
             logged_errors={node.name: line for node in self.nodes if (line := last_error(node, since))},
             blocked_at=dict(enumerate(map(describe_blocked, stacks))),
         )
@@ -89,6 +95,11 @@ class Application:
         """Make no further call of the operation. The readings of `done()` go on."""
         for caller in self.callers:
             caller.is_resting = True
+
+    def resume(self) -> None:
+        """Undo `rest`, unless the drill has been abandoned."""
+        for caller in self.callers:
+            caller.is_resting = self._abandoned_for is not None
 
     def interrupt(self) -> None:
         """Try to end all calls in progress."""
@@ -128,19 +139,3 @@ class Application:
             for node in self.nodes:
                 stack.enter_context(node.lifecycle.crashes.postponed())
             yield
-
-    @contextmanager
-    def watching_threads(self) -> Iterator[None]:
-        """Note each thread of this process that an exception ends during a block."""
-        report = threading.excepthook
-
-        def note(death: threading.ExceptHookArgs) -> None:
-            if isinstance(death.exc_value, Exception):
-                self._dead_threads.append(f"it {raised(death.exc_value).text}")
-            report(death)
-
-        threading.excepthook = note
-        try:
-            yield
-        finally:
-            threading.excepthook = report

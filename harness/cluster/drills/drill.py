@@ -35,6 +35,7 @@ from cutheal.harness.machine.waits.interruption import RETRY_REAL_S, Interruptib
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Unsupported
+from cutheal.verdicts import Case
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -62,6 +63,7 @@ class Drill:
         self._stopping = threading.Event()
         self._conductor = InterruptibleCalls()
         self._guard = greenlets.BlockageGuard()
+        self._loop = running_loop()
         self._result: DrillResult | None = None
         self._errors: list[BaseException] = []
 
@@ -89,8 +91,8 @@ class Drill:
             callers = [
                 Caller(index, plan.operation, recording.writer, ledger) for index in range(plan.callers)
             ]
-            application = Application(self._parts, callers, ledger)
-            with application.watching_threads(), self._guard:
+            application = Application(self._parts, callers, ledger, self._loop)
+            with application.thread_deaths.watching(), self._guard:
                 self._run_threads(application, self._make_target(application))
             if ledger and callers[0].is_resting:
                 _write_final_read(recording.writer, ledger)
@@ -159,13 +161,23 @@ class Drill:
         since = monotonic()
         try:
             transcript = examiner.run()
+            judgment = judge(transcript, self._plan.allowed)
+            if judgment.has_only_missed_its_moment:
+                self._parts.observations.add(
+                    Case.DETAIL, f"{self._plan.event}: The event missed its moment, and was staged again."
+                )
+                transcript = examiner.run_again()
+                judgment = judge(transcript, self._plan.allowed)
         except CuthealError as error:
             self._parts.drills.append(
                 records.of_error(self._parts, self._plan, error, since, application.snapshot())
             )
             raise
-        judgment = judge(transcript, self._plan.allowed)
-        self._parts.drills.append(records.of_judgment(self._parts, self._plan, transcript, judgment))
+        record = records.of_judgment(self._parts, self._plan, transcript, judgment)
+        self._parts.drills.append(record)
+        self._parts.observations.extend(
+            doubt._replace(text=f"{record.title}: {doubt.text}") for doubt in judgment.doubts
+        )
         if judgment.verdict is not DrillVerdict.RECOVERED:
             raise NotRecovered(judgment.message)
         return judgment.result

@@ -5,7 +5,6 @@ from dataclasses import replace
 from typing import Protocol
 
 from cutheal.clock import monotonic
-from cutheal.harness.checkers.verdict import Inconclusive
 from cutheal.harness.cluster.drills.application import SAMPLE_CALLS, Application
 from cutheal.harness.cluster.drills.verdict import obstacles
 from cutheal.harness.cluster.drills.verdict.account import is_settled
@@ -29,7 +28,7 @@ class Target(Protocol):
     def confirm(self, staged: Staged, should_stop: Callable[[Snapshot], bool]) -> Staged | None:
         """Raise Inconclusive if the successes since the event prove nothing.
 
-        Return the event with any further warnings, or None if `should_stop` has ended the attempt.
+        Return the event with any further doubts, or None if `should_stop` has ended the attempt.
         """
 
     def surroundings(self, staged: Staged) -> Surroundings:
@@ -45,12 +44,25 @@ class Examiner:
     def __init__(self, application: Application, target: Target, within_real_s: float, remedy: str) -> None:
         self._application, self._target = application, target
         self._within_real_s, self._remedy = within_real_s, remedy
+        self._working_since = 0.0
         self.needs_restoration = False
 
     def run(self) -> Transcript:
         """Return what has happened. Raises Inconclusive or NodeDied."""
-        application, target = self._application, self._target
         self._warm_up()
+        return self._go_through_event()
+
+    def run_again(self) -> Transcript:
+        """Stage the event once more after a recovery. The account of work covers both."""
+        self._working_since = monotonic()
+        self._application.resume()
+        return self._go_through_event()
+
+    def _go_through_event(self) -> Transcript:
+        application, target = self._application, self._target
+        target.prepare(self._require_working)
+        self._require_working(application.snapshot())
+        application.thread_deaths.note_running()
         self.needs_restoration = True
         staged = target.stage()
         attempt = Attempt(staged.description, staged.ended, monotonic(), self._within_real_s)
@@ -78,14 +90,12 @@ class Examiner:
         def is_warm(seen: Snapshot) -> bool:
             self._require_working(seen)
             if problem := obstacles.work_before_event(seen, self._within_real_s):
-                raise Inconclusive(problem)
+                raise obstacles.inconclusive(problem)
             has_done_work = seen.work is None or len(seen.work.done_at) > SAMPLE_CALLS
             return has_done_work and all(len(caller.calls) >= SAMPLE_CALLS for caller in seen.callers)
 
         application.wait("the first calls", is_warm)
         application.measure()
-        self._target.prepare(self._require_working)
-        self._require_working(application.snapshot())
 
     def _require_working(self, seen: Snapshot) -> bool:
         """Raise for a call that fails or hangs before the event. As a `should_stop`, this returns False."""
@@ -93,13 +103,14 @@ class Examiner:
         if ledger and (wrong_result := ledger.wrong_result):
             raise TypeError(str(wrong_result))
         for caller, log in zip(self._application.callers, seen.callers, strict=True):
-            if failure := next((call.failure for call in log.calls if call.failure), None):
-                raise Inconclusive(
+            calls = (call for call in log.calls if call.ended > self._working_since)
+            if failure := next((call.failure for call in calls if call.failure), None):
+                raise obstacles.inconclusive(
                     f"before the event, the operation {failure.text}; {self._remedy}"
                 ) from caller.first_error
             if seen.is_past(log.busy_since, max(self._within_real_s, obstacles.FIRST_CALLS_WITHIN_REAL_S)):
                 where = describe_blocked(caller.function.stack()).partition("\n")[0]
-                raise Inconclusive(f"before the event, the operation is {where}; {self._remedy}")
+                raise obstacles.inconclusive(f"before the event, the operation is {where}; {self._remedy}")
         return False
 
     def _await_confirmed_decision(self, staged: Staged, attempt: Attempt) -> tuple[Staged, Snapshot]:
@@ -126,7 +137,7 @@ class Examiner:
         def is_final(seen: Snapshot) -> bool:
             self._require_readable(seen, since)
             if seen.is_past(seen.callers[0].busy_since, self._within_real_s):
-                raise Inconclusive(
+                raise obstacles.inconclusive(
                     "the last call of the operation hangs, so cutheal cannot call done() in that thread; "
                     "set a timeout on the operation's client"
                 )
@@ -136,4 +147,4 @@ class Examiner:
 
     def _require_readable(self, seen: Snapshot, since: float) -> None:
         if problem := obstacles.unreadable_work(seen, since, self._within_real_s):
-            raise Inconclusive(problem)
+            raise obstacles.inconclusive(problem)

@@ -5,11 +5,11 @@ from msgspec.structs import replace
 from cutheal.harness.cluster.drills.plan import DrillPlan
 from cutheal.harness.cluster.drills.results import DrillRecord, DrillVerdict
 from cutheal.harness.cluster.drills.staging.system_events import outage_s
-from cutheal.harness.cluster.drills.verdict.doubts import NO_WRITE_HELD
 from cutheal.harness.cluster.drills.verdict.judgment import Judgment, Transcript
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.waiting.waits import NodeDied
+from cutheal.verdicts import decide
 
 
 def of_judgment(
@@ -21,11 +21,11 @@ def of_judgment(
         _record(parts, plan, judgment.verdict, transcript.staged.began, transcript.final),
         downtime_real_s=result.downtime_real_s,
         system_downtime_real_s=result.system_downtime_real_s,
-        unchecked=NO_WRITE_HELD if NO_WRITE_HELD in result.warnings else None,
         accepted=result.accepted,
         lost=result.lost,
         duplicated=result.duplicated,
         warnings=result.warnings,
+        cases=tuple(dict.fromkeys(problem.case.label for problem in decide(judgment.doubts).problems)),
     )
 
 

@@ -48,7 +48,7 @@ class DrillResult:
         accepted: The number of calls that succeeded. This and the next two are None without `done=`.
         lost: The number of accepted calls whose work was not done in time.
         duplicated: The number of calls whose work was done more than once. None if `done()` returns a set.
-        warnings: The reasons to doubt the recovery, as the summary of the run shows them.
+        warnings: The text of each violation, gap and fact. The first two fail the test when it ends.
     """
 
     downtime_real_s: float
@@ -90,15 +90,19 @@ class DrillRecord(msgspec.Struct, frozen=True, kw_only=True):
     """If the operation has not recovered, this is the time so far. None if it is not known."""
     system_downtime_real_s: float | None = None
     errors: int = 0
-    unchecked: str | None = None
-    """A case of the event that the operation may have been spared, although it has recovered."""
     node: str | None = None
     for_s: float | None = None
     accepted: int | None = None
     lost: int | None = None
     duplicated: int | None = None
     warnings: tuple[str, ...] = ()
-    """All doubts about the recovery, including `unchecked`."""
+    cases: tuple[str, ...] = ()
+    """The labels of the violations and gaps among the warnings."""
+
+    @property
+    def outcome(self) -> str:
+        """The verdict with its violations and gaps, for people."""
+        return f"{self.verdict}, with {' and '.join(self.cases)}" if self.cases else self.verdict
 
     @property
     def title(self) -> str:

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import threading
-from contextlib import suppress
+from contextlib import closing, suppress
 from types import SimpleNamespace
 
 import psycopg
@@ -21,6 +21,8 @@ from cutheal.harness.cluster.systems.own_connections import OwnConnections
 from cutheal.harness.machine.waits.waiting import pause
 from cutheal.harness.network.forwarding.client_records import ForwardedConnection
 from cutheal.systems import Postgres, Redis
+from cutheal.verdicts import Case
+from tests.observations import take_problems
 from tests.systems.contract import require
 from tests.systems.usual_clients import careful_redis
 
@@ -82,16 +84,20 @@ def test_the_address_waits_for_a_caller_that_backs_off_in_a_switchover(postgres)
     connections[-1].close()
 
 
-def test_a_client_that_never_meets_the_replica_gets_a_warning(cluster, client, monkeypatch):
+def test_a_client_that_never_meets_the_replica_is_a_gap_after_a_second_try(cluster, client, monkeypatch):
     monkeypatch.setattr(f"{DRILLS_PACKAGE}.staging.hard_moments.REPLICA_WITHIN_REAL_S", 0.5)
-    primary, old, faults = cluster.parts.deployment.primaries[""], cluster.leader(), len(cluster.faults)
+    primary, earlier = cluster.parts.deployment.primaries[""], len(cluster.faults)
+
+    def switchovers():
+        return [fault for fault in cluster.faults[earlier:] if fault.description.startswith("switchover")]
 
     def visit():
-        is_moving = len(cluster.faults) > faults and primary.target == old.name
+        is_moving = any(primary.target in fault.facts.nodes for fault in switchovers()[-1:])
         return not is_moving and client.incr("visits")
 
     (warning,) = cluster.drill("switchover", visit).warnings
     assert MISSED_REPLICA in warning
+    assert (take_problems(cluster), len(switchovers())) == ([Case.MISSED_ROUND], 2)
 
 
 def test_an_operation_that_breaks_when_the_old_leader_returns_has_not_recovered(postgres):
@@ -105,18 +111,18 @@ def test_an_operation_that_breaks_when_the_old_leader_returns_has_not_recovered(
         postgres.drill("kill", visit, within_real_s=2)
 
 
-def test_successes_without_a_server_get_a_warning_and_do_not_shorten_the_outage(cluster, client):
+def test_successes_without_a_server_are_a_gap_and_do_not_shorten_the_outage(cluster, client):
     def visit():
         with suppress(redis.RedisError):
             client.incr("visits")
 
     result = cluster.drill("outage", visit, for_s=3)
-    assert [("done=" in warning) for warning in result.warnings] == [True]
+    assert take_problems(cluster) == [Case.UNCHECKED_DATA]
     assert result.system_downtime_real_s >= 3
 
 
 @pytest.mark.parametrize("event", ["switchover", "silence"])
-def test_an_idle_connection_to_the_old_leader_gets_a_warning(cluster, client, event, monkeypatch):
+def test_an_idle_connection_to_the_old_leader_is_only_a_fact(cluster, client, event, monkeypatch):
     monkeypatch.setattr(f"{DRILLS_PACKAGE}.staging.system_target.STALE_REAL_S", 0.1)
     old = cluster.leader()
     with socket.create_connection(cluster.primary_address):
@@ -140,9 +146,63 @@ def test_a_subscriber_that_has_died_shows_in_its_thread_and_in_the_result(cluste
         cluster.wait_until(lambda: client.publish("news", "x"), 1, within_s=60)
         thread, result = cluster.drill("kill", lambda: client.publish("news", "x")).warnings
     assert ("ConnectionError" in thread, result) == (True, RESULT_TURNED_EMPTY)
+    assert take_problems(cluster) == [Case.DEAD_THREAD, Case.UNCHECKED_DATA]
 
 
-def test_a_client_that_writes_in_batches_can_be_drilled(cluster, client):
+def test_a_thread_that_starts_after_the_event_may_die(cluster, client, monkeypatch):
+    monkeypatch.setattr(threading, "excepthook", lambda _death: None)
+    old = cluster.leader()
+
+    def visit():
+        if not old.is_running:
+            threading.Thread(target=lambda: 1 / 0).start()
+        client.incr("visits")
+
+    (warning,) = cluster.drill("kill", visit).warnings
+    assert "ZeroDivisionError" in warning
+    assert take_problems(cluster) == []
+
+
+@pytest.mark.parametrize("is_awaited", [False, True])
+def test_a_task_that_dies_is_a_violation_unless_its_error_is_handled(cluster, client, is_awaited):
+    async def consume():
+        reader, writer = await asyncio.open_connection(*cluster.primary_address)
+        with closing(writer):
+            await reader.readexactly(1)
+
+    async def visit():
+        client.incr("visits")
+
+    async def test():
+        consumer = asyncio.create_task(consume())
+        if is_awaited:
+            asyncio.gather(consumer, return_exceptions=True)
+        await cluster.drill("kill", visit)
+        assert consumer.exception()
+
+    asyncio.run(test())
+    assert take_problems(cluster) == ([] if is_awaited else [Case.DEAD_THREAD])
+
+
+@pytest.mark.parametrize("timeout_s", [None, 8])
+def test_a_consumer_may_wait_for_a_silent_server_only_until_the_limit(cluster, client, timeout_s):
+    def consume():
+        with (
+            redis.from_url(cluster.primary_url, socket_timeout=timeout_s, retry=None) as consumer,
+            suppress(redis.RedisError),
+        ):
+            consumer.blpop("nothing")
+
+    def blocked_clients():
+        return cluster.leader().api.info("clients")["blocked_clients"]
+
+    threading.Thread(target=consume, daemon=True).start()
+    cluster.wait_until(blocked_clients, "1", within_s=60)
+    cluster.drill("silence", lambda: client.incr("visits"), within_real_s=8)
+    assert take_problems(cluster) == ([] if timeout_s else [Case.DEAD_THREAD])
+
+
+def test_a_client_that_writes_in_batches_needs_done(cluster, client):
     batch = client.pipeline()
 
     def record():
@@ -150,6 +210,7 @@ def test_a_client_that_writes_in_batches_can_be_drilled(cluster, client):
             batch.execute()
 
     assert OCCASIONAL_TRAFFIC in cluster.drill("kill", record).warnings
+    assert set(take_problems(cluster)) == {Case.UNCHECKED_DATA}
 
 
 def test_a_port_that_cutheal_has_just_used_can_be_that_of_a_client(cluster):

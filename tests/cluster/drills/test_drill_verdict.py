@@ -13,7 +13,7 @@ from cutheal.harness.cluster.drills.calling.failures import failure_of
 from cutheal.harness.cluster.drills.calling.numbers import parse_numbers
 from cutheal.harness.cluster.drills.verdict.account import is_settled
 from cutheal.harness.cluster.drills.verdict.doubts import NO_WRITE_HELD
-from cutheal.harness.cluster.drills.verdict.evidence import MAY_BE_REPLICATION
+from cutheal.harness.cluster.drills.verdict.evidence import MAY_BE_REPLICATION, NOT_REPLICATED, SEE_QUEUES
 from cutheal.harness.cluster.drills.verdict.judgment import Transcript, has_recovered, judge
 from cutheal.harness.cluster.drills.verdict.observations import (
     CallerLog,
@@ -27,6 +27,7 @@ from cutheal.harness.cluster.drills.verdict.observations import (
     WorkLog,
 )
 from cutheal.harness.cluster.drills.verdict.recovery import Attempt
+from cutheal.verdicts import Case
 
 # Call n runs from second n to second n + 0.5. The system is down from second 10 to 20, and the limit is 10 s.
 KILL = Staged(event="kill", description="a kill", began=10, ended=20, down=Period(10, 20))
@@ -98,7 +99,7 @@ def test_work_that_keeps_being_dropped_is_no_recovery_even_if_loss_is_allowed(ev
 
 @given(early_calls, early_calls, early_calls, st.sets(st.sampled_from(["lost", "duplicate"])))
 def test_wrong_work_is_always_counted_and_fails_unless_it_is_allowed(failed, missing, twice, allowed):
-    verdict, result, _ = judgment_of(Snapshot(60, [caller(failed)], work(missing, twice)), allowed=allowed)
+    verdict, result, *_ = judgment_of(Snapshot(60, [caller(failed)], work(missing, twice)), allowed=allowed)
     wrong = {"lost": missing - failed, "duplicate": twice - missing}
     assert result.accepted == len(CALLS) - len(failed)
     assert (result.lost, result.duplicated) == (len(wrong["lost"]), len(wrong["duplicate"]))
@@ -108,9 +109,12 @@ def test_wrong_work_is_always_counted_and_fails_unless_it_is_allowed(failed, mis
 @given(st.integers(1, 28), st.booleans())
 def test_only_a_write_that_the_replicas_may_lack_is_not_blamed_on_the_application(lost, is_buffered):
     staged = replace(KILL, hold=Hold(None, is_buffered, replicated_at=12, removed_at=14))
-    verdict, result, _ = judgment_of(Snapshot(60, [caller()], work([lost])), staged)
-    assert (verdict == "recovered") is (lost in (12, 13) and not is_buffered)
-    assert result.lost == 1
+    seen = Snapshot(60, [caller()], work([lost]))
+    verdict, result, message, _ = judgment_of(seen, staged)
+    is_of_server = lost in (12, 13) and not is_buffered
+    assert (verdict, result.lost) == ("work not done", 1)
+    assert (NOT_REPLICATED in message, SEE_QUEUES in message) == (is_of_server, not is_of_server)
+    assert judgment_of(seen, staged, allowed=["lost"]).verdict == "recovered"
 
 
 @pytest.mark.parametrize("hold", [None, Hold(10, has_held_work=False, replicated_at=12, removed_at=14)])
@@ -124,6 +128,27 @@ def test_a_success_during_the_hold_shows_that_the_moment_was_missed(succeeded):
     staged = replace(KILL, hold=Hold(11, has_held_work=False, replicated_at=12, removed_at=14))
     result = judgment_of(Snapshot(60, [caller(set(range(10, 20)) - succeeded)]), staged).result
     assert result.warnings == ((NO_WRITE_HELD,) if succeeded & {11, 12, 13} else ())
+
+
+@pytest.mark.parametrize(
+    ("hold", "calls", "case"),
+    [
+        pytest.param(None, caller(), Case.DETAIL, id="the server cannot hold writes"),
+        pytest.param(Hold(None, False, 10, 14, since=10), caller(), Case.DETAIL, id="the calls only read"),
+        pytest.param(Hold(11, False, 12, 14, since=10), caller([10]), Case.DETAIL, id="a call timed out"),
+        pytest.param(Hold(11, False, 12, 14, since=10), caller(), Case.MISSED_ROUND, id="it let go"),
+        pytest.param(
+            Hold(None, False, 10, 14, since=10),
+            caller(calls=[1, *range(20, 60)]),
+            Case.MISSED_ROUND,
+            id="no call came",
+        ),
+    ],
+)
+def test_a_missed_write_is_a_gap_only_if_it_could_have_been_held(hold, calls, case):
+    judgment = judgment_of(Snapshot(60, [calls]), replace(KILL, event="silence", hold=hold))
+    assert [doubt.case for doubt in judgment.doubts] == [case]
+    assert judgment.has_only_missed_its_moment is (case is Case.MISSED_ROUND)
 
 
 @given(st.integers(10, 13), st.integers(16, 28))

@@ -19,8 +19,11 @@ from cutheal.harness.checkers import check_set
 from cutheal.harness.checkers.history.reader import read_history
 from cutheal.harness.cluster.drills.calling.numbers import new_number
 from cutheal.harness.cluster.drills.staging.node_target import NO_WORK_IN_PROGRESS
+from cutheal.harness.cluster.drills.verdict.evidence import SEE_QUEUES
 from cutheal.harness.machine.waits.waiting import pause
 from cutheal.systems import Postgres, Redis
+from cutheal.verdicts import Case
+from tests.observations import take_problems
 from tests.systems.contract import require
 from tests.systems.usual_clients import LIBPQ, careful_redis
 
@@ -146,6 +149,15 @@ def test_an_operation_that_does_not_need_the_node_is_inconclusive(cluster, has_d
         )
 
 
+@pytest.mark.parametrize("is_twin", [False, True])
+def test_a_node_whose_absence_does_not_show_is_a_gap_unless_a_twin_could_take_over(cluster_factory, is_twin):
+    other = worker(CAREFUL, job_s=0.2 if is_twin else 0.3)
+    cluster = cluster_factory(nodes={"db": Redis(), "worker": worker(CAREFUL), "other": other})
+    with redis.from_url(cluster.primary_url) as client:
+        cluster.drill("kill", lambda: client.rpush("jobs", 1), node="worker")
+    assert take_problems(cluster) == ([] if is_twin else [Case.IDLE_FAULT])
+
+
 def make_retrying_shop(node):
     client = redis.from_url(node.primary_urls["db"], socket_timeout=5, retry=Retry(ConstantBackoff(0.2), 500))
 
@@ -199,12 +211,14 @@ def test_a_repeated_commit_stores_its_row_twice(cluster_factory, standbys):
     assert (result.errors, result.lost, result.duplicated, result.warnings) == ({}, 0, 1, ())
 
 
-def test_what_a_server_without_persistence_forgets_is_not_blamed_on_the_application(cluster_factory):
+def test_what_a_server_without_persistence_forgets_fails_with_its_setting_unless_allowed(cluster_factory):
     cluster = cluster_factory(program=Redis(settings={"save": ""}))
     with redis.from_url(cluster.primary_url) as client:
-        result = drill_jobs(cluster, "outage", done=lambda: client.lrange("jobs", 0, -1), within_real_s=3)
-    assert result.lost
-    assert "save" in result.warnings[0]
+        options = {"done": lambda: client.lrange("jobs", 0, -1), "within_real_s": 3}
+        with pytest.raises(NotRecovered, match='save ""') as caught:
+            drill_jobs(cluster, "outage", **options)
+        assert SEE_QUEUES not in str(caught.value)
+        assert drill_jobs(cluster, "outage", allow="lost", **options).lost
 
 
 def test_done_runs_in_the_thread_of_the_test_and_earlier_numbers_do_not_matter(cluster, client):

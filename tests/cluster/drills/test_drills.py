@@ -30,7 +30,10 @@ from cutheal import (
 )
 from cutheal.harness.cluster.drills.staging.system_events import Stage
 from cutheal.harness.cluster.drills.verdict.doubts import NO_WRITE_HELD
+from cutheal.harness.cluster.systems.client_traffic import ClientTraffic
 from cutheal.systems import Postgres, Redis
+from cutheal.verdicts import Case
+from tests.observations import take_problems
 from tests.systems.contract import require, wait_for_writes
 from tests.systems.test_in_a_cluster import Files
 
@@ -104,19 +107,30 @@ def test_an_asynchronous_test_awaits_a_drill_in_its_own_loop(cluster):
     asyncio.run(test())
 
 
-def test_a_silence_is_marked_if_the_server_releases_the_write_just_before_it(cluster, careful, monkeypatch):
-    old, replies = cluster.leader(), []
-    silence = old.injector.silence
+@pytest.mark.parametrize("misses", [1, 2])
+def test_a_silence_is_staged_again_if_the_server_releases_the_write_just_before_it(
+    cluster, monkeypatch, misses
+):
+    injector_type, replies, silenced = type(cluster.leader().injector), [], []
+    silence, lose_replies = injector_type.silence, ClientTraffic.lose_replies
 
-    def release_and_silence(_injector):
-        before = len(replies)
-        old.api.call("CLIENT", "UNPAUSE")
-        cluster.wait_until(lambda: len(replies) > before + 1, True, within_s=600)
-        silence()
+    def lose_replies_unless_it_misses(traffic, node):
+        if len(silenced) >= misses:
+            lose_replies(traffic, node)
 
-    monkeypatch.setattr(type(old.injector), "silence", release_and_silence)
-    cluster.drill("silence", lambda: replies.append(careful.incr("visits")), within_real_s=60)
-    assert cluster.parts.drills[-1].unchecked == NO_WRITE_HELD
+    def release_and_silence(injector):
+        silenced.append(next(node for node in cluster.nodes if node.injector is injector))
+        if len(silenced) <= misses:
+            before = len(replies)
+            silenced[-1].api.call("CLIENT", "UNPAUSE")
+            cluster.wait_until(lambda: len(replies) > before + 1, True, within_s=600)
+        silence(injector)
+
+    monkeypatch.setattr(injector_type, "silence", release_and_silence)
+    monkeypatch.setattr(ClientTraffic, "lose_replies", lose_replies_unless_it_misses)
+    with redis.from_url(cluster.primary_url, socket_timeout=6) as client:
+        cluster.drill("silence", lambda: replies.append(client.incr("visits")), within_real_s=60)
+    assert (len(silenced), take_problems(cluster)) == (2, [Case.MISSED_ROUND] if misses == 2 else [])
 
 
 GATED_SERVER = """#!/bin/sh
@@ -228,7 +242,7 @@ def test_a_client_with_a_connection_for_each_call_is_caught_in_the_middle_of_its
 )
 def test_an_operation_that_fails_before_the_event_gets_one_line(cluster, operation, named):
     pids = [node.pid for node in cluster.nodes]
-    with pytest.raises(Inconclusive, match=f"^.*{named}.*$"):
+    with pytest.raises(Inconclusive, match=f"^inconclusive: .*{named}.*$"):
         cluster.drill("kill", operation)
     assert [node.pid for node in cluster.nodes] == pids
 
@@ -265,6 +279,7 @@ def test_a_system_with_one_server_or_without_a_primary_address_says_so(cluster_f
         cluster_factory(program=Files()).primary_url  # noqa: B018 - the property raises
 
 
+@pytest.mark.cutheal_accept("idle-fault", reason="its one attempt to connect never arrives")
 def test_an_attempt_to_connect_stays_with_the_silent_server_until_it_is_restored(cluster, careful):
     cluster.primary_delay_real_s = 3600
     new = cluster.fail_over(by="silence")
@@ -367,26 +382,31 @@ def test_a_run_ends_with_one_table_under_xdist_and_in_the_job_summary(inner, mon
     assert re.search(r"<title>.*down for over [\d.]+ s", report.read_text())
 
 
-A_READ_AND_A_WRITE = """
-import redis
+A_FACT_AND_A_GAP = """
+import contextlib, redis
 from cutheal.systems import Redis
 
 @pytest.mark.cluster(program=Redis())
 def test_it(cluster):
+    def hide_errors():
+        with contextlib.suppress(redis.RedisError):
+            client.incr("visits")
+
     with redis.from_url(cluster.primary_url, socket_timeout=2) as client:
         cluster.drill("silence", lambda: client.get("visits"), within_real_s=60)
-        cluster.drill("silence", lambda: client.incr("visits"), within_real_s=60)
+        cluster.drill("outage", hide_errors, within_real_s=60)
 """
 
 
-def test_the_table_marks_a_silence_that_has_not_caught_a_call_in_progress(inner, monkeypatch, tmp_path):
+def test_a_gap_fails_the_test_and_is_in_the_table_but_a_fact_is_not(inner, monkeypatch, tmp_path):
     require(Redis())
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary"))
-    result = inner(test=A_READ_AND_A_WRITE)
-    result.assert_outcomes(passed=1)
+    result = inner(test=A_FACT_AND_A_GAP)
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines(["inconclusive: outage*"])
     for text in (result.stdout.str(), (tmp_path / "summary").read_text()):
-        assert re.findall(r"recovered(?:, with 1 warning)?", text) == [
-            "recovered, with 1 warning",
+        assert re.findall(r"recovered(?:, with \S+)?", text) == [
             "recovered",
+            "recovered, with unchecked-data",
         ]
-        assert text.count(NO_WRITE_HELD) == 1
+        assert NO_WRITE_HELD not in text

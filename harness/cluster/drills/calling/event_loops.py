@@ -11,10 +11,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from cutheal.coroutines import running_loop
-from cutheal.harness.checkers.verdict import Inconclusive
 from cutheal.harness.cluster.drills.calling.numbers import new_number, parse_numbers
 from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
-from cutheal.harness.cluster.drills.verdict.obstacles import FIRST_CALLS_WITHIN_REAL_S
+from cutheal.harness.cluster.drills.verdict.obstacles import FIRST_CALLS_WITHIN_REAL_S, inconclusive
 from cutheal.harness.machine.waits.interruption import CallBlocked
 from cutheal.harness.machine.waits.watchdog import interrupting
 from cutheal.harness.programs.protocol import Unsupported
@@ -67,7 +66,7 @@ def _try(name: str, function: Callable[[], object], plan: DrillPlan) -> object:
             return calls.call(function)
     except CallBlocked as blocked:
         where = describe_blocked(blocked.stack).partition("\n")[0]
-        raise Inconclusive(
+        raise inconclusive(
             f"before the event, {name} is {where}; make {name} work without a fault first"
         ) from None
     except Exception:  # noqa: BLE001 - the drill calls it again, and reports that

@@ -46,7 +46,7 @@ def wait_for_held_calls(
     application.request_calls(SAMPLE_CALLS)
     within_real_s = HOLD_REAL_S + 3 * application.call_real_s + (BATCH_REAL_S if usage.is_occasional else 0)
     are_held = application.happens("the callers to wait for a write", are_all_held, within_real_s)
-    return monotonic() - WAITING_REAL_S if are_held else None
+    return monotonic() if are_held else None
 
 
 def has_held_work(application: Application, traffic: ClientTraffic, leader: str, since: float) -> bool:

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 
 from cutheal.clock import monotonic
-from cutheal.harness.checkers.verdict import Inconclusive
 from cutheal.harness.cluster.drills.application import Application
 from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
 from cutheal.harness.cluster.drills.verdict import obstacles
@@ -12,6 +11,7 @@ from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.failover import step_timeout_s
 from cutheal.harness.programs.protocol import Unsupported
+from cutheal.verdicts import Case, Observation
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -53,14 +53,14 @@ class NodeTarget:
 
     def stage(self) -> Staged:
         """Stop the node in the middle of its work, start it again, and return when it is ready."""
-        node, warnings = self._node, []
+        node, facts = self._node, []
         if not self._application.wait_for_mid_work() and self._application.ledger:
-            warnings.append(NO_WORK_IN_PROGRESS)
+            facts.append(NO_WORK_IN_PROGRESS)
         began = monotonic()
         if self._event == "kill":
             node.kill()
         elif not node.injector.stop_for_deployment(GRACE_S / self._parts.deployment.pace.speed):
-            warnings.append(f"{node.name} was still running {GRACE_S:g} s after SIGTERM, and got SIGKILL.")
+            facts.append(f"{node.name} was still running {GRACE_S:g} s after SIGTERM, and got SIGKILL.")
         try:
             away = self._stay_away()
         finally:
@@ -75,7 +75,11 @@ class NodeTarget:
             down=Period(began, ended),
             away=away,
             node=node.name,
-            warnings=tuple(warnings),
+            has_twin=any(
+                other is not node and other.is_running and other.program == node.program
+                for other in self._application.nodes
+            ),
+            doubts=tuple(Observation(Case.DETAIL, text) for text in facts),
         )
 
     def _stay_away(self) -> Period:
@@ -95,7 +99,7 @@ class NodeTarget:
         if len(self._application.nodes) == 1 and (
             problem := obstacles.unused_node(self._application.snapshot(), staged)
         ):
-            raise Inconclusive(problem)
+            raise obstacles.inconclusive(problem)
         return staged
 
     def surroundings(self, staged: Staged) -> Surroundings:

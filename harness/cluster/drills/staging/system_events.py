@@ -17,13 +17,17 @@ from cutheal.harness.cluster.systems.failover import Failover, FailoverKind, ste
 from cutheal.harness.cluster.systems.formation import Formation
 from cutheal.harness.cluster.systems.restoration import restore_system, start_all, wait_all_back
 from cutheal.harness.programs.part import Part
+from cutheal.verdicts import Case, Observation
 
 OUTAGE_REAL_S = 2.0
 
 NAME_CACHE_S = 5.0
 """Go reads /etc/hosts only this often, although it would see a change in DNS at once."""
 
-MISSED_REPLICA = "The drill can therefore miss a client that reconnects to a replica and stays there."
+MISSED_REPLICA = (
+    "The drill can therefore miss a client that reconnects to a replica and stays there. "
+    "Make that client retry sooner, or stop it if the operation does not need it."
+)
 
 
 def outage_s(parts: ClusterParts, for_s: float | None) -> float:
@@ -95,6 +99,7 @@ class Stage:
         held = self._waits.repeat_step(name, lambda: self._formation.hold_writes(leader), self._within_s)
         if not held:
             return None
+        held_since = monotonic()
         waiting_since = hard_moments.wait_for_held_calls(
             self._application, self.traffic, leader.name, self.usage
         )
@@ -106,7 +111,7 @@ class Stage:
         replicated_at = monotonic() if waiting_since else began
         if callable(held) or self._application.ledger:
             failover.wait_for_replicas(self._formation, leader)
-        return Hold(waiting_since, has_held_work, replicated_at, inf)
+        return Hold(waiting_since, has_held_work, replicated_at, inf, held_since)
 
     def _switch_over(self, failover: Failover, old: Node) -> Staged:
         began, missing = monotonic(), set[str]()
@@ -125,9 +130,12 @@ class Stage:
             down=Period(began, ended),
             old=old.name,
             new=new.name,
-            warnings=tuple(
-                f"No request came from {client} while the primary address still led to {old.name}, "
-                f"which had become a replica. {MISSED_REPLICA}"
+            doubts=tuple(
+                Observation(
+                    Case.MISSED_ROUND,
+                    f"No request came from {client} while the primary address still led to {old.name}, "
+                    f"which had become a replica. {MISSED_REPLICA}",
+                )
                 for client in sorted(missing)
             ),
         )

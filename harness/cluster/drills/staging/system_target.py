@@ -3,7 +3,6 @@
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
-from cutheal.harness.checkers.verdict import Inconclusive
 from cutheal.harness.cluster.drills.application import Application
 from cutheal.harness.cluster.drills.plan import CALL, DrillPlan
 from cutheal.harness.cluster.drills.staging.system_events import Stage
@@ -16,11 +15,13 @@ from cutheal.harness.cluster.drills.verdict.observations import (
     Staged,
     Surroundings,
 )
+from cutheal.harness.cluster.drills.verdict.obstacles import inconclusive
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.parts import ClusterParts
 from cutheal.harness.cluster.systems.restoration import restore_system
 from cutheal.harness.programs.part import Part
 from cutheal.harness.programs.protocol import Unsupported
+from cutheal.verdicts import Case, Observation
 
 __tracebackhide__ = True  # errors point at the test's own line; --full-trace shows these frames too
 
@@ -66,12 +67,12 @@ class SystemTarget:
         usage = stage.usage = self._sample(leader, should_stop)
         if not usage.nodes:
             address = "primary_url" if self._system.key in self._parts.deployment.primaries else "url"
-            raise Inconclusive(
+            raise inconclusive(
                 f"the operation does not talk to {self._system}; point the application at cluster.{address}"
             )
         self._hit = stage.target()
         if (target := self._hit.name) not in usage.nodes:
-            raise Inconclusive(
+            raise inconclusive(
                 f"the operation talks to {', '.join(sorted(usage.nodes))}, but not to the leader {target}; "
                 "make the operation write, or, if each key or topic has its own leader, pass key="
             )
@@ -90,7 +91,7 @@ class SystemTarget:
         if not has_moved:  # The system may have elected yet another leader since the event.
             staged = replace(staged, new=self._stage.target().name)
         if not has_moved and staged.new not in usage.nodes:
-            raise Inconclusive(
+            raise inconclusive(
                 f"after {staged.description}, the operation succeeds without reaching {staged.new}; "
                 "make the operation write to the server, and raise an exception if the write fails"
             )
@@ -99,9 +100,15 @@ class SystemTarget:
             lambda: not self._stale(self._stage.traffic.open_connections(), staged),
             STALE_REAL_S,
         )
-        is_occasional = self._stage.usage.is_occasional or (has_moved and usage.is_occasional)
-        if is_occasional and not application.ledger:
-            return replace(staged, warnings=(*staged.warnings, OCCASIONAL_TRAFFIC))
+        application.happens(
+            f"the requests to {staged.old} to time out",
+            lambda: not self._hanging(self._stage.traffic.open_connections(), staged),
+            self._plan.within_real_s,
+        )
+        samples = [self._stage.usage, usage] if has_moved else [self._stage.usage]
+        if any(sample.is_occasional for sample in samples) and not application.ledger:
+            case = Case.UNCHECKED_DATA if any(sample.is_local for sample in samples) else Case.DETAIL
+            return replace(staged, doubts=(*staged.doubts, Observation(case, OCCASIONAL_TRAFFIC)))
         return staged
 
     def surroundings(self, staged: Staged) -> Surroundings:
@@ -113,6 +120,7 @@ class SystemTarget:
             around,
             connections=connections,
             stale=self._stale(connections, staged),
+            hanging=self._hanging(connections, staged),
             is_old_running=self._parts.deployment.node(staged.old).is_running,
         )
 
@@ -146,6 +154,12 @@ class SystemTarget:
             and (connection.is_by_primary_address or (counts_direct and connection.holder != SUBPROCESS))
             and not self._is_used_by_done(connection)
         ]
+
+    def _hanging(self, connections: list[OpenConnection], staged: Staged) -> list[OpenConnection]:
+        """The clients of a system that elects its leader rightly keep probing a silent server."""
+        if staged.event != "silence" or not self._system.needs_operator:
+            return []
+        return [connection for connection in self._stale(connections, staged) if connection.is_unanswered]
 
     def _is_used_by_done(self, connection: OpenConnection) -> bool:
         ledger = self._application.ledger

@@ -28,6 +28,8 @@ class Usage(NamedTuple):
     """Whether a client runs in a namespace, where the primary address is a name in /etc/hosts."""
     is_occasional: bool = False
     """Whether the first few calls have sent nothing to the expected servers."""
+    is_local: bool = False
+    """Whether they have sent nothing to the other servers either, as a client of other shards would."""
 
 
 def sample_usage(
@@ -66,5 +68,6 @@ def sample_usage(
         application.wait("a few calls", lambda seen: should_stop(seen) or have_ended())
         if has_reached_server() or should_stop(application.snapshot()):
             return usage()
+        is_local = not usage().nodes
         application.happens("a write to the system", has_reached_server, BATCH_REAL_S)
-        return usage()._replace(is_occasional=True)
+        return usage()._replace(is_occasional=True, is_local=is_local)

@@ -28,8 +28,12 @@ IN_MID_WRITE = (
 MAY_BE_REPLICATION = (
     "The server may be the cause: with asynchronous replication, a failover can lose the latest writes."
 )
+NOT_REPLICATED = (
+    "The leader acknowledged writes that no replica had yet, although it was told to hold them. "
+    "PostgreSQL does so with synchronous_commit set to off or local."
+)
 CAME_BACK_EMPTY = "The servers restarted without their data, because {}."
-THREAD_DIED = "A thread of the test's process has died: {}"
+THREAD_DIED = "A thread or task of the test's process has died: {}"
 SEE_CLIENTS = "The manual lists fixes for the usual clients in docs/guides/failover.md."
 SEE_QUEUES = "The manual lists fixes in docs/guides/workers.md (job queues) and failover.md (clients)."
 
@@ -96,7 +100,7 @@ def describe_errors(around: Surroundings) -> Iterator[str]:
     for node, error in around.logged_errors.items():
         if (node, error) not in quoted:
             yield f"{node} has logged: {error}"
-    yield from map(THREAD_DIED.format, around.dead_threads)
+    yield from dict.fromkeys(THREAD_DIED.format(thread.text) for thread in around.dead_threads)
     yield from map(describe_restarts, around.restarts)
 
 

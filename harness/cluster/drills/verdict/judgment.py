@@ -1,7 +1,7 @@
 """Turns what a drill has recorded into its verdict, its result and the message of a failure."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from cutheal.excerpt import pluralize
@@ -11,6 +11,7 @@ from cutheal.harness.cluster.drills.verdict.account import Account, account_of
 from cutheal.harness.cluster.drills.verdict.doubts import doubts_of, has_missed_write
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged, Surroundings, WorkLog
 from cutheal.harness.cluster.drills.verdict.recovery import Attempt
+from cutheal.verdicts import Case, Observation, decide
 
 
 class Transcript(NamedTuple):
@@ -27,11 +28,18 @@ class Transcript(NamedTuple):
 
 
 class Judgment(NamedTuple):
-    """The end of a drill. `message` is empty for a pass."""
+    """The end of a drill. Only a recovery has `doubts`, and only a failure has a `message`."""
 
     verdict: DrillVerdict
     result: DrillResult
     message: str
+    doubts: Sequence[Observation] = ()
+
+    @property
+    def has_only_missed_its_moment(self) -> bool:
+        """Whether staging the event again could turn a gap into a pass."""
+        cases = {problem.case for problem in decide(self.doubts).problems}
+        return self.verdict is DrillVerdict.RECOVERED and cases == {Case.MISSED_ROUND}
 
 
 def has_recovered(seen: Snapshot, attempt: Attempt) -> bool | None:
@@ -50,16 +58,16 @@ def judge(transcript: Transcript, allowed: Collection[str]) -> Judgment:
     if not has_recovered(decided, attempt):
         message = "\n  ".join(_explain_lateness(transcript))
         return Judgment(DrillVerdict.NOT_RECOVERED, _result(transcript, account, ()), message)
-    result = _result(transcript, account, tuple(doubts_of(final, staged, around, account)))
+    doubts = tuple(doubts_of(final, staged, around))
+    result = _result(transcript, account, tuple(doubt.text for doubt in doubts))
     if account and final.work:
-        wrong = account._replace(
-            lost=() if "lost" in allowed else account.lost,
-            duplicated=() if "duplicate" in allowed else account.duplicated,
-        )
-        if wrong.lost or wrong.duplicated:
-            verdict = DrillVerdict.WORK_NOT_DONE if wrong.lost else DrillVerdict.WORK_DONE_TWICE
+        wrong = account._replace(lost=(), lost_by_server=()) if "lost" in allowed else account
+        wrong = wrong._replace(duplicated=()) if "duplicate" in allowed else wrong
+        is_work_missing = wrong.lost or wrong.lost_by_server
+        if is_work_missing or wrong.duplicated:
+            verdict = DrillVerdict.WORK_NOT_DONE if is_work_missing else DrillVerdict.WORK_DONE_TWICE
             return Judgment(verdict, result, "\n  ".join(_explain_account(transcript, final.work, wrong)))
-    return Judgment(DrillVerdict.RECOVERED, result, "")
+    return Judgment(DrillVerdict.RECOVERED, result, "", doubts)
 
 
 def _result(transcript: Transcript, account: Account | None, warnings: tuple[str, ...]) -> DrillResult:
@@ -97,12 +105,19 @@ def _explain_account(transcript: Transcript, work: WorkLog, wrong: Account) -> I
     if lost := len(wrong.lost):
         calls = f"{lost} of {pluralize(wrong.accepted, 'accepted call')}"
         problems.append(f"the work of {calls} was not done {attempt.within_real_s:g} s later")
+    if wrong.lost_by_server:
+        calls = f"{len(wrong.lost_by_server)} of {pluralize(wrong.accepted, 'accepted call')}"
+        problems.append(f"the server itself has lost the writes of {calls}")
     if wrong.duplicated:
         problems.append(f"the work of {pluralize(len(wrong.duplicated), 'call')} was done more than once")
     subject, article = (staged.node, "its") if staged.node else ("the application", "the")
     after_real_s = recovery.recovered_at(decided, staged.ended) - staged.began
     recovered = f"{subject} recovered {after_real_s:.1f} s after {article} {evidence.start_of(staged)}"
     yield f"{recovered}, but {', and '.join(problems)}"
+    if wrong.lost_by_server:
+        cause = staged.data_loss
+        yield evidence.CAME_BACK_EMPTY.format(cause) if cause else evidence.NOT_REPLICATED
+        yield 'That is no bug of the application. Change the setting, or pass allow="lost".'
     yield from evidence.describe_calls(wrong.lost, work, staged)
     yield from evidence.describe_calls(wrong.duplicated, work, staged)
     yield from evidence.describe_errors(around)
@@ -112,4 +127,5 @@ def _explain_account(transcript: Transcript, work: WorkLog, wrong: Account) -> I
     if wrong.duplicated:
         yield "The usual cause is a retry or a redelivery of work whose confirmation was lost."
         yield 'If the work is safe to repeat, pass allow="duplicate".'
-    yield evidence.SEE_QUEUES
+    if lost or wrong.duplicated:
+        yield evidence.SEE_QUEUES

@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from cutheal.verdicts import Observation
+
 TEST_PROCESS = "the test's process"
 SUBPROCESS = "a subprocess of the test"
 
@@ -104,6 +106,14 @@ class Restarts(NamedTuple):
     last_error: str | None
 
 
+class DeadThread(NamedTuple):
+    """A thread or task of the test's process that an exception has ended."""
+
+    text: str
+    was_running: bool
+    """Whether it was running when the event began."""
+
+
 class Hold(NamedTuple):
     """How a leader has held writes back just before it died."""
 
@@ -114,6 +124,8 @@ class Hold(NamedTuple):
     replicated_at: float
     """The replicas have all that the leader had written by then."""
     removed_at: float
+    since: float = 0.0
+    """When the leader began to hold writes."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -135,10 +147,12 @@ class Staged:
     """The leaders before and after an event of a system."""
     node: str | None = None
     """The node of the application that the event has hit."""
+    has_twin: bool = False
+    """Whether another node runs the same program as that one."""
     hold: Hold | None = None
     data_loss: str | None = None
     """Why the servers have returned without their data."""
-    warnings: tuple[str, ...] = ()
+    doubts: tuple[Observation, ...] = ()
     """The doubts that the staging itself has found."""
 
 
@@ -149,8 +163,10 @@ class Surroundings:
     connections: Sequence[OpenConnection] = ()
     stale: Sequence[OpenConnection] = ()
     """Those of the connections that the application should have given up."""
+    hanging: Sequence[OpenConnection] = ()
+    """Those of the stale ones on which a request still waits for a silent server."""
     is_old_running: bool = False
-    dead_threads: Sequence[str] = ()
+    dead_threads: Sequence[DeadThread] = ()
     restarts: Sequence[Restarts] = ()
     logged_errors: Mapping[str, str] = field(default_factory=dict)
     """The last error that each node of the application has logged since the event."""

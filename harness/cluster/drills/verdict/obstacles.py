@@ -1,14 +1,21 @@
-"""The reasons why a drill cannot reach a verdict. Each function returns one line with a remedy, or None."""
+"""The reasons why a drill cannot reach a verdict. Each is one line with a remedy."""
 
 from cutheal.excerpt import pluralize
+from cutheal.harness.checkers.verdict import Inconclusive
 from cutheal.harness.cluster.drills.verdict.observations import Snapshot, Staged
 from cutheal.harness.cluster.drills.verdict.recovery import successes_while_away
+from cutheal.verdicts import INCONCLUSIVE
 
 FIRST_CALLS_WITHIN_REAL_S = 10.0
 """A call before the event gets at least this long, because it may have to import and to connect."""
 
 UNREADABLE_REAL_S = 15.0
 """`done()` may fail for this much longer than the limit. That covers one call that has to be interrupted."""
+
+
+def inconclusive(reason: str) -> Inconclusive:
+    """Return the error that ends a drill for a reason."""
+    return Inconclusive(INCONCLUSIVE + reason)
 
 
 def work_before_event(seen: Snapshot, within_real_s: float) -> str | None:
