@@ -71,6 +71,9 @@ WHY_NOT_TRIED = {
 }
 
 
+UNSTABLE_ID = "has a different ID in each process"
+
+
 class WriteStatus(StrEnum):
     """Whether the sweep would have noticed if a write had gone missing."""
 
@@ -189,6 +192,7 @@ class WriteResult(msgspec.Struct, frozen=True):
         operation: As in `OperationResult`.
         status: Whether they were checked.
         reason: Why they are exempt or unchecked.
+        remedy: What to change, if they are unchecked and that could hide a bug.
 
     """
 
@@ -196,6 +200,7 @@ class WriteResult(msgspec.Struct, frozen=True):
     operation: str
     status: WriteStatus
     reason: str | None = None
+    remedy: str | None = None
 
 
 class RequestRecord(msgspec.Struct, frozen=True):
@@ -302,12 +307,20 @@ class Advice(msgspec.Struct, frozen=True):
 
 
 class ServerTraffic(msgspec.Struct, frozen=True):
-    """What the tests sent to one server in the reference run, and whether it may get faults."""
+    """What the tests sent to one server in the reference run, and whether it may get faults.
+
+    Attributes:
+        bypass_reason: Why it gets none.
+        is_gap: Whether it gets none although the project may keep data there.
+
+    """
 
     server: Server
     requests: int
     call_sites: int
     is_faulted: bool = True
+    bypass_reason: str | None = None
+    is_gap: bool = False
 
 
 class ExcludedTest(msgspec.Struct, frozen=True):
@@ -317,7 +330,7 @@ class ExcludedTest(msgspec.Struct, frozen=True):
         reason: Completes "The test ...", as in `fails without a fault`.
         failure: The type and the location of the exception that failed it.
         message: The message of that exception. It may contain secrets, so only the terminal shows it.
-        is_unexpected: False for a test that uses cutheal, which no sweep is meant to run.
+        is_unexpected: False for a test that uses cutheal's fixtures, or needs the fault of its mark.
 
     """
 
@@ -329,10 +342,18 @@ class ExcludedTest(msgspec.Struct, frozen=True):
 
 
 class BlindSpot(msgspec.Struct, frozen=True, order=True):
-    """Checks that could not look at an operation, and why."""
+    """Checks that could not look at an operation, and why.
+
+    Attributes:
+        name: Identifies the reason in keys.
+        remedy: What to change, or None if the tests' own setup rules the checks out.
+
+    """
 
     checks: tuple[FindingKind, ...]
     reason: str
+    name: str = ""
+    remedy: str | None = None
 
 
 class OperationResult(msgspec.Struct, frozen=True):
@@ -366,13 +387,14 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
         is_interrupted: Whether Ctrl-C ended the sweep early.
         tests: How many tests ran in the reference run.
         usable_tests: How many of them passed.
+        passed_tests: The node IDs of those that could be used. No report has them.
         excluded_tests: The tests that could not be used. Skipped tests are not listed.
         servers: The traffic of the reference run, busiest server first.
         sites: Every call site, whether or not it was tried.
         operations: Every operation that has a call site.
         writes: Every call site that sends a write.
         groups: The confirmed findings by cause, most serious first.
-        notes: Likewise, what does no lasting harm or may be no bug. It fails only a strict sweep.
+        notes: Likewise, what does no lasting harm or may be no bug.
         lacks_transactions: Whether there are several partial writes, and no view has one transaction.
         missing_hooks: What the installed libraries lack, so that a sweep cannot see all that they do.
         advice: At most one of each kind for each client.
@@ -390,6 +412,7 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     is_interrupted: bool = False
     tests: int = 0
     usable_tests: int = 0
+    passed_tests: frozenset[str] = frozenset()
     excluded_tests: tuple[ExcludedTest, ...] = ()
     servers: tuple[ServerTraffic, ...] = ()
     sites: tuple[SiteResult, ...] = ()
@@ -416,11 +439,6 @@ class SweepResult(msgspec.Struct, frozen=True, kw_only=True):
     def noted_findings(self) -> list[SweepFinding]:
         """The members of all groups of notes."""
         return [finding for group in self.notes for finding in group.findings]
-
-    @property
-    def leaves_out_most_tests(self) -> bool:
-        """Whether more tests were left out than could be used."""
-        return sum(excluded.is_unexpected for excluded in self.excluded_tests) > self.usable_tests
 
     @property
     def is_complete(self) -> bool:

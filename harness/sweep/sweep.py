@@ -14,6 +14,7 @@ from cutheal.clock import monotonic
 from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.sweep.errors import SweepInconclusive
 from cutheal.harness.sweep.experiments.fault_phase import FaultPhase
+from cutheal.harness.sweep.interception.destinations import SYSTEM_SERVICE
 from cutheal.harness.sweep.interception.records import ServerRecord
 from cutheal.harness.sweep.output.terminal import print_line
 from cutheal.harness.sweep.planning.plan import Plan, PlannedSite
@@ -54,6 +55,7 @@ def run_sweep(settings: SweepSettings, console: Console) -> SweepResult:
         is_interrupted=is_interrupted,
         tests=plan.tests,
         usable_tests=len(plan.commands),
+        passed_tests=frozenset(plan.commands) - {excluded.test for excluded in plan.excluded},
         excluded_tests=tuple(plan.excluded),
         servers=_traffic(plan, sites, servers),
         sites=faults.coverage.sites(),
@@ -134,9 +136,13 @@ def _traffic(
     faulted = [
         ServerTraffic(server, count, site_counts[server]) for server, count in plan.traffic.most_common()
     ]
-    bypassed = {
-        server_of(server.protocol, server.address)
+    reasons = {
+        server_of(server.protocol, server.address): server.bypass_reason
         for server in servers
         if server.bypassed_connections and not server.proxied_connections
     }
-    return (*faulted, *(ServerTraffic(server, 0, 0, is_faulted=False) for server in sorted(bypassed)))
+    bypassed = [
+        ServerTraffic(server, 0, 0, is_faulted=False, bypass_reason=reason, is_gap=reason != SYSTEM_SERVICE)
+        for server, reason in sorted(reasons.items())
+    ]
+    return (*faulted, *bypassed)

@@ -70,7 +70,8 @@ def test_link_works_while_the_packages_of_clusters_are_broken(pytester: pytest.P
 def test_a_sweep_works_while_the_packages_of_clusters_are_broken(pytester: pytest.Pytester) -> None:
     break_packages(pytester, *OLDEST.keys() - {*SWEEP, "packaging", "pytest-xdist"})
     pytester.makepyfile(client=CLIENT, test_client=CLIENT_TEST)
-    assert pytester.runpytest_subprocess("--cutheal-sweep").ret == pytest.ExitCode.OK
+    # The client waits for no reply, so its write is a gap.
+    assert pytester.runpytest_subprocess("--cutheal-sweep-accept").ret == pytest.ExitCode.OK
 
 
 def test_a_sweep_names_the_package_that_is_too_old(pytester: pytest.Pytester) -> None:

@@ -118,8 +118,8 @@ def test_installation_changes_no_version_and_cutheal_works(
     result.assert_outcomes(passed=1, failed=1, xfailed=1)
     (report,) = pytester.path.glob(".pytest_cache/d/cutheal/*/report.html")
     assert "test_failure" in report.read_text()
-    # A sweep exits with 3 if it could try no call site.
-    assert pytester.run(python, "-m", "pytest", "test_sweep.py", "--cutheal-sweep").ret == 0
+    # A sweep exits with 3 if it could try no call site, even if it accepts its gaps.
+    assert pytester.run(python, "-m", "pytest", "test_sweep.py", "--cutheal-sweep-accept").ret == 0
 
 
 def test_a_later_downgrade_of_pytest_affects_only_runs_that_use_cutheal(

@@ -120,7 +120,7 @@ def test_a_worker_that_hangs_is_replaced(shop: SampleProject) -> None:
     assert shop.sweep(OWN).finding_in("test_a")["failure"] == "the test hung"
 
 
-def test_a_failure_that_does_not_repeat_is_no_finding(shop: SampleProject) -> None:
+def test_a_failure_that_does_not_repeat_is_a_gap_and_no_finding(shop: SampleProject) -> None:
     write_tests(
         shop,
         """
@@ -132,7 +132,7 @@ def test_a_failure_that_does_not_repeat_is_no_finding(shop: SampleProject) -> No
         """,
     )
     run = shop.sweep(OWN)
-    assert (run.exit_code, run.findings) == (0, [])
+    assert (run.exit_code, run.findings) == (3, [])
     assert [finding["kind"] for finding in run.report["unconfirmed"]] == ["unsafe_retry"]
 
 
@@ -278,18 +278,18 @@ READS_ONLY = "def test_a(): assert orders.correct_login() == 200\n"
     ],
     ids=["all checked", "test left out", "direct call", "write in the background", "site not tried"],
 )
-def test_a_strict_sweep_is_inconclusive_if_anything_is_unchecked(
+def test_a_sweep_is_inconclusive_if_anything_is_unchecked(
     shop: SampleProject, other_test: str, is_complete: bool
 ) -> None:
     write_tests(shop, f"from shop import orders\n{READS_ONLY}{other_test}")
-    run = shop.sweep(OWN, "--cutheal-sweep-strict")
+    run = shop.sweep(OWN)
     assert (run.findings, run.report["is_complete"]) == ([], is_complete)
     assert run.exit_code == (0 if is_complete else 3)
 
 
-def test_a_strict_sweep_with_a_new_finding_fails_as_any_other(shop: SampleProject) -> None:
+def test_a_new_finding_outranks_a_gap(shop: SampleProject) -> None:
     write_tests(shop, "def test_a(): assert stock.buggy_lock('a')\ndef test_left_out(): assert False")
-    run = shop.sweep(OWN, "--cutheal-sweep-strict")
+    run = shop.sweep(OWN)
     assert (run.report["is_complete"], run.exit_code) == (False, 1)
 
 

@@ -6,15 +6,12 @@ from typing import NamedTuple
 from cutheal.harness.network.protocols.commands import KEY_PROTOCOLS, SQL_PROTOCOLS, WireProtocol
 from cutheal.harness.sweep.checks.executions import Execution, effects_of, execution_with, is_message
 from cutheal.harness.sweep.effects.changes import Store
-from cutheal.harness.sweep.effects.exemptions import BY_PROJECT, Exemptions
+from cutheal.harness.sweep.effects.exemptions import BY_PROJECT, SETTING, Exemptions
 from cutheal.harness.sweep.effects.statements import Write, writes_of
 from cutheal.harness.sweep.recording.runs import Run, SentRequest
 from cutheal.harness.sweep.results import WriteStatus
 from cutheal.harness.sweep.workers.messages import BODY
 
-CHANGES_NOTHING = "it changes nothing that cutheal can read in the tests that send it"
-_NO_CALL = "no call of the test waits for it"
-_OVERLAP = "the test makes several requests at the same time"
 _EXPIRY_VERB = re.compile(r"H?(P?EXPIRE(AT)?|PERSIST|GETEX)|TOUCH|GATS?")
 _UNREADABLE_PROTOCOLS = {
     WireProtocol.TLS: "encrypted requests",
@@ -25,10 +22,27 @@ _UNREADABLE_PROTOCOLS = {
 
 
 class Account(NamedTuple):
-    """The status of a write, and the reason unless it is checked."""
+    """The status of a write, and the reason unless it is checked. The rest is as in `WriteResult`."""
 
     status: WriteStatus
     reason: str | None = None
+    remedy: str | None = None
+
+
+def unchecked(reason: str, remedy: str) -> Account:
+    """Return the account of a write that is not checked."""
+    return Account(WriteStatus.UNCHECKED, reason, f"{remedy}, or name the write in {SETTING}")
+
+
+_CHANGES_NOTHING = unchecked(
+    "it changes nothing that cutheal can read in the tests that send it",
+    "add a test in which it changes a value",
+)
+_NO_CALL = unchecked("no call of the test waits for it", "call its function directly, and await a reply")
+_OVERLAP = unchecked("the test makes several requests at the same time", "add a test with only this request")
+_EXPIRY = unchecked(
+    "cutheal does not compare when keys expire", "set the value and its expiry in one command or transaction"
+)
 
 
 def exemption_of(run: Run, request: SentRequest, exemptions: Exemptions) -> str | None:
@@ -46,10 +60,10 @@ def account_for(
         return Account(WriteStatus.EXEMPT, reason)
     execution = execution_with(control, request, exemptions)
     if execution is None:
-        return Account(WriteStatus.UNCHECKED, _NO_CALL if request.operation.number == BODY else _OVERLAP)
+        return _NO_CALL if request.operation.number == BODY else _OVERLAP
     writes = [write for write in execution.applied_writes if write.request is request]
     if writes and all(_EXPIRY_VERB.fullmatch(write.command.verb) for write in writes):
-        return Account(WriteStatus.UNCHECKED, "cutheal does not compare when keys expire")
+        return _EXPIRY
     if not is_unnoticed and any(_is_visible(write, execution) for write in writes):
         return Account(WriteStatus.CHECKED)
     changes = (change for reading in execution.readings for change in reading.changes)
@@ -57,8 +71,17 @@ def account_for(
     if any(write.table in exempt_tables for write in writes):
         return Account(WriteStatus.EXEMPT, BY_PROJECT)  # It changes only columns that are exempt.
     unreadable = _UNREADABLE_PROTOCOLS.get(request.record.protocol) if request.is_accepted else None
-    reason = f"cutheal cannot tell what {unreadable} change" if unreadable else CHANGES_NOTHING
-    return Account(WriteStatus.UNCHECKED, reason)
+    reason = f"cutheal cannot tell what {unreadable} change"
+    return unchecked(reason, "turn TLS and HTTP/2 off in tests") if unreadable else _CHANGES_NOTHING
+
+
+def fails_cleanly(lost: Run, exemptions: Exemptions) -> bool:
+    """Return whether an operation passes the error on and leaves nothing behind when a request is lost.
+
+    That is correct whatever the request would have changed.
+    """
+    execution = execution_with(lost, lost.faulted, exemptions) if lost.faulted else None
+    return execution is not None and execution.has_failed and not execution.applied_writes
 
 
 def _is_visible(write: Write, execution: Execution) -> bool:

@@ -8,19 +8,48 @@ from cutheal.harness.sweep.recording.site_finder import TURNS_MAX
 from cutheal.harness.sweep.results import EFFECT_CHECKS, STATUS_CHECKS, BlindSpot, FindingKind
 from cutheal.harness.sweep.workers.messages import BODY, Circumstance
 
-_MOCKED_SLEEP = BlindSpot((FindingKind.RETRY_STORM, FindingKind.EARLY_RETRY), "the test mocks sleep()")
-_HTTPS = BlindSpot(
-    (FindingKind.ERROR_AS_SUCCESS, FindingKind.EARLY_RETRY), "HTTPS requests get no error responses"
-)
 _HTTP_CLIENT_PATH = re.compile(r"(^|/)(http/client\.py|urllib3/|httpcore2?/|aiohttp/)")
 _RETRY_CHECKS = (FindingKind.UNSAFE_RETRY,)
-_NO_CALLER = BlindSpot(
-    _RETRY_CHECKS, "its requests have no call site, so only the first of each kind got a fault"
+_OWN_TEST = "give each important request a test of its own"
+
+_MOCKED_SLEEP = BlindSpot(
+    (FindingKind.RETRY_STORM, FindingKind.EARLY_RETRY), "the test mocks sleep()", "mocked_sleep"
 )
-_LONG_LOOP = BlindSpot(EFFECT_CHECKS + STATUS_CHECKS, f"one line of the test makes over {TURNS_MAX} calls")
-UNREPEATED = BlindSpot(EFFECT_CHECKS + STATUS_CHECKS, "one of its tests did not repeat its requests")
+_HTTPS = BlindSpot(
+    (FindingKind.ERROR_AS_SUCCESS, FindingKind.EARLY_RETRY), "HTTPS requests get no error responses", "https"
+)
+_NO_CALLER = BlindSpot(
+    _RETRY_CHECKS,
+    "its requests have no call site, so only the first of each kind got a fault",
+    "no_caller",
+    _OWN_TEST,
+)
+_LONG_LOOP = BlindSpot(
+    EFFECT_CHECKS + STATUS_CHECKS,
+    f"one line of the test makes over {TURNS_MAX} calls",
+    "long_loop",
+    "parametrize the test instead of looping",
+)
+UNREPEATED = BlindSpot(
+    EFFECT_CHECKS + STATUS_CHECKS,
+    "one of its tests did not repeat its requests",
+    "unrepeated",
+    "make the test independent of earlier runs, for example by clearing caches",
+)
 _SHARED_SITE = BlindSpot(
-    _RETRY_CHECKS, f"many requests share one call site, and only the first {TURNS_MAX} got a fault"
+    _RETRY_CHECKS,
+    f"many requests share one call site, and only the first {TURNS_MAX} got a fault",
+    "shared_site",
+    f"turn TLS off in tests, or {_OWN_TEST}",
+)
+_OVERLAP = BlindSpot(
+    STATUS_CHECKS, "the test makes several requests at the same time", "overlap", "make this request alone"
+)
+_DEFERRED_HOOK = BlindSpot(
+    EFFECT_CHECKS,
+    "the test fails if its on_commit hooks run, so they were left out",
+    "deferred_hook",
+    "make the hooks work in tests, for example by mocking the service that they call",
 )
 
 
@@ -31,7 +60,7 @@ def blind_spots(run: Run, number: int) -> set[BlindSpot]:
         return set()
     spots = set()
     if number != BODY and operation.response is None:
-        spots.add(BlindSpot(STATUS_CHECKS, "the test makes several requests at the same time"))
+        spots.add(_OVERLAP)
     own = [request for request in operation.requests if request.site and request.operation is operation]
     for protocol in {request.record.protocol for request in own if request.is_skipped}:
         spots.add(_SHARED_SITE if protocol in OPAQUE_PROTOCOLS else _LONG_LOOP)
@@ -42,9 +71,7 @@ def blind_spots(run: Run, number: int) -> set[BlindSpot]:
     if Circumstance.MOCKED_SLEEP in run.circumstances:
         spots.add(_MOCKED_SLEEP)
     if Circumstance.DEFERRED_HOOK in run.circumstances:
-        spots.add(
-            BlindSpot(EFFECT_CHECKS, "the test fails if its on_commit hooks run, so they were left out")
-        )
+        spots.add(_DEFERRED_HOOK)
     return spots
 
 

@@ -94,6 +94,10 @@ class Exemptions:
             return _matches(self.routes, [command.label, command.label.partition("?")[0]])
         return write.table is not None and _matches(self.tables, [write.table])
 
+    def names_table(self, table: str, routes: Iterable[str]) -> bool:
+        """Return whether the project has exempted a table, or the route that has one of these names."""
+        return _matches(self.tables, [table]) or _matches(self.routes, routes)
+
     def names_key(self, key: bytes) -> bool:
         """Return whether the project has exempted a key."""
         return _matches(self.keys, [key.decode(errors="replace")])

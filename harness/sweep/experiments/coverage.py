@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import CommandEffect
-from cutheal.harness.sweep.checks.accounting import Account, account_for
+from cutheal.harness.sweep.checks.accounting import Account, account_for, fails_cleanly, unchecked
 from cutheal.harness.sweep.checks.blind_spots import UNREPEATED, blind_spots
 from cutheal.harness.sweep.checks.comparisons import effect_check
 from cutheal.harness.sweep.checks.executions import execution_with
@@ -46,12 +46,16 @@ class _SiteState:
     failed: set[Candidate] = field(default_factory=set)
     settled: set[str] = field(default_factory=set)
     account: Account | None = None
+    fails_cleanly: bool = True
 
 
 class Coverage:
     """What has been tried so far."""
 
-    def __init__(self, sites: Sequence[PlannedSite], exemptions: Exemptions) -> None:
+    def __init__(
+        self, sites: Sequence[PlannedSite], unseen: Sequence[WriteResult], exemptions: Exemptions
+    ) -> None:
+        self._unseen = unseen
         self._states = {planned: _SiteState(planned.candidates[0]) for planned in sites}
         self._exemptions = exemptions
         self._blind_spots: dict[str, set[BlindSpot]] = defaultdict(set)
@@ -92,6 +96,7 @@ class Coverage:
         state.attempted.add(candidate)
         state.failed.discard(candidate)
         state.faults |= dict.fromkeys(faults)
+        state.fails_cleanly &= fails_cleanly(lost, self._exemptions)
         self._blind_spots[candidate.occasion.name] |= blind_spots(control, candidate.occasion.number)
         request = control.first_with(candidate.fault_key)
         check = effect_check(lost, controls, self._exemptions)
@@ -146,11 +151,12 @@ class Coverage:
 
     def writes(self) -> tuple[WriteResult, ...]:
         """Return the account of each call site that sends a write."""
-        return tuple(
+        seen = (
             WriteResult(state.chosen.site, state.chosen.occasion.name, *_account_of(planned, state))
             for planned, state in self._states.items()
             if planned.exemptions
         )
+        return *seen, *self._unseen
 
     def operations(self) -> tuple[OperationResult, ...]:
         """Return how well each operation has been checked."""
@@ -162,12 +168,10 @@ class Coverage:
             for candidate in () if is_open else state.failed:
                 if candidate.situation not in state.settled:
                     spots[candidate.occasion.name] = spots[candidate.occasion.name] | {UNREPEATED}
-        unchecked = Counter(
-            write.operation for write in self.writes() if write.status is WriteStatus.UNCHECKED
-        )
+        writes = Counter(write.operation for write in self.writes() if write.status is WriteStatus.UNCHECKED)
         return tuple(
-            OperationResult(name, untried[name], tuple(sorted(spots[name])), unchecked[name])
-            for name in sorted({*untried, *spots})
+            OperationResult(name, untried[name], tuple(sorted(spots[name])), writes[name])
+            for name in sorted({*untried, *spots, *writes})
         )
 
 
@@ -178,6 +182,7 @@ def _is_checked(account: Account | None) -> bool:
 def _account_of(planned: PlannedSite, state: _SiteState) -> Account:
     if None not in planned.exemptions:
         return Account(WriteStatus.EXEMPT, min(map(str, planned.exemptions)))
-    return state.account or Account(
-        WriteStatus.UNCHECKED, WHY_NOT_TRIED.get(state.status, WHY_NOT_TRIED[SiteStatus.NOT_REACHED])
-    )
+    reason = WHY_NOT_TRIED.get(state.status, WHY_NOT_TRIED[SiteStatus.NOT_REACHED])
+    if state.account is None:
+        return unchecked(reason, "add a test that sends it in every run")
+    return state.account._replace(remedy=None) if state.fails_cleanly else state.account

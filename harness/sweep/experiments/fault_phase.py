@@ -71,7 +71,7 @@ class FaultPhase:
         plan: Plan,
         sites: list[PlannedSite],
     ) -> None:
-        self.coverage = Coverage(sites, settings.exemptions)
+        self.coverage = Coverage(sites, list(plan.unseen_writes), settings.exemptions)
         self.advice: list[Advice] = []
         self.histories = {worker: RunHistory() for worker in pool.workers}
         self._writer = FindingWriter(project, settings.reproduce)

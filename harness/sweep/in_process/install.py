@@ -13,6 +13,7 @@ from cutheal.harness.sweep.in_process.postgresql_drivers import PostgresqlHooks
 from cutheal.harness.sweep.in_process.reporter import Reporter
 from cutheal.harness.sweep.in_process.side_connections import ConnectionHooks
 from cutheal.harness.sweep.in_process.sqlalchemy_engine import SqlalchemyHooks
+from cutheal.harness.sweep.in_process.unseen_writes import UnseenWrites
 from cutheal.harness.sweep.in_process.web_applications import ApplicationHooks
 from cutheal.harness.sweep.in_process.web_frameworks import FrameworkHooks
 from cutheal.harness.sweep.interception.hooks import install_hooks
@@ -52,6 +53,7 @@ def install(reporter: Reporter) -> tuple[Operations, ImportWatcher]:
 def _client_hooks(reporter: Reporter, databases: Databases) -> list[_Hook]:
     connections, http = ConnectionHooks(reporter, databases), HttpHooks(reporter)
     postgresql, sqlalchemy = PostgresqlHooks(reporter, databases), SqlalchemyHooks(reporter, databases)
+    unseen = UnseenWrites(reporter)
     return [
         *(
             (name, lambda _module: install_hooks())
@@ -74,6 +76,8 @@ def _client_hooks(reporter: Reporter, databases: Databases) -> list[_Hook]:
         ("MySQLdb.connections", connections.hook_mysqlclient),
         ("sqlalchemy.engine.base", sqlalchemy.hook_connections),
         ("sqlalchemy.orm.session", sqlalchemy.hook_sessions),
+        ("sqlite3.dbapi2", unseen.hook_sqlite),
+        ("sqlite3", unseen.hook_sqlite),
         ("requests", http.hook_requests),
         ("httpx", http.hook_httpx),
         ("httpx2", http.hook_httpx),

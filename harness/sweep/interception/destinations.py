@@ -13,6 +13,7 @@ IpAddress = IPv4Address | IPv6Address
 IpNetwork = IPv4Network | IPv6Network
 
 _CONTAINER_BRIDGE = re.compile(r"docker\d+|br-[0-9a-f]{12}|(?:cni-)?podman\d+|nerdctl\d+")
+SYSTEM_SERVICE = "it is a system service"
 _INFRASTRUCTURE_SOCKET = re.compile(
     r"/pymp-|\A@(?:listener|pyc)-|/(?:nscd|systemd|dbus|sss|pipes|avahi-daemon|\.X11-unix)/|/bus\Z|\A/dev/log\Z"
     r"|/(?:docker|podman|containerd)\.sock\Z|/ssh-\w+/agent\."
@@ -95,7 +96,7 @@ class ServerPolicy:
         if isinstance(destination, UnixDestination):
             path = str(destination)
             is_spared = path not in self._named_paths and _INFRASTRUCTURE_SOCKET.search(path)
-            return "it is a system service" if is_spared else None
+            return SYSTEM_SERVICE if is_spared else None
         host = destination.plain_host
         is_named = any(
             host in network and port in (None, destination.port) for network, port in self._named_networks

@@ -1,4 +1,4 @@
-"""The file of accepted findings, which lets CI fail on new findings only.
+"""The file of accepted findings and gaps, which lets CI fail on new ones only.
 
 Users annotate this file, so cutheal only ever appends to it. Removing an entry is left to them.
 """
@@ -10,7 +10,9 @@ from pathlib import Path
 import msgspec
 
 from cutheal.excerpt import printable
+from cutheal.harness.sweep.output.caveats import Caveat
 from cutheal.harness.sweep.output.files import UnwritableFile, append_to_file
+from cutheal.harness.sweep.output.phrases import place_of
 from cutheal.harness.sweep.results import SweepFinding
 from cutheal.text_files import UnreadableFile, read_text, read_toml
 
@@ -18,17 +20,17 @@ DEFAULT_NAME = "cutheal-accepted.toml"
 MAX_SIZE_MIB = 16
 
 _HEADER = """\
-# Findings of `pytest --cutheal-sweep` that do not fail the run. `--cutheal-sweep-accept` adds to this file.
-# Use `reason` to say why a finding is acceptable. Delete an entry to have it reported again.
+# Findings and gaps that do not fail `pytest --cutheal-sweep`. `--cutheal-sweep-accept` adds to this file.
+# Use `reason` to say why an entry is acceptable. Delete an entry to have it reported again.
 """
 
 
 class AcceptedFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One entry of the file. Only `key` decides which finding it accepts.
+    """One entry of the file. Only `key` decides which finding or gap it accepts.
 
     Attributes:
-        key: The key of the finding.
-        kind: The kind of the finding.
+        key: The key of the finding or the gap.
+        kind: Its kind.
         at: The function that has to change or that sends the request, as `PATH::NAME`.
         request: The endpoint, or the label of the request.
         site: The key of the call site, which tells a fixed finding from one that was not tried.
@@ -70,8 +72,8 @@ def read_accepted(path: Path) -> dict[str, AcceptedFinding]:
     return {entry.key: entry for entry in ordered}
 
 
-def add_accepted(path: Path, findings: Iterable[SweepFinding]) -> list[AcceptedFinding]:
-    """Append the findings that the file lacks, and return their entries. Existing text is kept.
+def add_accepted(path: Path, items: Iterable[SweepFinding | Caveat]) -> list[AcceptedFinding]:
+    """Append the findings and gaps that the file lacks, and return their entries. Existing text is kept.
 
     Raises:
         UnreadableFile: The existing file is invalid.
@@ -79,7 +81,7 @@ def add_accepted(path: Path, findings: Iterable[SweepFinding]) -> list[AcceptedF
 
     """
     known = read_accepted(path)
-    missing = {finding.key: _entry_for(finding) for finding in findings if finding.key not in known}
+    missing = {item.key: _entry_for(item) for item in items if item.key not in known}
     entries = sorted(missing.values(), key=lambda entry: (entry.at, entry.request, entry.key))
     if not entries:
         return []
@@ -99,12 +101,12 @@ def add_accepted(path: Path, findings: Iterable[SweepFinding]) -> list[AcceptedF
     return entries
 
 
-def _entry_for(finding: SweepFinding) -> AcceptedFinding:
-    site = finding.site
-    frame = finding.cause if site.endpoint and finding.cause else next(iter(site.frames), None)
-    place = f"{frame.path}::{frame.function}" if frame else site.endpoint or ""
-    request = site.endpoint or site.label
-    return AcceptedFinding(finding.key, finding.kind.value, printable(place), printable(request), site.key)
+def _entry_for(item: SweepFinding | Caveat) -> AcceptedFinding:
+    if isinstance(item, Caveat):
+        place, request, site = item.at, item.request, item.site
+    else:
+        (place, request), site = place_of(item), item.site.key
+    return AcceptedFinding(item.key, item.kind.value, printable(place), printable(request), site)
 
 
 def _as_toml(entry: AcceptedFinding) -> str:

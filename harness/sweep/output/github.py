@@ -7,13 +7,14 @@ from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import CallSite, Frame
+from cutheal.verdicts import INCONCLUSIVE, Rating
 from cutheal.workflow_commands import MAX_SUMMARY_BYTES, annotation
 
 OTHERS_MAX = 10
 
 
 def annotations(review: Review) -> list[str]:
-    """Return an error for each cause, because GitHub shows only ten for a step, and notices for the rest."""
+    """Return an error for each cause, because GitHub shows only ten for a step, and then the rest."""
     root = Path(review.result.root)
     commands = []
     for group in review.new_groups:
@@ -23,17 +24,17 @@ def annotations(review: Review) -> list[str]:
         commands.append(
             annotation("error", title, message, root, _location(findings[0].site, findings[0].cause))
         )
-    for group in review.new_notes:
-        notes = review.new_in(group)
-        level, message = "error" if review.is_strict else "notice", printable(phrases.describe_note(notes))
-        commands.append(annotation(level, "note", message, root, _location(notes[0].site, notes[0].cause)))
     for advice in review.result.advice:
         message = printable(advice.message)
         commands.append(annotation("notice", "advice", message, root, _location(advice.site)))
-    for listing in [*phrases.gaps(review.result), phrases.stale_listing(review)]:
-        if listing.items:
-            message = "\n".join(map(printable, phrases.shortened(listing.items, OTHERS_MAX)))
-            commands.append(annotation("warning", printable(listing.heading), message, root, None))
+    for listing in phrases.listings(review.new_gaps):
+        message = "\n".join(map(printable, phrases.gap_lines(listing, OTHERS_MAX)))
+        level = "error" if review.rating is Rating.GAP else "warning"
+        commands.append(annotation(level, printable(INCONCLUSIVE + listing.heading), message, root, None))
+    if (stale := phrases.stale_listing(review)).items:
+        message = "\n".join(map(printable, phrases.shortened(stale.items, OTHERS_MAX)))
+        level = "error" if review.failing_entries else "warning"
+        commands.append(annotation(level, stale.heading, message, root, None))
     return commands
 
 

@@ -19,7 +19,7 @@ def render_html(review: Review) -> str:
     loader = ChoiceLoader([FileSystemLoader(_ASSETS), shared.loader])
     templates = shared.overlay(loader=loader, undefined=StrictUndefined, lstrip_blocks=True)
     listings = [
-        *phrases.gaps(review.result),
+        *phrases.listings(review.harmless_caveats),
         *phrases.accounted_writes(review.result),
         phrases.stale_listing(review),
         phrases.unchecked_listing(review),
@@ -28,6 +28,7 @@ def render_html(review: Review) -> str:
         review=review,
         result=review.result,
         phrases=phrases,
+        gaps=phrases.listings(review.new_gaps),
         listings=[listing for listing in listings if listing.items],
         findings_by_site={
             finding.site.key: finding

@@ -13,8 +13,13 @@ FORMAT = "cutheal sweep 1"
 
 def render_json(review: Review) -> str:
     """Return the whole result, with each finding marked as new or accepted."""
-    document: dict[str, Any] = {"format": FORMAT, "new_findings": len(review.new_findings)}
+    document: dict[str, Any] = {
+        "format": FORMAT,
+        "rating": review.rating,
+        "new_findings": len(review.new_findings),
+    }
     document |= msgspec.to_builtins(review.result)
+    del document["passed_tests"]
     rendered = [
         finding for group in (*document["groups"], *document["notes"]) for finding in group["findings"]
     ]
@@ -22,6 +27,16 @@ def render_json(review: Review) -> str:
         fields["is_new"] = review.is_new(finding)
     for excluded in document["excluded_tests"]:
         del excluded["message"]
+    document["gaps"] = [
+        {
+            "key": gap.key,
+            "kind": gap.kind,
+            "message": f"{gap.heading}: {gap.item}",
+            "remedy": gap.remedy,
+            "is_new": review.is_new(gap),
+        }
+        for gap in review.gaps
+    ]
     document["is_complete"] = review.result.is_complete
     document["stale_accepted"] = [entry.key for entry in review.stale_entries]
     document["unchecked_accepted"] = [entry.key for entry in review.unchecked_entries]

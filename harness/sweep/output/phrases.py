@@ -2,13 +2,11 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from cutheal.excerpt import pluralize
 from cutheal.harness.sweep.effects.exemptions import SETTING
-from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import (
-    WHY_NOT_TRIED,
     BlindSpot,
     CallSite,
     FindingGroup,
@@ -23,8 +21,15 @@ from cutheal.harness.sweep.results import (
     WriteResult,
     WriteStatus,
 )
+from cutheal.verdicts import INCONCLUSIVE, Rating
+
+if TYPE_CHECKING:
+    from cutheal.harness.sweep.output.caveats import Caveat
+    from cutheal.harness.sweep.output.review import Review
 
 LISTED_PORTS_MAX = 3
+
+HOW_TO_ACCEPT = "If a gap is expected, record it with --cutheal-sweep-accept."
 
 NO_TRANSACTIONS = (
     "No view of this application runs in one transaction. Committing once for each request, as Django's "
@@ -49,9 +54,10 @@ class Listing(NamedTuple):
 
     heading: str
     items: list[str]
+    remedy: str | None = None
 
 
-def verdict(review: Review) -> str:
+def verdict(review: "Review") -> str:
     """Summarize a sweep, as in `3 new findings with 1 cause; 38 of 40 call sites tried in 25 s`."""
     result = review.result
     tried = len(result.sites_with(SiteStatus.TRIED))
@@ -60,12 +66,17 @@ def verdict(review: Review) -> str:
         findings += f" with {pluralize(len(review.new_groups), 'cause')}"
     elif not review.new_findings:
         findings = "no new findings" if review.accepted else "no findings"
-    if (not tried or result.leaves_out_most_tests) and not result.groups:
-        findings = "inconclusive"
-    if review.accepted_findings:
-        findings += f", {len(review.accepted_findings):,} accepted"
-    if review.new_notes:
-        findings += f", {pluralize(len(review.new_notes), 'note')}"
+    new_gaps, gaps = (len({gap.key for gap in some}) for some in (review.new_gaps, review.gaps))
+    if review.rating is Rating.GAP:
+        findings = INCONCLUSIVE + (pluralize(new_gaps, "gap") if new_gaps else "the sweep did not finish")
+    elif new_gaps:
+        findings += f", {pluralize(new_gaps, 'gap')}"
+    if accepted := len(review.accepted_findings) + gaps - new_gaps:
+        findings += f", {accepted:,} accepted"
+    if review.failing_entries:
+        findings += f", {len(review.failing_entries):,} accepted without need (--cutheal-sweep-strict)"
+    if result.advice:
+        findings += f", advice about {pluralize(len(result.advice), 'setting')} (-v)"
     if left_out := [excluded for excluded in result.excluded_tests if excluded.is_unexpected]:
         findings += f"; {len(left_out):,} of {pluralize(result.tests, 'test')} left out"
         findings += f" (first: {left_out[0].failure})" if left_out[0].failure else ""
@@ -79,7 +90,7 @@ def verdict(review: Review) -> str:
     return f"{interrupted}{findings}; {coverage} in {result.duration_real_s:,.0f} s"
 
 
-def reminder(review: Review) -> str | None:
+def reminder(review: "Review") -> str | None:
     """Return the one change that would fix several findings, if there is one."""
     has_partial_write = any(finding.kind is FindingKind.PARTIAL_WRITE for finding in review.new_findings)
     return NO_TRANSACTIONS if has_partial_write and review.result.lacks_transactions else None
@@ -94,10 +105,11 @@ def write_counts(result: SweepResult) -> str:
 
 def traffic_lines(result: SweepResult) -> list[str]:
     """Describe the traffic of the reference run in one line for each server, and count the rest."""
-    lines = list(map(_describe_traffic, _merge_ports(result.servers)))
+    faulted = [traffic for traffic in result.servers if traffic.is_faulted]
+    lines = list(map(_describe_traffic, _merge_ports(faulted)))
     runs = f"{pluralize(result.fault_runs, 'run')} with a fault"
     writes = [write_counts(result)] if result.writes else []
-    if len(lines) == 1 and result.servers[0].is_faulted:
+    if len(lines) == 1:
         return [f"{lines[0]}; {runs}", *writes]
     return [*lines, runs, *writes]
 
@@ -107,18 +119,14 @@ def _merge_ports(servers: Sequence[ServerTraffic]) -> list[ServerTraffic]:
     by_host = defaultdict(list)
     for traffic in servers:
         host = traffic.server.address.rpartition(":")[0] or traffic.server.address
-        by_host[traffic.server.protocol, host, traffic.is_faulted].append(traffic)
+        by_host[traffic.server.protocol, host].append(traffic)
     merged = []
-    for (protocol, host, is_faulted), group in by_host.items():
+    for (protocol, host), group in by_host.items():
         if len(group) <= LISTED_PORTS_MAX:
             merged += group
             continue
         requests, call_sites = sum(item.requests for item in group), sum(item.call_sites for item in group)
-        merged.append(
-            ServerTraffic(
-                Server(protocol, f"{host} ({len(group):,} ports)"), requests, call_sites, is_faulted
-            )
-        )
+        merged.append(ServerTraffic(Server(protocol, f"{host} ({len(group):,} ports)"), requests, call_sites))
     return merged
 
 
@@ -157,7 +165,7 @@ def describe_group(
         lines.append(f"if this write may be lost: {exemption_line(example)}")
     if others:
         lines.append(f"{others_heading(group, others)}:")
-        lines += [f"  {item}" for item in shortened(list(map(_finding_item, others)), others_max)]
+        lines += [f"  {item}" for item in shortened(list(map(finding_item, others)), others_max)]
     return lines
 
 
@@ -201,47 +209,20 @@ def shortened(items: Sequence[str], items_max: int | None) -> list[str]:
     return [*items[:items_max], f"... and {len(items) - items_max:,} more"]
 
 
-def gaps(result: SweepResult, *, shows_messages: bool = False) -> list[Listing]:
-    """List everything about which the sweep says nothing. The messages of errors may contain secrets."""
-    listings = []
-    for status, reason in WHY_NOT_TRIED.items():
-        if sites := [_untried_item(outcome.site) for outcome in result.sites_with(status)]:
-            listings.append(Listing(f"{pluralize(len(sites), 'call site')} not tried: {reason}", sites))
-    if sites := [_untried_item(outcome.site) for outcome in result.sites if outcome.untried_tests]:
-        heading = f"{pluralize(len(sites), 'call site')} not tried with every test: the time ran out"
-        listings.append(Listing(heading, sites))
-    untried = {outcome.site.key for outcome in result.sites if outcome.status is not SiteStatus.TRIED}
-    unchecked = [write for write in result.writes if write.status is WriteStatus.UNCHECKED]
-    listings += _write_listings(
-        [write for write in unchecked if write.site.key not in untried], "not checked"
-    )
-    if result.missing_hooks:
-        listings.append(
-            Listing("not checked: libraries that cutheal cannot hook", list(result.missing_hooks))
-        )
-    if clients := result.untried_clients:
-        heading = f"{pluralize(len(clients), 'client')} not checked for timeouts and pools: the time ran out"
-        listings.append(Listing(heading, list(clients)))
-    names_by_spot = defaultdict(list)
-    for operation in result.operations:
-        for spot in operation.blind_spots:
-            names_by_spot[spot].append(operation.name)
-    for spot, names in names_by_spot.items():
-        listings.append(Listing(f"{pluralize(len(names), 'operation')} {describe_blind_spot(spot)}", names))
-    return listings + _unusable_runs(result, shows_messages=shows_messages)
+def listings(caveats: Sequence["Caveat"], *, shows_messages: bool = False) -> list[Listing]:
+    """List caveats under their headings. The messages of errors may contain secrets."""
+    items = defaultdict(list)
+    for caveat in caveats:
+        message = f": {caveat.message}" if shows_messages and caveat.message else ""
+        items[caveat.heading, caveat.remedy].append(caveat.item + message)
+    return [
+        Listing(f"{heading} ({len(lines):,})", lines, remedy) for (heading, remedy), lines in items.items()
+    ]
 
 
-def _unusable_runs(result: SweepResult, *, shows_messages: bool) -> list[Listing]:
-    listings, tests_by_reason = [], defaultdict(list)
-    for excluded in result.excluded_tests:
-        error = ": ".join(filter(None, [excluded.failure, excluded.message if shows_messages else None]))
-        tests_by_reason[excluded.reason].append(excluded.test + (f" ({error})" if error else ""))
-    for reason, tests in tests_by_reason.items():
-        listings.append(Listing(f"{pluralize(len(tests), 'test')} left out: the test {reason}", tests))
-    if result.unconfirmed:
-        heading = f"{pluralize(len(result.unconfirmed), 'suspected finding')} not confirmed by a second run"
-        listings.append(Listing(heading, list(map(_finding_item, result.unconfirmed))))
-    return listings
+def gap_lines(listing: Listing, items_max: int | None) -> list[str]:
+    """Return the items of a list of gaps, and what to change."""
+    return [*shortened(listing.items, items_max), f"fix: {listing.remedy}"]
 
 
 def accounted_writes(result: SweepResult) -> list[Listing]:
@@ -256,7 +237,7 @@ def accounted_writes(result: SweepResult) -> list[Listing]:
 def _write_listings(writes: Sequence[WriteResult], status: str) -> list[Listing]:
     by_reason = defaultdict(list)
     for write in writes:
-        by_reason[write.reason].append(f"{_site_item(write.site)} in {write.operation}")
+        by_reason[write.reason].append(write_item(write))
     return [
         Listing(f"{pluralize(len(items), 'write')} {status}" + (f": {reason}" if reason else ""), items)
         for reason, items in by_reason.items()
@@ -269,19 +250,17 @@ def describe_blind_spot(spot: BlindSpot) -> str:
     return f"not checked for {' or '.join(filter(None, [', '.join(others), last]))}: {spot.reason}"
 
 
-def stale_listing(review: Review) -> Listing:
+def stale_listing(review: "Review") -> Listing:
     """List the entries that can be deleted from the file of accepted findings."""
     entries = [str(entry) for entry in review.stale_entries]
-    heading = (
-        f"{pluralize(len(entries), 'accepted finding')} no longer found, and safe to delete from the file"
-    )
+    heading = f"{len(entries):,} accepted, and no longer needed: delete from the accepted file"
     return Listing(heading, entries)
 
 
-def unchecked_listing(review: Review) -> Listing:
-    """List the accepted findings that this sweep could not check."""
+def unchecked_listing(review: "Review") -> Listing:
+    """List the entries that this sweep could not check."""
     entries = [str(entry) for entry in review.unchecked_entries]
-    heading = f"{pluralize(len(entries), 'accepted finding')} not checked: the code was not tried, or is gone"
+    heading = f"{len(entries):,} accepted, and not checked: the code was not tried, or is gone"
     return Listing(heading, entries)
 
 
@@ -290,13 +269,27 @@ def request_note(request: RequestRecord) -> str:
     return _OUTCOMES.get(request.outcome, "sent again" if request.is_repeat else "")
 
 
-def _finding_item(finding: SweepFinding) -> str:
+def finding_item(finding: SweepFinding) -> str:
+    """Name a finding in a list, with the means to repeat it."""
     if finding.site.endpoint:
         return f"{title(finding)}: {finding.reproduce}"
     return f"{finding.kind.heading}: {_site_item(finding.site)}, --cutheal-fault={finding.fault.id}"
 
 
-def _untried_item(site: CallSite) -> str:
+def place_of(finding: SweepFinding) -> tuple[str, str]:
+    """Return the function and the request by which the accepted file describes a finding."""
+    site = finding.site
+    frame = finding.cause if site.endpoint and finding.cause else next(iter(site.frames), None)
+    return f"{frame.path}::{frame.function}" if frame else site.endpoint or "", site.endpoint or site.label
+
+
+def write_item(write: WriteResult) -> str:
+    """Name a write in a list."""
+    return f"{_site_item(write.site)} in {write.operation}"
+
+
+def untried_item(site: CallSite) -> str:
+    """Name a call site in a list."""
     return _site_item(site) + (f" in {site.endpoint}" if site.endpoint and site.frames else "")
 
 
@@ -306,7 +299,5 @@ def _site_item(site: CallSite) -> str:
 
 
 def _describe_traffic(traffic: ServerTraffic) -> str:
-    if not traffic.is_faulted:
-        return f"connections to {traffic.server.address} were not intercepted, and got no faults"
     requests = f"{pluralize(traffic.requests, 'request')} to {traffic.server}"
     return f"{requests}, from {pluralize(traffic.call_sites, 'call site')}"

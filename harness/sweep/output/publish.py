@@ -8,12 +8,12 @@ from pathlib import Path
 from rich.console import Console
 
 from cutheal.dependencies import find_problem
-from cutheal.excerpt import pluralize
 from cutheal.harness.sweep.output import github
 from cutheal.harness.sweep.output.accepted import AcceptedFinding, add_accepted, read_accepted
 from cutheal.harness.sweep.output.files import UnwritableFile, check_writable, write_file
 from cutheal.harness.sweep.output.json_report import render_json
 from cutheal.harness.sweep.output.junit_report import render_junit
+from cutheal.harness.sweep.output.phrases import HOW_TO_ACCEPT
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.output.terminal import print_line, print_summary, print_verdict
 from cutheal.harness.sweep.results import SweepResult
@@ -30,8 +30,8 @@ class OutputOptions:
         html_path: The HTML report.
         junit_path: The JUnit XML report.
         accepted_path: The file of accepted findings, which need not exist.
-        accept: Whether to add this sweep's findings to that file.
-        is_strict: Whether a sweep that leaves anything unchecked fails.
+        accept: Whether to add this sweep's findings and gaps to that file.
+        is_strict: Whether an entry of that file that is not needed fails the sweep.
         verbosity: pytest's verbosity, which is 1 for `-v` and -1 for `-q`.
 
     """
@@ -68,8 +68,8 @@ def check_output_options(options: OutputOptions) -> None:
             raise UnwritableFile(f"cannot write {path}: two options name this file")
 
 
-def publish(result: SweepResult, options: OutputOptions, console: Console) -> int:
-    """Print the summary, write the reports, and return how many findings and notes fail the run.
+def publish(result: SweepResult, options: OutputOptions, console: Console) -> Review:
+    """Print the summary, write the reports, and return the verdict.
 
     A file that cannot be written costs one line of output, and does not affect the other files.
     """
@@ -78,6 +78,8 @@ def publish(result: SweepResult, options: OutputOptions, console: Console) -> in
     print_summary(review, console, verbosity=options.verbosity)
     if options.accept and options.accepted_path is not None:
         review = _accept_findings(review, options.accepted_path, console)
+    elif review.new_gaps and not review.is_unfinished:
+        print_line(console, HOW_TO_ACCEPT)
     for name, path, render in _reports(options):
         try:
             write_file(path, render(review))
@@ -88,7 +90,7 @@ def publish(result: SweepResult, options: OutputOptions, console: Console) -> in
     if is_on_github():
         _publish_to_github(review, console)
     print_verdict(review, console)
-    return len(review.failing_findings)
+    return review
 
 
 def _reports(options: OutputOptions) -> list[tuple[str, Path, Callable[[Review], str]]]:
@@ -116,12 +118,13 @@ def _read_or_warn(path: Path | None, console: Console) -> dict[str, AcceptedFind
 
 
 def _accept_findings(review: Review, path: Path, console: Console) -> Review:
+    gaps = [] if review.is_unfinished else review.new_gaps
     try:
-        added = add_accepted(path, review.failing_findings)
+        added = add_accepted(path, [*review.new_findings, *gaps])
     except (UnreadableFile, UnwritableFile) as error:
-        print_line(console, f"cutheal: no findings were accepted: {error}", "red")
+        print_line(console, f"cutheal: nothing was accepted: {error}", "red")
         return review
-    print_line(console, f"added {pluralize(len(added), 'finding')} to {path}")
+    print_line(console, f"added {len(added):,} to the accepted findings and gaps in {path}")
     return replace(review, accepted={**review.accepted, **{entry.key: entry for entry in added}})
 
 

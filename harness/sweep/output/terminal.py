@@ -13,6 +13,7 @@ from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import FindingGroup, RequestOutcome, RequestRecord, SweepFinding
 from cutheal.masking import masked
+from cutheal.verdicts import Rating
 from cutheal.workflow_commands import escape_on_github
 
 ITEMS_MAX = 5
@@ -20,6 +21,8 @@ ITEMS_MAX = 5
 
 UNLISTED_GROUPS_MAX = 2
 """This many groups fit on one screen in full."""
+
+_COLORS = {Rating.VIOLATION: "red", Rating.GAP: "yellow", Rating.FACT: "green"}
 
 
 def print_line(console: Console, text: str, style: str = "") -> None:
@@ -29,26 +32,38 @@ def print_line(console: Console, text: str, style: str = "") -> None:
 
 
 def print_summary(review: Review, console: Console, *, verbosity: int = 0) -> None:
-    """Print the traffic, the new findings, the advice, and what was not tried.
+    """Print the traffic, the new findings and gaps, and the entries that are no longer needed.
 
-    With `-v`, lists are complete, and each finding shows its requests. With `-q`, lists are only counted.
+    With `-v`, lists are complete, each finding shows its requests, and the facts follow. With `-q`, lists are
+    only counted.
     """
     items_max = None if verbosity > 0 else ITEMS_MAX
     for line in phrases.traffic_lines(review.result):
         print_line(console, line)
     _print_findings(review, console, items_max, shows_requests=verbosity > 0)
-    for advice in review.result.advice:
-        print_line(console, f"advice: {advice.message}", "yellow")
-        if verbosity > 0:
-            print_line(console, f"  reproduce: {advice.reproduce}")
     if verbosity > 0:
-        for finding in review.accepted_findings:
-            print_line(console, f"accepted: {phrases.title(finding)}")
-    for listing in phrases.accounted_writes(review.result) if verbosity > 0 else ():
-        _print_listing(console, listing, None, style="")
-    for listing in [*phrases.gaps(review.result, shows_messages=True), phrases.unchecked_listing(review)]:
+        _print_facts(review, console)
+    for listing in phrases.listings(review.new_gaps, shows_messages=True):
         _print_listing(console, listing, 0 if verbosity < 0 else items_max)
+        print_line(console, f"  fix: {listing.remedy}")
     _print_listing(console, phrases.stale_listing(review), None)
+
+
+def _print_facts(review: Review, console: Console) -> None:
+    for group in review.result.notes:
+        print_line(console, f"note: {phrases.describe_note(group.findings)}")
+        _print_details(console, group, group.findings, None, shows_requests=True)
+    for advice in review.result.advice:
+        print_line(console, f"advice: {advice.message}")
+        print_line(console, f"  reproduce: {advice.reproduce}")
+    for finding in review.accepted_findings:
+        print_line(console, f"accepted: {phrases.title(finding)}")
+    for listing in (
+        *phrases.accounted_writes(review.result),
+        *phrases.listings(review.harmless_caveats, shows_messages=True),
+        phrases.unchecked_listing(review),
+    ):
+        _print_listing(console, listing, None, style="")
 
 
 def _print_findings(review: Review, console: Console, items_max: int | None, *, shows_requests: bool) -> None:
@@ -65,10 +80,6 @@ def _print_findings(review: Review, console: Console, items_max: int | None, *, 
     console.line()
     if reminder := phrases.reminder(review):
         print_line(console, reminder)
-    for group in review.new_notes:
-        print_line(console, f"note: {phrases.describe_note(review.new_in(group))}", "yellow")
-        if shows_requests:
-            _print_details(console, group, review.new_in(group), items_max, shows_requests=True)
 
 
 def _print_details(
@@ -87,9 +98,8 @@ def _print_details(
 
 
 def print_verdict(review: Review, console: Console) -> None:
-    """Print the last line. It is green only if everything was checked and nothing new was found."""
-    color = "green" if review.result.sites and review.result.is_complete else "yellow"
-    print_line(console, phrases.verdict(review), "bold red" if review.failing_findings else f"bold {color}")
+    """Print the last line."""
+    print_line(console, phrases.verdict(review), f"bold {_COLORS[review.rating]}")
 
 
 def print_requests(requests: Sequence[RequestRecord], console: Console, *, indent: str = "  ") -> None:

@@ -6,14 +6,27 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cutheal.harness.network.protocols.commands import SQL_PROTOCOLS, CommandEffect
-from cutheal.harness.sweep.checks.accounting import exemption_of
+from cutheal.harness.sweep.checks.accounting import Account, exemption_of, unchecked
 from cutheal.harness.sweep.checks.executions import Execution
-from cutheal.harness.sweep.effects.exemptions import Exemptions
+from cutheal.harness.sweep.effects.exemptions import BY_PROJECT, Exemptions
 from cutheal.harness.sweep.findings.descriptions import describe_failure
 from cutheal.harness.sweep.planning.candidates import Candidate, candidates_in
-from cutheal.harness.sweep.recording.call_sites import Owner, Project, client_library
+from cutheal.harness.sweep.recording.call_sites import (
+    SITE_KEY_LENGTH,
+    Owner,
+    Project,
+    client_library,
+    stable_key,
+)
 from cutheal.harness.sweep.recording.runs import Operation, Run, SentRequest
-from cutheal.harness.sweep.results import CallSite, ExcludedTest, Server
+from cutheal.harness.sweep.results import (
+    UNSTABLE_ID,
+    CallSite,
+    ExcludedTest,
+    Server,
+    WriteResult,
+    WriteStatus,
+)
 from cutheal.harness.sweep.workers.messages import BODY, Circumstance, Phase, RunTest
 
 SITES_PER_TURN = 4
@@ -23,11 +36,13 @@ EXCLUSION_REASONS = {
     "failed": "fails without a fault",
     "hung": "hangs without a fault",
     "crashed": "crashes pytest without a fault",
-    "not collected": "has a different ID in each process",
+    "not collected": UNSTABLE_ID,
     "uses cutheal": "uses cutheal's own fixtures",
     "no body": "is run by a class in which cutheal cannot tell the test from its setup",
     "keeps its transaction": "gets no SQL faults, because its on_commit hooks must not run",
 }
+
+_UNSEEN = unchecked("sqlite3 gets faults only through Django or SQLAlchemy", "use one of those, or a server")
 
 
 @dataclass(eq=False)
@@ -74,6 +89,7 @@ class Plan:
     Attributes:
         commands: For each test that has passed, how to run it again.
         unselected_sites: The keys of the call sites that `only` has left out.
+        unseen_writes: The writes that have no call site, because they can get no fault.
         has_view_transaction: Whether any view makes several writes in a transaction that spans all of it.
         has_hanging_commit_hook: Whether a test hung because an `on_commit` hook ran.
 
@@ -86,6 +102,7 @@ class Plan:
         self.commands: dict[str, RunTest] = {}
         self.unselected_sites: set[str] = set()
         self.missing_hooks: set[str] = set()
+        self.unseen_writes: dict[WriteResult, None] = {}
         self.has_view_transaction = False
         self.has_hanging_commit_hook = False
         self.requests_outside_body = 0
@@ -97,17 +114,16 @@ class Plan:
         self._selected_stacks: dict[int, bool] = {}
         self._sites: dict[str, PlannedSite] = {}
 
-    def add(self, run: Run, *, defers_commit_hooks: bool = False) -> None:
-        """Add the run of one test."""
+    def add(self, run: Run, *, defers_commit_hooks: bool = False, expects_fault: bool = False) -> None:
+        """Add the run of one test. One that `expects_fault` need not pass without it."""
         self.tests += 1
         self.requests_outside_body += run.requests_outside_body
         self.missing_hooks.update(run.missing_hooks)
         if reason := EXCLUSION_REASONS.get(_outcome_for_sweeping(run)):
             failure = describe_failure(run, self._project) if run.failures else None
             message = run.failures[0].message if run.failures else ""
-            self.excluded.append(
-                ExcludedTest(run.test, reason, failure, message, run.outcome != "uses cutheal")
-            )
+            is_expected = run.outcome == "uses cutheal" or (expects_fault and run.has_failed)
+            self.excluded.append(ExcludedTest(run.test, reason, failure, message, not is_expected))
         if not run.has_passed:
             self.requests_of_unusable_tests += len(run.requests)
             return
@@ -129,6 +145,19 @@ class Plan:
                 by_operation[request.operation].append(request)
         for operation, requests in by_operation.items():
             self._add_operation(run, operation, requests)
+        for operation in run.operations.values():
+            self._add_unseen_writes(operation.endpoint or run.test, operation)
+
+    def _add_unseen_writes(self, name: str, operation: Operation) -> None:
+        """All such writes to one table have one key, because they call for one decision."""
+        for write in operation.unseen_writes:
+            key = stable_key("unseen", write.table, length=SITE_KEY_LENGTH)
+            label = f"{write.verb} {write.table}"
+            site = CallSite(key, Server("SQLite", ""), label, (write.frame,), operation.endpoint)
+            is_exempt = self._exemptions.names_table(write.table, operation.aliases)
+            account = Account(WriteStatus.EXEMPT, BY_PROJECT) if is_exempt else _UNSEEN
+            if not self._only or self._matches([write.frame, label, site.endpoint or "", site.server]):
+                self.unseen_writes[WriteResult(site, name, *account)] = None
 
     def _add_operation(self, run: Run, operation: Operation, requests: list[SentRequest]) -> None:
         execution = Execution(run, operation, self._exemptions)

@@ -48,7 +48,7 @@ def run_reference(pool: WorkerPool, plan: Plan, console: Console) -> None:
                         worker, test.node_id, next_test.node_id if next_test else None, plan
                     )
                 with lock:
-                    plan.add(run, defers_commit_hooks=defers_hooks)
+                    plan.add(run, defers_commit_hooks=defers_hooks, expects_fault=test.has_fault_mark)
                 advance(1)
 
         pool.share(_batches(usable, len(pool.workers)), run_batch)

@@ -141,6 +141,8 @@ class Recorder:
                 run.call_results[event.call_id] = event
             case messages.Background():
                 run.background.append(event)
+            case messages.UnseenWrite():
+                (self._web_request or run.operations[BODY]).unseen_writes.append(event)
             case messages.Circumstance():
                 run.circumstances.add(event)
             case _:

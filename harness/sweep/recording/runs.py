@@ -27,6 +27,7 @@ from cutheal.harness.sweep.workers.messages import (
     Phase,
     PytestOutcome,
     Response,
+    UnseenWrite,
 )
 
 SAFE_METHODS = ("GET ", "HEAD ", "OPTIONS ")
@@ -63,6 +64,7 @@ class Operation:
         has_read_tables: Whether the SQL databases could be read, by `Reading.call_id`.
         has_read_keys: Whether Redis and memcached could.
         large_tables: As in `TablesRead`.
+        unseen_writes: What it has written besides its requests.
 
     """
 
@@ -76,6 +78,7 @@ class Operation:
     has_read_tables: dict[int, bool] = field(default_factory=dict)
     has_read_keys: bool = True
     large_tables: set[str] = field(default_factory=set)
+    unseen_writes: list[UnseenWrite] = field(default_factory=list)
 
     @property
     def has_safe_method(self) -> bool:

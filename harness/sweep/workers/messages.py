@@ -14,6 +14,7 @@ import msgspec
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.network.protocols.commands import Command, Reply, WireProtocol
 from cutheal.harness.sweep.effects.changes import Change
+from cutheal.harness.sweep.results import Frame
 
 WORKER_VARIABLE = "CUTHEAL_SWEEP_WORKER"
 """The environment variable that makes pytest a worker. It holds a `WorkerSetup` as JSON."""
@@ -60,6 +61,7 @@ class CollectedTest(msgspec.Struct, frozen=True):
     path: str
     uses_cutheal: bool
     xdist_group: str | None = None
+    has_fault_mark: bool = False
 
 
 class Failure(msgspec.Struct, frozen=True):
@@ -253,6 +255,14 @@ class Background(msgspec.Struct, frozen=True, tag=True):
     exception: str | None
 
 
+class UnseenWrite(msgspec.Struct, frozen=True, tag=True):
+    """The project has written to SQLite through a client that can get no fault."""
+
+    verb: str
+    table: str
+    frame: Frame
+
+
 Event = (
     BodyChanged
     | RequestStarted
@@ -266,6 +276,7 @@ Event = (
     | CallResult
     | Circumstance
     | Background
+    | UnseenWrite
 )
 
 

@@ -25,6 +25,7 @@ from cutheal.harness.sweep.results import (
     SweepFinding,
     SweepResult,
 )
+from cutheal.verdicts import Rating
 
 REDIS = Server("Redis", "127.0.0.1:6379")
 RETRY = Frame("redis/retry.py", 87, "Retry.call_with_retry", in_project=False)
@@ -36,14 +37,13 @@ UNTRUSTED = '</script><b>[bold]x[/bold]</b> "q" \\ ]]> ##[error] \x1b[31m\x00\x7
 class Published(NamedTuple):
     new_findings: int
     output: str
+    rating: Rating
 
 
 def published(result: SweepResult, **options: Any) -> Published:
     output = StringIO()
-    new_findings = publish(
-        result, OutputOptions(**options), Console(file=output, width=40, color_system=None)
-    )
-    return Published(new_findings, output.getvalue())
+    review = publish(result, OutputOptions(**options), Console(file=output, width=40, color_system=None))
+    return Published(len(review.new_findings), output.getvalue(), review.rating)
 
 
 def call_site(function: str, line: int = 60) -> CallSite:

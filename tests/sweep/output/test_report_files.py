@@ -14,6 +14,7 @@ import pytest
 
 from cutheal.harness.faults.sweep_faults import SweepFault
 from cutheal.harness.sweep.output.accepted import add_accepted
+from cutheal.harness.sweep.output.caveats import CaveatKind
 from cutheal.harness.sweep.output.files import UnwritableFile, write_file
 from cutheal.harness.sweep.output.publish import OutputOptions, check_output_options
 from cutheal.harness.sweep.results import AdviceKind, FindingKind, RequestOutcome, SiteStatus, SweepResult
@@ -54,12 +55,12 @@ def test_json_keeps_untrusted_text_unchanged(tmp_path: Path) -> None:
 def test_every_json_field_and_value_is_documented(tmp_path: Path) -> None:
     published(full_sweep(), json_path=tmp_path / "sweep.json")
     names = set(field_names(json.loads((tmp_path / "sweep.json").read_text())))
-    names |= {*SweepFault, *FindingKind, *AdviceKind, *SiteStatus, *RequestOutcome}
+    names |= {*SweepFault, *FindingKind, *AdviceKind, *SiteStatus, *RequestOutcome, *CaveatKind}
     section = (ROOT / "docs/reference/file-formats.md").read_text().partition("\n## Sweep reports\n")[2]
     assert names - set(re.findall(r"`(\w+)`", section)) == set()
 
 
-def test_junit_fails_new_causes_and_skips_what_is_accepted_untried_or_unconfirmed(tmp_path: Path) -> None:
+def test_junit_fails_new_causes_has_errors_for_gaps_and_skips_what_is_accepted(tmp_path: Path) -> None:
     add_accepted(tmp_path / "accepted.toml", [finding("restock")])
     suite = junit_suite(full_sweep(), tmp_path)
     outcomes = {case.attrib["name"].split()[0]: [child.tag for child in case] for case in suite}
@@ -67,10 +68,11 @@ def test_junit_fails_new_causes_and_skips_what_is_accepted_untried_or_unconfirme
         "reserve": ["failure"],
         "restock": ["skipped"],
         "count": [],
-        "audit": ["skipped"],
-        "undo_reserve": ["skipped"],
+        "unconfirmed": ["error"],
+        "out_of_time": ["error"],
+        "left_out_test": ["error"],
     }
-    assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["5", "1", "0", "3"]
+    assert [suite.get(name) for name in ("tests", "failures", "errors", "skipped")] == ["6", "1", "3", "1"]
     assert finding("reserve").reproduce in suite.findtext("testcase/failure", "")
     assert finding("release").fault.id in suite.findtext("testcase/failure", "")
 

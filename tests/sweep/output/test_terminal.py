@@ -94,14 +94,14 @@ def test_a_cause_that_is_in_no_single_function_is_stated_once_instead_of_a_frame
 
 
 def test_operations_that_a_check_could_not_look_at_are_counted_and_listed_with_the_reason() -> None:
-    spot = BlindSpot((FindingKind.LOST_WRITE,), "its server is unreadable")
+    spot = BlindSpot((FindingKind.LOST_WRITE,), "its server is unreadable", "unreadable", "open it")
     operations = (
         OperationResult("POST /checked"),
         OperationResult("POST /blind", blind_spots=(spot,)),
         OperationResult("POST /late", untried_sites=1),
     )
     output = published(sweep([finding("reserve")], operations=operations)).output
-    assert f"lost write: {spot.reason}\n  POST /blind\n" in output
+    assert f"lost write: {spot.reason} (1)\n  POST /blind\n  fix: open it\n" in output
     assert "POST /checked" not in output
     assert "1 of 3 operations" in output.splitlines()[-1]
 
@@ -121,7 +121,7 @@ def test_untried_call_sites_are_counted_and_listed(status: SiteStatus) -> None:
 
 
 def test_a_server_that_got_no_faults_is_named() -> None:
-    remote = ServerTraffic(Server("unknown", "192.0.2.7:5432"), 0, 0, is_faulted=False)
+    remote = ServerTraffic(Server("unknown", "192.0.2.7:5432"), 0, 0, is_faulted=False, is_gap=True)
     assert "192.0.2.7:5432" in published(sweep(servers=(remote,))).output
 
 

@@ -126,12 +126,16 @@ def test_an_exempt_column_leaves_the_rest_of_its_table_checked(tmp_path):
     assert verdicts(run) == {("with_token", "lost_write")}
 
 
-def test_a_note_fails_only_a_strict_sweep_until_it_is_accepted(tmp_path):
-    project, selection = project_in(tmp_path), ("hotel_checks.py", "-k", "check_out")
-    assert project.sweep(*selection).exit_code == 0
-    assert project.sweep(*selection, "--cutheal-sweep-strict").exit_code == 1
-    project.sweep(*selection, "--cutheal-sweep-strict", "--cutheal-sweep-accept")
+def test_a_suspicion_is_a_gap_until_it_is_accepted(tmp_path):
+    project, selection = project_in(tmp_path), ("hotel_checks.py", "-k", "french")
+    assert project.sweep(*selection).exit_code == 3
+    project.sweep(*selection, "--cutheal-sweep-accept")
     assert project.sweep(*selection, "--cutheal-sweep-strict").exit_code == 0
+
+
+def test_a_partial_write_that_a_second_attempt_completes_is_only_noted(tmp_path):
+    run = project_in(tmp_path).sweep("hotel_checks.py", "-k", "check_out")
+    assert (run.exit_code, verdicts(run, "notes")) == (0, {("check_out", "partial_write")})
 
 
 def test_a_mark_warns_if_it_cannot_tell_whether_the_response_reports_the_error(run, tmp_path):

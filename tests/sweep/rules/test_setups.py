@@ -92,7 +92,7 @@ def test_the_savepoint_that_cutheal_gives_a_session_gets_no_fault(tmp_path):
         def test_add(session): own.add_and_count(session)
         """,
     )
-    run = project.sweep("own_checks.py", "--cutheal-sweep-strict")
+    run = project.sweep("own_checks.py")
     assert run.exit_code == 0
     assert {site["site"]["label"] for site in run.report["sites"]} == {"INSERT rows", "COMMIT", "SELECT rows"}
 

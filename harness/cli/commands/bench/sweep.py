@@ -22,7 +22,7 @@ from cutheal.excerpt import pluralize
 from cutheal.harness.cli.commands.bench import sweep_application
 from cutheal.harness.cli.commands.bench.measuring import BenchCase, BenchRun, Goal, SamplePair
 from cutheal.harness.cli.commands.bench.plugin_overhead import plain_environment, write_minimal_config
-from cutheal.harness.cli.commands.output import print_diagnostic
+from cutheal.harness.cli.commands.output import ExitCode, print_diagnostic
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.platforms import why_linux_is_needed
@@ -176,6 +176,13 @@ def _run_sweep(project: Path, *arguments: str) -> _Sweep:
     return _Sweep(usage, result["reference_real_s"], result["fault_runs"] + result["control_runs"])
 
 
+def _has_only_gaps(project: Path, exit_code: int) -> bool:
+    """The generated tests store the same value again and again, so their writes cannot be checked."""
+    report = project / "sweep.json"
+    is_reported = exit_code == ExitCode.INCONCLUSIVE and report.exists()
+    return is_reported and json.loads(report.read_text())["fault_runs"] > 0
+
+
 def _run_pytest(project: Path, *arguments: str) -> _Usage:
     started_at, cpu_before_s = monotonic(), _children_cpu_s()
     process = subprocess.run(
@@ -189,7 +196,7 @@ def _run_pytest(project: Path, *arguments: str) -> _Usage:
         check=False,
     )
     real_s, cpu_s = monotonic() - started_at, _children_cpu_s() - cpu_before_s
-    if process.returncode:
+    if process.returncode and not _has_only_gaps(project, process.returncode):
         raise ConditionNotMet(f"pytest exited with {process.returncode}:\n{process.stdout}{process.stderr}")
     return _Usage(real_s, cpu_s, **json.loads((project / "usage.json").read_text()))
 
