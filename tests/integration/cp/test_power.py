@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal import Cluster
+from cutheal import Cluster, Node
 from tests.integration.cp.conftest import CheckScenario
 from tests.integration.cp.scenario import STEP_TIMEOUT_S, WorkloadSize, run_workload
 from tests.integration.timing import FREQUENT_SNAPSHOTS
@@ -38,6 +38,15 @@ def test_killing_all_nodes_loses_no_acknowledged_write(
     check_scenario(scenario)
 
 
+def wait_for_refused_write(cluster: Cluster, node: Node, mark: int) -> None:
+    """Wait until a full disk has refused a snapshot, which the node logs, or a record of its journal."""
+    cluster.wait_until(
+        lambda: "No space left" in node.log.since(mark) or node.api.raft()["problem"],
+        bool,
+        within_s=STEP_TIMEOUT_S,
+    )
+
+
 def test_power_loss_loses_no_acknowledged_write(
     cluster: Cluster, size: WorkloadSize, check_scenario: CheckScenario
 ) -> None:
@@ -51,9 +60,11 @@ def test_power_loss_loses_no_acknowledged_write(
             node.restart()
         scenario.wait_for_writes()
         for node, other in ((s1, s2), (s2, s3), (s3, s1)):
+            mark = other.log.mark()
             with other.disk.full():
                 lost.append(node.lose_power())
                 node.restart()
+                wait_for_refused_write(cluster, other, mark)
             scenario.wait_for_writes()
     assert any(lost), "none of the power losses discarded an unsynced write"
     check_scenario(scenario)
