@@ -92,7 +92,8 @@ def test_a_load_with_retired_error_names_is_compared_with_a_new_one(
     inner: InnerRun, capsys: pytest.CaptureFixture[str]
 ) -> None:
     shutil.copy(CHECKS, inner.pytester.path)
-    inner(f"{CHECKS.name}::test_load", "--cutheal-load-json=now.json").assert_outcomes(passed=1)
+    options = "--cutheal-load-json=now.json", "--cutheal-accept=idle-fault"  # Its nodes never talk.
+    inner(f"{CHECKS.name}::test_load", *options).assert_outcomes(passed=1)
     before = dict(read_results(MEASUREMENTS["d844c38e"] / "load.json"))
     now = read_results(Path("now.json"))
     assert before["loads"][0]["errors"] == {"refused": 1, "NoRoom": 1, "CannotDo": 2}
