@@ -82,7 +82,7 @@ def test_a_scenario_that_such_a_file_rules_out_says_so(cluster_factory, write):
     system = Redis(3, settings=write(files, {"include": "DIR/{name}.conf"}), netns=False)
     cluster = cluster_factory(program=require(system))
     assert cluster.check_replication("power_loss").verdict == "not applicable"
-    assert any(UNKNOWN_DURABILITY in text for _, text in cluster.parts.remarks.take())
+    assert any(UNKNOWN_DURABILITY in found.text for found in cluster.parts.take_observations())
 
 
 @pytest.mark.parametrize(("path", "is_in_doubt"), [("own.conf", True), ("DIR/a", False)])
