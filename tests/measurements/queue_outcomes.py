@@ -8,12 +8,13 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from tests.systems.queue_drills import EVENTS, SETTINGS, WORKERS, drill_queue
+from tests.systems.queue_drills import EVENTS, SETTINGS, WORKERS, WORKERS_MAY_CRASH, drill_queue
 
 
 @pytest.mark.parametrize("queue", WORKERS)
 @pytest.mark.parametrize("settings", SETTINGS)
 @pytest.mark.parametrize("event", EVENTS)
+@WORKERS_MAY_CRASH
 def measure_a_cell(cluster_factory, tmp_path, record_property, queue, settings, event):
     found = drill_queue(cluster_factory, queue, settings, event, tmp_path / "done")
     record_property("cell", (queue, settings, event, " and ".join(sorted(found)) or "ok"))

@@ -6,6 +6,8 @@ from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest
+
 from cutheal import DRILLS, Command, ExternalProgram, LogLine, NotRecovered
 from cutheal.harness.cluster.drills.results import DrillVerdict
 from cutheal.systems import Postgres, Redis
@@ -13,6 +15,10 @@ from tests.systems.worker_queues import OPENERS
 
 SETTINGS = ["defaults", "fixed"]
 EVENTS = [*DRILLS, "kill of worker", "rolling_restart of worker"]
+
+WORKERS_MAY_CRASH = pytest.mark.cutheal_accept(
+    "dead-thread", reason="an error of the broker ends tasks of some workers, as in Procrastinate"
+)
 
 
 class Worker(NamedTuple):

@@ -6,9 +6,16 @@ Any event can hit the fetch of a job by chance, so no test asserts that every jo
 
 import pytest
 
-from tests.systems.queue_drills import DROPS_THE_RUNNING_JOB, EVENTS, STUCK_BY_DEFAULT, WORKERS, drill_queue
+from tests.systems.queue_drills import (
+    DROPS_THE_RUNNING_JOB,
+    EVENTS,
+    STUCK_BY_DEFAULT,
+    WORKERS,
+    WORKERS_MAY_CRASH,
+    drill_queue,
+)
 
-pytestmark = [pytest.mark.slow, pytest.mark.systems]
+pytestmark = [pytest.mark.slow, pytest.mark.systems, WORKERS_MAY_CRASH]
 
 LONG_JOB_REAL_S = 1.0
 """Even on a busy machine, the event falls into such a job, and not into the fetch of the next one."""
