@@ -7,10 +7,10 @@ from pathlib import Path
 
 import psutil
 import pytest
-from cutheal.harness.cluster.controls import PROXY_BACKEND_REPLACED
 
 from cutheal import ExternalProgram, Nodecore
 from cutheal.clock import monotonic
+from cutheal.harness.cluster.faults import PROXY_BACKEND_REPLACED
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import ClusterSpec
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied

@@ -139,7 +139,8 @@ worker = threading.Thread(target=lambda: go.wait() / 0)
 worker.start()
 signal.signal(signal.SIGTERM, lambda *_: go.set())
 print("working", flush=True)
-worker.join()
+while worker.is_alive():  # The kernel may give the signal to the other thread.
+    worker.join(0.05)
 """
 
 

@@ -106,7 +106,7 @@ def test_a_daemonized_node_crashes_only_when_the_daemon_dies(start):
     node = start(SCRIPTS["a daemon whose starter has ended"])
     assert node.lifecycle.crashes.take() is None
     os.kill(server_of(node), signal.SIGSEGV)
-    node_exit = wait_for("its death", node.crashed, bool, SOON_REAL_S)
+    node_exit = wait_for("its death", node.lifecycle.crashes.take, bool, SOON_REAL_S)
     if linux.LINUX:
         assert node_exit.signal == signal.SIGSEGV
     else:
@@ -118,7 +118,7 @@ def test_a_crash_of_the_main_process_kills_the_rest_of_the_node(start):
     node = start(SCRIPTS["in the background"])
     server = server_of(node)
     os.kill(node.pid, signal.SIGKILL)
-    wait_for("its death", node.crashed, bool, SOON_REAL_S)
+    wait_for("its death", node.lifecycle.crashes.take, bool, SOON_REAL_S)
     assert not linux.is_running(server)
     node.restart()
 
@@ -135,7 +135,7 @@ def test_killing_the_supervisor_of_a_node_kills_all_its_processes(start):
     node = start(SCRIPTS["in a session of its own"])
     pids = node.process.live_pids
     psutil.Process(node.pid).parent().kill()
-    wait_for("its death", node.crashed, bool, SOON_REAL_S)
+    wait_for("its death", node.lifecycle.crashes.take, bool, SOON_REAL_S)
     assert running(pids) == []
     node.restart()
 

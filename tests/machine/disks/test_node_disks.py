@@ -146,14 +146,14 @@ def test_a_slow_disk_does_not_delay_pause_kill_or_power_loss(cluster_factory, mo
         Thread(target=sync, args=(s1,), daemon=True).start()
         cluster.wait_until(lambda: slow.calls, lambda calls: calls > before, within_s=20)
 
-    begin_to_lose_power = s1.begin_to_lose_power
+    freeze = s1.injector.freeze
 
-    def sync_and_begin_to_lose_power():
+    def sync_and_freeze():
         begin_to_sync()
-        begin_to_lose_power()
+        freeze()
 
     with monkeypatch.context() as patch:
-        patch.setattr(s1, "begin_to_lose_power", sync_and_begin_to_lose_power)
+        patch.setattr(s1.injector, "freeze", sync_and_freeze)
         assert s1.lose_power()  # a sync that starts just before the kill does not complete
     s1.restart()
     for stop, start in ((s1.pause, s1.resume), (s1.lose_power, s1.restart), (s1.kill, s1.restart)):
