@@ -56,6 +56,7 @@ def test_link_cuts_and_process_faults_still_work(cluster_factory):
     wait_until_peer_responds(cluster, s2)
 
 
+@pytest.mark.cutheal_accept("unwatched-bypass", reason="the worker hides its memory")
 def test_rejecting_a_hidden_worker_on_the_same_side_is_reported(cluster_factory):
     """Its server can be inspected, so the problem appears only during the cut."""
     command = ["sh", "-c", f'{sys.executable} -c "$0" & exec {sys.executable} -m http.server "$@"', CALL_S1]

@@ -25,6 +25,7 @@ from cutheal.harness.machine.launcher.host_entry import enter_host
 from cutheal.harness.machine.launcher.launcher_protocol import ChildSpec
 from cutheal.harness.machine.launcher.supervisor import Supervisor, execute, exit_like
 from cutheal.harness.machine.processes import coverage_support
+from cutheal.harness.machine.processes.users import popen_arguments
 from cutheal.stacks import dump_stacks_on
 
 STARTED_REPORT = struct.Struct("!QQQ")
@@ -149,11 +150,17 @@ def _supervise(spec: ChildSpec, report_started: Callable[[int], None]) -> int:
     launch = spec.launch
     assert spec.signal_pipe_fd is not None, "a supervised launch has a signal pipe"
     linux.set_process_name(f"supervisor {launch.name}")
+    # The lookup of groups connects to nscd while it holds the GIL, which the thread of the watch would need.
+    credentials = popen_arguments(launch.user) if launch.user and not launch.entry else {}
     if launch.destinations and not launch.mount_setup:  # A process can have only one seccomp listener.
         from cutheal.harness.machine.sockets import destination_watch  # noqa: PLC0415 - few commands need it
 
         destination_watch.watch_descendants(launch.destinations, launch.argv)
-    start = partial(_fork_entry, spec) if launch.entry else partial(execute, launch.argv, launch.user)
+    start = (
+        partial(_fork_entry, spec)
+        if launch.entry
+        else partial(execute, launch.argv, launch.user, credentials)
+    )
     supervisor = Supervisor(start, spec.signal_pipe_fd, may_leave_daemon=launch.is_service)
     report_started(supervisor.pid)
     return supervisor.run()

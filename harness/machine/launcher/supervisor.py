@@ -16,8 +16,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
-from typing import NoReturn
+from collections.abc import Callable, Mapping
+from typing import Any, NoReturn
 
 from cutheal.harness.machine.kernel import linux
 from cutheal.harness.machine.launcher.signal_wakeup import wake_on
@@ -33,7 +33,6 @@ from cutheal.harness.machine.processes.process_tree import (
     topmost,
     without_tracers,
 )
-from cutheal.harness.machine.processes.users import popen_arguments
 
 SHEBANG_BYTES_MAX = 40
 
@@ -204,18 +203,17 @@ def _has_own_session(pid: int) -> bool:
         return False
 
 
-def execute(argv: tuple[str, ...], user: str | None = None) -> int:
+def execute(argv: tuple[str, ...], user: str | None, credentials: Mapping[str, Any]) -> int:
     """Start a command with this process's environment, working directory and streams, and return its pid.
 
     The command gets its own process group, because many scripts end with `kill 0`. It also gets a
     parent-death signal, because the supervisor and the launcher may be killed at the same instant.
     """
-    credentials = popen_arguments(user) if user else {}
     try:
         command = subprocess.Popen(
             argv,
             process_group=0,
-            preexec_fn=linux.arm_parent_death,  # noqa: PLW1509 - single-threaded
+            preexec_fn=linux.arm_parent_death,  # noqa: PLW1509 - it takes no lock
             close_fds=linux.LINUX,  # On macOS, an inherited file marks the descendants.
             **credentials,
         )
