@@ -64,7 +64,7 @@ def try_all_points(store: CheckedStore, run: CrashPointRun) -> None:
     if evidence:
         store.verdict.observe(Case.OUTSIDE_STATE, f"{_STATE_ELSEWHERE}; keep it there", evidence)
         raise CannotGoOn
-    if not run.tried:
+    if not run.tried and _SHARED_MAPPING not in run.skipped:  # That has its own gap.
         store.verdict.observe(Case.UNSTARTED_FAULT, "no crash point could be tried", run.summary())
     elif 2 * run.tried < run.kinds:
         store.verdict.observe(Case.DETAIL, "fewer than half of the kinds of crash points were tried")

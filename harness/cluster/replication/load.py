@@ -73,7 +73,7 @@ def send_small_changes(store: CheckedStore, writer: Node, keys: LoadKeys, count:
 def send_load(store: CheckedStore, writer: Node, clients: Sequence[Iterable[Change]], count: int) -> SentLoad:
     """Send so many changes, in equal shares from several clients, as far as the time allows."""
     earlier_count, share = store.history.operation_count, -(-count // len(clients))
-    planned, acknowledged = share * len(clients), 0
+    planned, acknowledged, errors = share * len(clients), 0, Counter[str]()
     for _ in range(ATTEMPTS):
         with ClientThreads(store) as threads:
             for changes in clients:
