@@ -44,7 +44,7 @@ class Case(Enum):
     DEAD_THREAD = (
         "dead-thread",
         Rating.VIOLATION,
-        "A thread or task of a node that was running before a fault died of an exception",
+        "A thread or task that was running before a fault died or hangs, in a node or a drill's client",
     )
 
     IDLE_FAULT = (

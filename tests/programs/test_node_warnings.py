@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from cutheal import Command, ExternalProgram, LogLine, ProgramError, Wsgi
+from cutheal import Command, ExternalProgram, LogLine, ProgramError, Unreachable, Wsgi
 from cutheal.harness.machine.logs.dead_threads import dead_threads
 from cutheal.verdicts import Rating
 from tests.programs import careless_node
@@ -149,6 +149,18 @@ def test_a_death_in_the_shutdown_of_its_own_node_is_a_fact(cluster_factory, opti
     command = Command([sys.executable, *options, "-c", DIES_IN_SHUTDOWN])
     cluster = cluster_factory(program=ExternalProgram(command, ready=LogLine("working")), nodes=1)
     cluster["s1"].terminate()
+    cluster.parts.node_warnings.look()
+    assert [death.rating for death in cluster.parts.node_warnings.take_dead_threads()] == [Rating.FACT]
+
+
+def test_a_death_is_a_fact_if_the_node_exits_and_its_policy_restarts_it(cluster_factory):
+    cluster = cluster_factory(program=ExternalProgram(LAUNCHERS["command"], restart="always"), nodes=2)
+    s1, first_pid = cluster["s1"], cluster["s1"].pid
+    s1.api.post("/", START["thread"])
+    cluster["s2"].kill()
+    with pytest.raises(Unreachable):
+        s1.api.post("/", f"{END}; os._exit(1)")
+    cluster.wait_until(lambda: s1.pid != first_pid, True, within_s=60)
     cluster.parts.node_warnings.look()
     assert [death.rating for death in cluster.parts.node_warnings.take_dead_threads()] == [Rating.FACT]
 

@@ -1,6 +1,7 @@
 """What a node of the user's own program has done unnoticed: the files that it uses, and its dead threads."""
 
 import os
+import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
@@ -30,6 +31,8 @@ class NodeJournal:
         self._entries = LogFollower(self.path, None)
         self._log = LogFile(log_path)
         self._read_bytes = 0
+        self._reading = threading.RLock()
+        """The thread of the restart policy reads too."""
         self._recorded_types: set[str] = set()
         """The errors that the journal has named. The log repeats those, and adds what children have met."""
         self._deaths = Counter[Death]()
@@ -55,8 +58,19 @@ class NodeJournal:
         with suppress(OSError):
             os.truncate(self._faults_path, 0)
 
+    def before_respawn(self) -> None:
+        """Note that the process has exited by itself, so that its supervisor has dealt with each death."""
+        self.before_stop()
+        with self._reading:
+            self.read()
+            self._has_met_fault.clear()
+
     def read(self) -> None:
         """Take in what the node has recorded and logged since the last call."""
+        with self._reading:
+            self._read()
+
+    def _read(self) -> None:
         logged = list(self._logged_deaths())
         for kind, subject, detail in entries_of(self._entries.read()):
             if kind in (hooks.DIED, hooks.RETRACTED):
@@ -93,14 +107,15 @@ class NodeJournal:
 
     def take_deaths(self, node: str) -> list[Observation]:
         """Observe the threads and tasks that have died since the last call, once for each type of error."""
+        with self._reading:
+            deaths, self._deaths = +self._deaths, Counter()
+            has_met_fault, self._has_met_fault = self._has_met_fault, {}
         groups = defaultdict(list)
-        for subject, error in +self._deaths:
+        for subject, error in deaths:
             quoted = excerpt(" ".join(error.split()), ERROR_CHARS_MAX)
             line = f"{node}: {excerpt(subject, ERROR_CHARS_MAX)} has died: {quoted}"
-            groups[_type_of(error), self._has_met_fault.get((subject, error), False)].append(line)
-        self._deaths.clear()
-        self._has_met_fault.clear()
-        return [_observe(lines, has_met_fault) for (_, has_met_fault), lines in groups.items()]
+            groups[_type_of(error), has_met_fault.get((subject, error), False)].append(line)
+        return [_observe(lines, has_met) for (_, has_met), lines in groups.items()]
 
 
 def _observe(lines: list[str], has_met_fault: bool | None) -> Observation:

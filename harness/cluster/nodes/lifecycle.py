@@ -171,6 +171,7 @@ class NodeLifecycle:
     def _respawn(self) -> None:
         """Replace a process that has exited, for the restart policy. The node's condition does not change."""
         node = self._node
+        self.journal.before_respawn()
         self._begin_log()
         self._announce_reset(is_wipe=False)
         process = self._launcher.spawn(self.launch())

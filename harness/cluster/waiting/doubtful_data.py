@@ -1,7 +1,9 @@
 """Notices that `wait_converged` has compared nothing, because `data=` reads the wrong place."""
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 
+from cutheal.clock import monotonic
 from cutheal.excerpt import join_words
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.waiting.convergence import NodeViews
@@ -17,6 +19,7 @@ class DoubtfulData:
     """Follows what the waits of one test have seen of the nodes with `data=` or `digest=`."""
 
     def __init__(self) -> None:
+        self._created_at = monotonic()
         self._compared: dict[str, Node] = {}
         self._had_data: set[str] = set()
         self._redirected_to: dict[str, str] = {}
@@ -36,14 +39,28 @@ class DoubtfulData:
                 self._had_data.add(name)
             self._redirected_to[name] = view.redirected_to
 
+    def look_for_data(self, nodes: Collection[Node]) -> None:
+        """Read `data=` of a node that the test has written to, unless some node has shown data already.
+
+        A test of a delete may compare its nodes only when they are empty again. This shows beforehand that
+        `data=` reads the right place.
+        """
+        if self._had_data or not all(node.is_running for node in nodes):
+            return
+        for node in nodes:
+            is_http = isinstance(node.state.client.current, HttpClient)
+            if _has_data_function(node) and is_http and _has_written(node, self._created_at):
+                with suppress(Exception):  # The test has not asked for this read. Its own wait raises that.
+                    self.note_views({node.name: node.view_or_reason()})
+                return
+
     def note_comparison(self, nodes: Collection[Node], unmatched: Mapping[str, str]) -> None:
         """Note that a wait of the test has found these nodes equal. The `unmatched` ones had no peer."""
         self._unmatched |= unmatched
         reporting = [node for node in nodes if Capability.CONVERGENCE in node.program.capabilities]
         self._has_compared_pair |= len(reporting) > len(unmatched)
         for node in nodes:
-            program = node.program
-            if isinstance(program, ExternalProgram) and program.data and not program.digest:
+            if _has_data_function(node):
                 self._compared[node.name] = node
             if path := self._redirected_to.get(node.name):
                 self._compared_redirects[node.name] = path
@@ -79,6 +96,11 @@ class DoubtfulData:
                 "and wait once while there is data"
             )
         return doubts
+
+
+def _has_data_function(node: Node) -> bool:
+    program = node.program
+    return isinstance(program, ExternalProgram) and bool(program.data) and not program.digest
 
 
 def _has_written(node: Node, since: float) -> bool:

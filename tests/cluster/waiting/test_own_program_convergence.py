@@ -223,6 +223,19 @@ def test_data_that_stays_empty_in_a_test_that_writes_is_a_gap(cluster, writes, h
     assert ["data=" in remark for remark in take_unchecked(cluster)] == [True] * warns
 
 
+@pytest.mark.cluster(program=PAGES, nodes=2)
+@pytest.mark.parametrize(
+    "wait", [lambda c: c.wait_until(lambda: 1, 1, within_s=1), lambda c: c.run_for(0.01)]
+)
+def test_empty_data_after_a_delete_is_no_gap_if_any_wait_came_while_there_was_data(cluster, wait):
+    serve(cluster["s1"], {"a": 1})
+    wait(cluster)
+    for node in cluster.nodes:
+        serve(node, {})
+    cluster.wait_converged(within_s=0)
+    assert take_unchecked(cluster) == []
+
+
 @pytest.mark.parametrize("reader", READERS)
 @pytest.mark.parametrize(("target", "warns"), [("/login", True), ("/changing", True), ("/data/", False)])
 def test_data_behind_a_redirect_to_another_path_is_a_gap(cluster_factory, reader, target, warns):
