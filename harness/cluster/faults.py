@@ -168,7 +168,7 @@ class ClusterFaults:
         if selector is None:
             fault = self._deployment.links.cut(grudge.edges, cut, description, self._explain)
             is_idle = partial(self._deployment.links.is_idle, fault)
-            fault.traffic_wait = partial(await_traffic, fault, is_idle, self._deployment.timeouts.time_scale)
+            fault.traffic_wait = partial(await_traffic, fault, is_idle)
         else:
             network = require_switch(
                 self._deployment.links, "selecting requests with matching=, times= or after="

@@ -10,9 +10,8 @@ from cutheal.clock import monotonic
 from cutheal.harness.faults.active import ActiveFault
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 
-WITHIN_S = 3.0
-"""In scaled seconds."""
-WITHIN_MIN_REAL_S = 0.5
+WITHIN_REAL_S = 3.0
+"""Only a test that would otherwise fail waits this long, so a time scale does not shorten it."""
 
 _POLL_REAL_S = 0.025
 _LINGER_REAL_S = 0.1
@@ -32,7 +31,7 @@ def waiting_for_traffic() -> Iterator[None]:
         _cuts_of_tests.pop()
 
 
-def await_traffic(fault: ActiveFault, is_idle: Callable[[], bool], time_scale: float = 1.0) -> None:
+def await_traffic(fault: ActiveFault, is_idle: Callable[[], bool]) -> None:
     """Return when a cut is not idle, or when the time is up. A nemesis or a check has to be on time."""
     if not _cuts_of_tests or fault.is_scheduled or fault.is_exempt:
         return
@@ -42,8 +41,7 @@ def await_traffic(fault: ActiveFault, is_idle: Callable[[], bool], time_scale: f
         return
     if not is_idle():
         return
-    within_real_s = max(WITHIN_S * time_scale, WITHIN_MIN_REAL_S)
     with suppress(WaitTimeout):
-        wait_for("traffic", is_idle, lambda idle: not idle, within_real_s, _POLL_REAL_S)
+        wait_for("traffic", is_idle, lambda idle: not idle, WITHIN_REAL_S, _POLL_REAL_S)
         until = monotonic() + _LINGER_REAL_S
-        wait_for("the first request", monotonic, lambda now: now >= until, within_real_s, _POLL_REAL_S)
+        wait_for("the first request", monotonic, lambda now: now >= until, WITHIN_REAL_S, _POLL_REAL_S)

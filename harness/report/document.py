@@ -83,11 +83,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         record.speed,
         {node.name: node.group for node in bundle.nodes if node.group},
     )
-    omitted = [
-        f"the first {log.left_out_bytes / 1e6:.1f} MB of {name}.log"
-        for name, log in bundle.logs.items()
-        if log.left_out_bytes
-    ]
+    omitted = _omitted_logs(bundle)
     messages = _keep_last(bundle.messages, MAX_MESSAGES, "messages", omitted)
     all_requests = sorted(record.requests, key=lambda request: request.since_ns)
     requests = _keep_last(all_requests, MAX_REQUESTS, "requests of the test", omitted)
@@ -131,6 +127,14 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "open": unchecked,
     }
     return masked_data(document | _client_section(bundle.operations, findings, timeline, omitted))
+
+
+def _omitted_logs(bundle: Bundle) -> list[str]:
+    return [
+        f"the first {log.left_out_bytes / 1e6:.1f} MB of {name}.log"
+        for name, log in bundle.logs.items()
+        if log.left_out_bytes
+    ]
 
 
 def _keep_last(items: Sequence[T], limit: int, noun: str, omitted: list[str]) -> Sequence[T]:

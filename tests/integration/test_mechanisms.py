@@ -82,7 +82,7 @@ def test_the_initial_load_alone_restores_a_node(cluster: Cluster, oracle: Regist
     cases = oracle.prepare(through=s1, elsewhere=s2, owner=s3)
     oracle.play(cases)
     oracle.wait_held(cases, by=cluster.nodes)
-    with cluster.partition([s1], [s3]), cluster.cut(s2, s3, cut="refuse"):
+    with cluster.grudge([(s1, s3), (s3, s1), (s2, s3)], cut="refuse"):
         s3.restart()
         cluster.wait_until(lambda: s3.api.state(data=False)["loaded"], True, within_s=60)
         oracle.assert_held(by=[s3])

@@ -1,4 +1,4 @@
-"""A service that fails at start without blocking another one is reported, and is an error in strict mode."""
+"""A service that fails at start without blocking another one makes the test inconclusive."""
 
 import pytest
 
@@ -43,20 +43,17 @@ def run_pytest(tmp_path, redis_image, warm_pytest):
     return run
 
 
-def test_failed_optional_dependencies_are_listed_in_the_summary(run_pytest):
+def test_failed_optional_dependencies_are_a_gap(run_pytest):
     status, output = run_pytest()
-    assert status == 0, output
-    (line,) = (
-        line for line in output.splitlines() if line.startswith("cutheal:") and "test_store_runs" in line
-    )
+    assert status == 1, output
+    (line,) = (line for line in output.splitlines() if line.startswith("inconclusive:"))
     for detail in ("migrate", "status 3", "no such table", "cache", "no-such-program"):
         assert detail in line
 
 
-def test_a_failed_service_fails_the_test_in_strict_mode(run_pytest):
-    status, output = run_pytest("--cutheal-strict")
-    assert status == 1, output
-    assert any("NodeDied" in line and "migrate" in line for line in output.splitlines()), output
+def test_a_failed_service_can_be_accepted(run_pytest):
+    status, output = run_pytest("--cutheal-accept=failed-service")
+    assert status == 0, output
 
 
 def test_a_service_that_fails_only_after_a_restart_is_a_crash(cluster_factory, tmp_path, redis_image):
