@@ -195,7 +195,8 @@ EXAMPLES = re.findall(r"^```py\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 @pytest.mark.usefixtures("compose_tool")
 def test_the_examples_of_the_compose_guide_pass(tmp_path, redis_image, warm_pytest):
     (tmp_path / "compose.yaml").write_text(
-        f"services: {{web: {{image: {redis_image}}}, db: {{image: {redis_image}}}}}"
+        f"services: {{web: {{image: {redis_image}, command: [--replicaof, db, '6379']}}, "
+        f"db: {{image: {redis_image}}}}}"
     )
     for number, example in enumerate(EXAMPLES):
         (tmp_path / f"test_{number}.py").write_text(example.replace('"redis:7"', f'"{redis_image}"'))

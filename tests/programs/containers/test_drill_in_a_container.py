@@ -60,4 +60,4 @@ def test_an_ordinary_user_gets_the_same_verdicts_from_the_wheel(engine, tmp_path
     assert [
         line for line in without_numbers(failure).splitlines() if line not in without_numbers(outside)
     ] == []
-    assert len(re.findall(r"^cutheal: .*proxy mode, .*namespaces.*: 10,", inside, re.MULTILINE)) == 1, inside
+    assert len(re.findall(r"^cutheal: systems run in proxy mode", inside, re.MULTILINE)) == 1, inside

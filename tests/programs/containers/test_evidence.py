@@ -17,6 +17,8 @@ from cutheal.harness.programs.container_status import (
 
 pytestmark = pytest.mark.takes_long
 
+SOME_FAIL = pytest.mark.cutheal_accept("failed-service", reason="the fixture `unusual` has such services")
+
 UNUSUAL = """
 services:
   controller: {{image: {image}, command: --port 6380}}
@@ -46,12 +48,14 @@ def unusual(cluster_factory_module, tmp_path_factory, redis_image, compose_tool)
     return cluster, {note.partition(":")[0]: note for note in notes}
 
 
+@SOME_FAIL
 def test_servers_that_compute_or_sleep_before_listening_are_awaited(unusual):
     cluster, _ = unusual
     for name in ("first", "second"):
         assert redis.Redis(port=cluster[name].port_of(6379)).ping()
 
 
+@SOME_FAIL
 def test_a_server_on_an_undeclared_port_is_reached_there(unusual):
     cluster, notes = unusual
     controller = cluster["controller"]
@@ -60,6 +64,7 @@ def test_a_server_on_an_undeclared_port_is_reached_there(unusual):
     assert "6380" in notes["controller"]
 
 
+@SOME_FAIL
 def test_a_service_in_the_namespace_of_another_cannot_be_cut_off_alone(unusual):
     cluster, _ = unusual
     result = cluster.host("beside").run(["redis-cli", "-h", "localhost", "-p", "6380", "ping"])
@@ -69,6 +74,7 @@ def test_a_service_in_the_namespace_of_another_cannot_be_cut_off_alone(unusual):
         cluster.cut("beside", "first")
 
 
+@SOME_FAIL
 def test_the_failure_of_a_service_that_nothing_depends_on_is_a_note(unusual):
     cluster, notes = unusual
     assert {"unchecked", "helper"} < set(notes)
@@ -77,6 +83,7 @@ def test_the_failure_of_a_service_that_nothing_depends_on_is_a_note(unusual):
     assert cluster["helper"].condition == "done"
 
 
+@SOME_FAIL
 def test_a_worker_gets_no_note_and_can_be_restarted(unusual):
     cluster, notes = unusual
     assert "worker" not in notes
