@@ -100,6 +100,7 @@ def test_a_truncation_is_tried_although_most_such_calls_change_nothing(cluster_f
 
 
 @pytest.mark.parametrize("netns", [False, True])
+@pytest.mark.cutheal_accept("idle-fault", reason="the faults only show that the next turn ends them")
 def test_all_nodes_go_back_to_one_instant_and_return_afterward(cluster_factory, netns):
     program = ExternalProgram(Wsgi(make_app, netns=netns))
     cluster = cluster_factory(program=program, config={"save": "renamed"}, nodes=2, disk=True, time_scale=1)
@@ -195,7 +196,7 @@ def test_the_budget_ends_the_loop_and_the_summary_counts_the_kinds(cluster_facto
     with cluster.crash_points(budget_real_s=0) as points:
         place_orders(cluster["s1"], 20)
     assert len(list(turns(cluster, points))) == 1
-    cluster.parts.review(since=0)
+    cluster.parts.review(since=0, has_passed=True)
     (summary,) = take_observed(cluster, Case.DETAIL)
     assert all(part in summary for part in ("1 of 5 kinds", "60 steps", "budget_real_s"))
 

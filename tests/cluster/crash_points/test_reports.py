@@ -148,7 +148,7 @@ def test_a_directory_without_a_point_is_refused(inner):
     assert "point.json" in result.stdout.str()
 
 
-def test_a_recording_without_a_loop_is_an_error_and_an_abandoned_loop_is_cleaned_up(inner):
+def test_a_recording_without_a_loop_is_a_gap_and_an_abandoned_loop_is_cleaned_up(inner):
     test = """
         from shop import *
 
@@ -169,9 +169,9 @@ def test_a_recording_without_a_loop_is_an_error_and_an_abandoned_loop_is_cleaned
         def test_gets_the_cluster_from_before_the_loop(shared):
             assert orders_of(shared["s1"]) == {"/0", "/next0", "/next1"}
         """
-    result = inner("-rA", test=test)
-    result.assert_outcomes(passed=2, failed=1, errors=1)
-    result.stdout.fnmatch_lines(["ERROR *::test_without_a_loop*", "FAILED *::test_fails_in_the_loop*"])
+    result = inner("-rA", "-v", test=test)
+    result.assert_outcomes(passed=1, failed=2)
+    result.stdout.fnmatch_lines(["FAILED *::test_without_a_loop*", "FAILED *::test_fails_in_the_loop*"])
     assert result.stdout.str().count("kinds of points") == 1
 
 
