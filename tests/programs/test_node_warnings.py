@@ -133,7 +133,8 @@ def test_a_death_is_a_violation_only_if_the_thread_was_running_before_a_fault(
 
 
 DIES_IN_SHUTDOWN = """
-import signal, threading
+import signal, socket, threading
+socket.socket().close()  # As in any server, this installs the hook for threads.
 go = threading.Event()
 worker = threading.Thread(target=lambda: go.wait() / 0)
 worker.start()
