@@ -83,8 +83,9 @@ def test_no_visit_is_lost(cluster):
     assert cluster["s1"].api.get("/visits").json() == {"s1": 1, "s2": 1}
 
 
+@pytest.mark.cutheal_accept("dead-thread", reason="the test shows what the dead task leads to")
 def test_an_uncaught_timeout_ends_the_replication(cluster_factory, monkeypatch):
-    """asyncio logs nothing about the dead task, but pytest's summary quotes its error."""
+    """asyncio logs nothing about the dead task, but cutheal fails a test that does not accept it."""
     monkeypatch.setenv("ON_TIMEOUT", "raise")
     cluster = cluster_factory(program=COUNTER, nodes=2)
     visit_both_sides(cluster)

@@ -25,10 +25,17 @@ async def publish_across_a_failover(cluster):
         create = partial(streams.add_stream, name="events", num_replicas=3)
         await cluster.until(create, bool, within_s=200)
         await send("before")
-        await asyncio.to_thread(cluster.fail_over, key="events")
-        return (await send("after")).seq
+        sent = 1
+        # An idle client that is connected to another server would not notice the failover.
+        failover = asyncio.create_task(asyncio.to_thread(cluster.fail_over, key="events"))
+        while not failover.done():
+            sent += 1
+            await send(f"message {sent}")
+        await failover
+        return sent + 1, (await send("after")).seq
 
 
 @pytest.mark.cluster(program=Nats(), speed=5)
 def test_no_acknowledged_message_is_lost_in_a_failover(cluster):
-    assert asyncio.run(publish_across_a_failover(cluster)) == 2
+    sent, stored = asyncio.run(publish_across_a_failover(cluster))
+    assert stored == sent
