@@ -122,7 +122,7 @@ def _may_gain_privileges(argv: Sequence[str]) -> bool:
             texts.append(start if start.startswith(b"#!") or path.suffix == ".sh" else b"")
     with suppress(OSError):
         is_setuid = executable.stat().st_mode & (stat.S_ISUID | stat.S_ISGID)
-        if is_setuid or "security.capability" in os.listxattr(executable):
+        if is_setuid or "security.capability" in os.listxattr(executable):  # type: ignore[attr-defined, unused-ignore]
             return True
     return any(map(_GAINS_PRIVILEGES.search, texts))
 
@@ -151,5 +151,5 @@ def _names_of(call: seccomp.Notification) -> list[tuple[int, int]]:
 
 
 def _protocol_of(call: seccomp.Notification) -> str:
-    name = os.getxattr(f"/proc/{call.thread_id}/fd/{call.int_argument(0)}", "system.sockprotoname")
+    name = os.getxattr(f"/proc/{call.thread_id}/fd/{call.int_argument(0)}", "system.sockprotoname")  # type: ignore[attr-defined, unused-ignore]
     return "udp" if name.startswith(b"UDP") else "tcp"
