@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 
 from cutheal.harness.cluster.waiting.convergence import NodeViews, disagreements, logs_by_group
-from cutheal.harness.cluster.waiting.log_convergence import LogComparison
+from cutheal.harness.cluster.waiting.log_convergence import WRITES_KEEP_ARRIVING, LogComparison
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.programs.protocol import View
 
@@ -53,6 +53,11 @@ class ConvergencePoll:
             self._left_out |= result.left_out
         self._left_out = {name: reason for name, reason in self._left_out.items() if name in views}
         return lines
+
+    def has_met_only_writes(self) -> bool:
+        """Return whether the last poll has left data out for no other reason than further writes."""
+        reasons = self._left_out.values()
+        return bool(reasons) and all(reason.startswith(WRITES_KEEP_ARRIVING) for reason in reasons)
 
     def unchecked(self) -> list[str]:
         """Return one line for each reason for which the last poll could not confirm some nodes' data."""

@@ -20,7 +20,7 @@ RECOVERY_REAL_S = 1.0
 STEADY_WRITES_REAL_S = 2.0
 """How long a wait looks for a pause in the writes. Nodes are read in turn, so they look equal only in one."""
 
-_WRITES_KEEP_ARRIVING = "writes kept arriving"
+WRITES_KEEP_ARRIVING = "writes kept arriving"
 
 _PASSABLE_KINDS = DEGRADING_KINDS | {CutKind.SLICE, CutKind.SLOW_CLOSE, CutKind.LOSS, CutKind.HALF_OPEN}
 
@@ -72,13 +72,13 @@ class LogComparison:
         differences = _differences(compared, leader)
         if self._have_writes_lasted(excuse) and self._last_end > previous_end and differences:
             # Every node has applied all that was written before the wait.
-            return LogResult(left_out=dict.fromkeys(logs, _WRITES_KEEP_ARRIVING) | left_out)
+            return LogResult(left_out=dict.fromkeys(logs, WRITES_KEEP_ARRIVING) | left_out)
         if any(_is_between(cut, logs) for cut in cuts):
             excuse = "a cut is active"
         return LogResult(differences, excuse, left_out)
 
     def _have_writes_lasted(self, excuse: str | None) -> bool:
-        if excuse != _WRITES_KEEP_ARRIVING:
+        if excuse != WRITES_KEEP_ARRIVING:
             self._writing_since = None
             return False
         if self._writing_since is None:
@@ -106,7 +106,7 @@ class LogComparison:
         is_moving = end != self._last_end or applied != {end}
         self._last_end = end
         if is_moving and min(applied) > self._first_end:
-            return _WRITES_KEEP_ARRIVING
+            return WRITES_KEEP_ARRIVING
         return None
 
 

@@ -11,6 +11,7 @@ from cutheal.harness.cluster.waiting.convergence_poll import ConvergencePoll
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.programs.protocol import LogView, View
 from tests.machine.waits.virtual_clock import VirtualClock
+from tests.observations import take_unchecked
 
 NAMES = ("s1", "s2", "s3")
 FOLLOWER = LogView(members=NAMES, term=2, last_index=5, applied_index=5, data={"stock": ["a"]})
@@ -89,6 +90,30 @@ def test_only_steady_writes_end_the_wait_before_its_deadline(monkeypatch, polls,
         leader = replace(LEADER, last_index=end, applied_index=end)
         result = outcome(poll, leader, replace(DIVERGED, applied_index=applied))
     assert result == expected
+
+
+def test_further_writes_are_told_apart_from_other_excuses() -> None:
+    poll = ConvergencePoll()
+    outcome(poll, LEADER, FOLLOWER, FOLLOWER)
+    assert not poll.has_met_only_writes()
+    outcome(poll, FOLLOWER, LAGGING)
+    assert not poll.has_met_only_writes()
+    outcome(poll, replace(LEADER, last_index=9, applied_index=9), replace(FOLLOWER, applied_index=8))
+    assert poll.has_met_only_writes()
+
+
+@pytest.mark.cluster(cp=True)
+def test_further_writes_are_a_gap_of_wait_converged_but_not_of_wait_ready(cluster, monkeypatch) -> None:
+    def meet_writes(_comparison, logs, _cuts):
+        return log_convergence.LogResult(left_out=dict.fromkeys(logs, log_convergence.WRITES_KEEP_ARRIVING))
+
+    cluster["s1"].restart()
+    monkeypatch.setattr(log_convergence.LogComparison, "compare", meet_writes)
+    cluster.wait_ready(within_s=600)
+    assert not take_unchecked(cluster)
+    cluster.wait_converged(within_s=600)
+    cluster.wait_ready(within_s=600)
+    assert len(take_unchecked(cluster)) == 1
 
 
 def cut_between(source: str, target: str, cut: Cut = Cut.BLACKHOLE) -> ActiveCut:
