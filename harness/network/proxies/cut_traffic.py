@@ -6,6 +6,7 @@ from contextlib import suppress
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.effects import Stream
 from cutheal.harness.faults.node_links import Link, socket_address
+from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.machine.sockets.connection_watch import UNKNOWN_PORT, ConnectionWatch
 from cutheal.harness.machine.waits.waiting import WaitTimeout, wait_for
 
@@ -60,7 +61,7 @@ class CutTraffic:
             wait_for("traffic", self._has_met_traffic, bool, delay_real_s, _POLL_REAL_S)
             is_idle = False
         except OSError:
-            blind_spot = "this kernel does not report on connections"
+            blind_spot = why_linux_is_needed("counting it") or "this kernel does not report on connections"
         except WaitTimeout:
             blind_spot = self._blind_spot()
         fault.had_no_effect, fault.why_not_counted = None if blind_spot else is_idle, blind_spot
