@@ -10,6 +10,9 @@ from typing import NamedTuple
 
 from cutheal.harness.machine.kernel.seccomp import SYSCALL_NAMES
 
+PROTOCOL_ATTRIBUTE = "system.sockprotoname"
+"""The extended attribute of a socket that names its protocol."""
+
 _POLLFD = struct.Struct("ih2x")
 _EPOLL_ENTRY = re.compile(r"^tfd:\s*(\d+) events:\s*([0-9a-f]+) ", re.MULTILINE)
 
@@ -57,6 +60,13 @@ def blocked_call(thread_id: int) -> BlockedCall | None:
     name = SYSCALL_NAMES.get(int(number), "")
     arguments = [int(register, 16) for register in registers]
     return BlockedCall(thread_id, name, _KINDS[name], arguments) if name in _KINDS else None
+
+
+def read_protocol(thread_id: int, descriptor: int) -> bytes:
+    """Return the kernel's name for the protocol of a thread's socket, which begins with "TCP" for TCP."""
+    path = f"/proc/{thread_id}/fd/{descriptor}"
+    name: bytes = os.getxattr(path, PROTOCOL_ATTRIBUTE)  # type: ignore[attr-defined, unused-ignore]
+    return name
 
 
 def read_memory(thread_id: int, address: int, size_bytes: int) -> bytes:

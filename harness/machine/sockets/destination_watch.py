@@ -19,7 +19,7 @@ from pathlib import Path
 from threading import Thread
 
 from cutheal.harness.machine.kernel import seccomp
-from cutheal.harness.machine.kernel.blocked_calls import read_memory
+from cutheal.harness.machine.kernel.blocked_calls import read_memory, read_protocol
 
 PORTS_SUFFIX = ".ports"
 """The file with this suffix beside the record lists the ports of interest, after a word that may change."""
@@ -151,5 +151,5 @@ def _names_of(call: seccomp.Notification) -> list[tuple[int, int]]:
 
 
 def _protocol_of(call: seccomp.Notification) -> str:
-    name = os.getxattr(f"/proc/{call.thread_id}/fd/{call.int_argument(0)}", "system.sockprotoname")  # type: ignore[attr-defined, unused-ignore]
+    name = read_protocol(call.thread_id, call.int_argument(0))
     return "udp" if name.startswith(b"UDP") else "tcp"

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from cutheal.harness.machine.event_loop import WRITE, EventLoop
-from cutheal.harness.machine.kernel.blocked_calls import read_memory
+from cutheal.harness.machine.kernel.blocked_calls import PROTOCOL_ATTRIBUTE, read_memory, read_protocol
 from cutheal.harness.machine.kernel.seccomp import Notification, syscall
 from cutheal.harness.sweep.interception.caller_sockets import CallerSockets
 from cutheal.harness.sweep.interception.destinations import (
@@ -43,7 +43,6 @@ UNKNOWN_ADDRESS = "an unknown address"
 _SOCKADDR_BYTES_MAX = 128
 _UCRED_BYTES = 12
 _TCP_CLOSE = 7
-_PROTOCOL_ATTRIBUTE = "system.sockprotoname"
 
 
 @dataclass(kw_only=True, slots=True)
@@ -88,7 +87,7 @@ class Redirector:
         self._on_redirected = on_redirected
         self._entrances = Entrances()
         with socket.socket(socket.AF_UNIX) as sample:  # The name differs between kernel versions.
-            self._stream_protocols = (b"TCP", os.getxattr(sample.fileno(), _PROTOCOL_ATTRIBUTE))  # type: ignore[attr-defined, unused-ignore]
+            self._stream_protocols = (b"TCP", os.getxattr(sample.fileno(), PROTOCOL_ATTRIBUTE))  # type: ignore[attr-defined, unused-ignore]
         self._connecting: dict[socket.socket, _Attempt] = {}
         self.servers: dict[str, ServerRecord] = {}
 
@@ -97,7 +96,7 @@ class Redirector:
         thread_id, descriptor = call.thread_id, call.int_argument(0)
         size_bytes = min(call.int_argument(2), _SOCKADDR_BYTES_MAX)
         destination = parse_sockaddr(read_memory(thread_id, call.arguments[1], size_bytes))
-        protocol = os.getxattr(f"/proc/{thread_id}/fd/{descriptor}", _PROTOCOL_ATTRIBUTE)  # type: ignore[attr-defined, unused-ignore]
+        protocol = read_protocol(thread_id, descriptor)
         if destination is None or not protocol.startswith(self._stream_protocols):
             call.proceed()
             return
