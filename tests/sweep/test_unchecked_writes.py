@@ -26,6 +26,17 @@ def count():
     store.set("count", 1)
     store.expire("count", 60)
 """
+INVOICES = """
+from sqlalchemy import text
+from sqlalchemy.ext.asyncio import create_async_engine
+
+async def add():
+    engine = create_async_engine("sqlite+aiosqlite://")
+    async with engine.begin() as connection:
+        await connection.execute(text("create table invoices (id)"))
+        await connection.execute(text("insert into invoices values (1)"))
+    await engine.dispose()
+"""
 HEADER = """
 import asyncio
 from shop import ledger, stock
@@ -58,6 +69,18 @@ def test_a_write_through_aiosqlite_is_a_gap(shop: SampleProject):
     run = sweep(shop, "def test_charge(): asyncio.run(ledger.charge_later())")
     assert run.exit_code == 3
     assert [write["site"]["label"] for write in run.report["writes"] if write["remedy"]] == ["INSERT bills"]
+
+
+def test_a_write_through_aiosqlite_is_a_gap_only_if_it_avoids_sqlalchemy(shop: SampleProject):
+    shop.write("shop/invoices.py", INVOICES)
+    tests = """
+from shop import invoices
+def test_invoice(): asyncio.run(invoices.add())
+def test_charge(): asyncio.run(ledger.charge_later())
+"""
+    run = sweep(shop, tests)
+    unseen = [write["site"]["label"] for write in run.report["writes"] if "sqlite3" in str(write)]
+    assert (run.exit_code, unseen) == (3, ["INSERT bills"])
 
 
 def test_reads_and_the_tests_own_writes_through_sqlite3_are_no_gap(shop: SampleProject):

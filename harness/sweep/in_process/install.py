@@ -78,6 +78,7 @@ def _client_hooks(reporter: Reporter, databases: Databases) -> list[_Hook]:
         ("sqlalchemy.orm.session", sqlalchemy.hook_sessions),
         ("sqlite3.dbapi2", unseen.hook_sqlite),
         ("sqlite3", unseen.hook_sqlite),
+        ("aiosqlite.core", unseen.hook_aiosqlite),
         ("requests", http.hook_requests),
         ("httpx", http.hook_httpx),
         ("httpx2", http.hook_httpx),

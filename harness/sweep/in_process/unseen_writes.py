@@ -2,9 +2,11 @@
 
 import re
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
 from inspect import isbuiltin
+from traceback import walk_stack
 from types import ModuleType
 from typing import Any
 
@@ -42,6 +44,22 @@ class UnseenWrites:
         if isbuiltin(original):
             vars(module)["connect"] = staticmethod(connect)  # Like the original, it does not bind in a class.
 
+    def hook_aiosqlite(self, module: ModuleType) -> None:
+        """Leave out the connections that SQLAlchemy opens, which their own thread cannot tell from others."""
+        original = module.Connection.__init__
+
+        @wraps(original)
+        def initialize(connection: object, connector: Callable[[], Any], *args: Any, **kwargs: Any) -> None:
+            def connect_untraced() -> Any:
+                opened = connector()
+                opened.set_trace_callback(None)
+                return opened
+
+            is_hooked = any(location.frame.path.startswith(_HOOKED_LAYERS) for location in self._stack())
+            original(connection, connect_untraced if is_hooked else connector, *args, **kwargs)
+
+        module.Connection.__init__ = initialize
+
     def _trace(self, statement: str) -> None:
         reporter = self._reporter
         is_reference_run = reporter.command.watch is None and not reporter.command.has_fault
@@ -59,18 +77,20 @@ class UnseenWrites:
 
     def _sender(self) -> Location | None:
         """Return the project's frame, or None if the statement is a test's own, or can get a fault."""
-        project, stack = self._reporter.project, []
-        if project is None:
-            return None
-        frame = sys._getframe().f_back  # noqa: SLF001
-        while frame is not None:
-            stack.append(project.locate(frame.f_code.co_filename, frame.f_lineno, frame.f_code.co_qualname))
-            frame = frame.f_back
+        stack = self._stack()
         for location in stack:
             if location.frame.path.startswith(_HOOKED_LAYERS):
                 return None
             if location.owner in (Owner.PROJECT, Owner.TESTS):
                 return next(iter(project_callers(stack)), None)
-        if "sqlalchemy.dialects.sqlite.aiosqlite" in sys.modules:
-            return None  # aiosqlite's thread does not show whether it works for SQLAlchemy.
         return next((item for item in stack if item.frame.path.startswith("aiosqlite/")), None)
+
+    def _stack(self) -> list[Location]:
+        """Return the frames of this thread, from the innermost."""
+        project = self._reporter.project
+        if project is None:
+            return []
+        frames = walk_stack(sys._getframe())  # noqa: SLF001
+        return [
+            project.locate(frame.f_code.co_filename, line, frame.f_code.co_qualname) for frame, line in frames
+        ]
