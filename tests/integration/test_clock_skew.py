@@ -67,6 +67,10 @@ def test_a_delete_wins_against_a_write_that_its_node_has_loaded(cluster: Cluster
         wait_listed(cluster, service, [lasting(1)])
         s1.api.delete_service(service)
         wait_listed(cluster, service, [])
+        for peer in (s2, s3):  # The cuts have left s1 no other way to learn a version.
+            unsent = cluster.service_owned_by(peer)
+            register(cluster, peer, unsent, lasting(2))
+            assert knowing([s1], unsent) == []
 
 
 @pytest.mark.cluster(config=ONLY_SENDING | {"timings.sync_delay_s": 10})
