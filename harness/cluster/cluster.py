@@ -26,7 +26,7 @@ from cutheal.harness.cluster.stalls import stall_warning
 from cutheal.harness.cluster.topologies import Topologies
 from cutheal.harness.cluster.usage import CheckedKeys, RunMode
 from cutheal.harness.cluster.waiting.convergence import NodeViews
-from cutheal.harness.cluster.waiting.observation import Expected, Observe
+from cutheal.harness.cluster.waiting.polling import Expected, Observe
 from cutheal.harness.faults.active import ActiveCut
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import Direction, Matching, Times

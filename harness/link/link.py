@@ -8,7 +8,7 @@ from typing import TypeVar, overload
 from cutheal.clock import monotonic
 from cutheal.coroutines import wait_in_thread
 from cutheal.excerpt import excerpt, wrap_long_lines
-from cutheal.harness.cluster.waiting.observation import Expected, Observation, Observe
+from cutheal.harness.cluster.waiting.polling import Expected, Observe, Polling
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.cut import Cut
 from cutheal.harness.faults.selector import Direction, Matching, Times, describe_selector, make_selector
@@ -223,9 +223,9 @@ class ServerLink:
             TypeError: `observe` is a coroutine function and the test is asynchronous. Use `until` there.
         """
         instead = "await server.until(observe, expected, within_real_s=)"
-        observation = Observation(observe, expected, lambda _: True, within_real_s, instead)
+        polling = Polling(observe, expected, lambda _: True, within_real_s, instead)
         try:
-            return observation.awaited(wait_with_watchdog, within_real_s)
+            return polling.awaited(wait_with_watchdog, within_real_s)
         except WaitTimeout as timeout:
             active = [fault for fault in self._all_faults if fault.ended is None]
             cuts = [f"{fault.description}, for {monotonic() - fault.active_since:.2f} s" for fault in active]

@@ -41,7 +41,7 @@ class NoAnswer(Struct, frozen=True):
 
 
 @dataclass(eq=False)
-class Observation(Generic[T]):
+class Polling(Generic[T]):
     """One call of `wait_until`.
 
     Args:
