@@ -225,10 +225,10 @@ def test_a_catch_up_that_has_missed_its_moment_is_played_again(cluster):
 
 
 @pytest.mark.needs_linux
-@pytest.mark.cluster(
-    program=ExternalProgram(Function(one_way.serve, peer_port=True, netns=True), data="/keys"), nodes=3
-)
-def test_a_store_without_replies_has_none_to_lose(cluster):
+@pytest.mark.parametrize("netns", [False, True], ids=["proxies", "namespaces"])
+def test_a_store_without_replies_has_none_to_lose(cluster_factory, netns):
+    program = ExternalProgram(Function(one_way.serve, peer_port=True, netns=netns), data="/keys")
+    cluster = cluster_factory(program=program, nodes=3)
     assert cluster.check_replication("lost_replies", KEYS, **BRIEFLY).verdict == "not applicable"
     assert cluster.check_replication("partition", KEYS, **BRIEFLY).verdict == "passed"
 

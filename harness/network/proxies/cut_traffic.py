@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from cutheal.harness.faults.active import ActiveCut
-from cutheal.harness.faults.effects import Stream
+from cutheal.harness.faults.effects import EffectKind, Stream
 from cutheal.harness.faults.node_links import Link, socket_address
 from cutheal.harness.machine.platforms import why_linux_is_needed
 from cutheal.harness.machine.sockets.connection_watch import UNKNOWN_PORT, ConnectionWatch
@@ -42,8 +42,15 @@ class CutTraffic:
         self._has_unknown_refusal = False
         self._watch: ConnectionWatch | None = None
         ports = self._links.keys() | self._entrances | ({UNKNOWN_PORT} if may_miss_attempts else set())
+        self._upstreams = {_port(link.upstream) for link in links}
+        self._loses_only_replies = all(
+            effect.kind is EffectKind.LOST and effect.stream is Stream.DOWNSTREAM
+            for _, effect in fault.effects
+        )
+        if self._loses_only_replies:
+            ports |= self._upstreams
         with suppress(OSError):
-            self._watch = ConnectionWatch(ports, while_open={_port(link.upstream) for link in links})
+            self._watch = ConnectionWatch(ports, while_open=self._upstreams)
 
     def begin(self) -> None:
         """Note that the cut is in place. A connection that has ended by now is no evidence of its effect."""
@@ -79,6 +86,10 @@ class CutTraffic:
             raise OSError("the watch could not be started")
         connections = self._watch.usage()
         self._has_unknown_refusal = any(usage.port == UNKNOWN_PORT for usage in connections)
+        if self._loses_only_replies and not any(
+            usage.received for usage in connections if usage.port in self._upstreams
+        ):
+            return False
         # All links to a server have the same upstream. The proxy's own connection there is recognized by
         # having sent as many bytes as the link's client.
         pushed = {
