@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from cutheal.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.leaders.leader_finder import LeaderFinder
 from cutheal.harness.cluster.node_warnings import NodeWarnings
 from cutheal.harness.cluster.nodes.addresses import check_cut
@@ -151,10 +152,11 @@ class Deployment(Roster):
                 node.lifecycle.run_before(node.program.before)
                 prepared.append(node.program)
         self.node_warnings.on_start()
-        processes = self._launcher.spawn_all([node.lifecycle.launch() for node in nodes])
-        for node, process in zip(nodes, processes, strict=True):
-            node.lifecycle.adopt_process(process)
-        self.nodes = [node for node in self._initial_nodes if node.state.last_process]
+        launches = [node.lifecycle.launch() for node in nodes]
+        with interrupt_deferred():
+            for node, process in zip(nodes, self._launcher.spawn_all(launches), strict=True):
+                node.lifecycle.adopt_process(process)
+            self.nodes = [node for node in self._initial_nodes if node.state.last_process]
         self.links.refresh_processes()
 
     def admit_temporary_node(self) -> None:
@@ -173,9 +175,10 @@ class Deployment(Roster):
         try:
             self._write_members_files([*existing, node])
             self._wait_members_read(existing, node, is_member=True)
-            node.lifecycle.adopt_process(self._launcher.spawn(node.lifecycle.launch()))
-            nodes = [*self.nodes, node]
-            self.nodes = sorted(nodes, key=lambda node: node.address) if self._reads_members else nodes
+            with interrupt_deferred():
+                node.lifecycle.adopt_process(self._launcher.spawn(node.lifecycle.launch()))
+                nodes = [*self.nodes, node]
+                self.nodes = sorted(nodes, key=lambda node: node.address) if self._reads_members else nodes
             self.links.refresh_processes()
             if self._reads_members:
                 Waits(self).wait(f"{node.name} to respond", node.view_or_reason, _is_view, START_WITHIN_S)

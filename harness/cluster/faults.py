@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol, cast
 
 from msgspec import structs
 
+from cutheal.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.cut_scope import CutScope, require_switch
 from cutheal.harness.cluster.deployment import Deployment
 from cutheal.harness.cluster.nodes.node import Node
@@ -109,11 +110,12 @@ class ClusterFaults:
         # Each step covers all nodes before the next begins, so that none runs on while another is killed.
         for node in self._deployment.nodes:
             node.injector.check_power(seed)
-        for node in self._deployment.nodes:
-            node.injector.block_io()
-        for node in self._deployment.nodes:
-            node.injector.freeze()
-        return {node.name: node.lose_power(seed) for node in self._deployment.nodes}
+        with interrupt_deferred():
+            for node in self._deployment.nodes:
+                node.injector.block_io()
+            for node in self._deployment.nodes:
+                node.injector.freeze()
+            return {node.name: node.lose_power(seed) for node in self._deployment.nodes}
 
     def heal(self) -> None:
         """Heal every network, clock and disk fault, and verify the result."""

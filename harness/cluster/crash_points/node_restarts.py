@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from graphlib import TopologicalSorter
 from typing import TypeVar
 
+from cutheal.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.parts import ClusterParts
@@ -37,7 +38,7 @@ def require_own_disks(cluster: ClusterParts, call: str) -> None:
 
 def in_parallel(action: Callable[[Node], T], nodes: Sequence[Node]) -> list[T]:
     """Call a function that waits for a node's disk, for all nodes at once."""
-    with ThreadPoolExecutor(len(nodes), thread_name_prefix="cutheal-disks") as pool:
+    with interrupt_deferred(), ThreadPoolExecutor(len(nodes), thread_name_prefix="cutheal-disks") as pool:
         return list(pool.map(action, nodes))
 
 

@@ -4,6 +4,7 @@ import signal
 from typing import TYPE_CHECKING, Protocol
 
 from cutheal.clock import monotonic
+from cutheal.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.nodes.addresses import check_ports_closed, server_of
 from cutheal.harness.cluster.nodes.lifecycle import NodeLifecycle
 from cutheal.harness.cluster.nodes.state import UP, NodeState
@@ -52,9 +53,10 @@ class NodeFaults:
         """Send SIGKILL to all of the node's processes, and wait until they are gone."""
         node = self._node
         self._require(Capability.KILL, "kill")
-        with self._restarts.held():
-            self._lifecycle.stop(by_force=True)
-        self._lifecycle.on_exit(ProcessState.KILLED)
+        with interrupt_deferred():
+            with self._restarts.held():
+                self._lifecycle.stop(by_force=True)
+            self._lifecycle.on_exit(ProcessState.KILLED)
         check_ports_closed(node)
 
     def terminate(self, stop_signal: int = signal.SIGTERM) -> Exit:
@@ -99,7 +101,7 @@ class NodeFaults:
         """Send SIGSTOP to all of the node's processes. Its connections stay open, but it does not respond."""
         node = self._node
         self._require(Capability.PAUSE, "pause")
-        with self._restarts.held():
+        with interrupt_deferred(), self._restarts.held():
             self._lifecycle.crashes.settle(includes_start=False)
             with self._lifecycle.expecting_silence(), node.clock.lock, node.disk_at_full_speed():
                 with self._restarts.tolerating_exit():
@@ -111,7 +113,7 @@ class NodeFaults:
     def resume(self) -> None:
         """Send SIGCONT to all of the node's processes."""
         node = self._node
-        with self._restarts.held(), node.waking:
+        with interrupt_deferred(), self._restarts.held(), node.waking:
             with node.clock.lock:
                 resumed_at = monotonic()
                 with self._restarts.tolerating_exit():
@@ -184,14 +186,15 @@ class NodeFaults:
         """Stop the node instantly, and discard every write that it made since the file's last sync."""
         node = self._node
         self.check_power(seed)
-        self.block_io()
-        self.freeze()
-        with node.disk_at_full_speed():  # Pending disk calls fail now, when no thread can observe that.
-            self._lifecycle.stop(by_force=True)
-        self._drop_sockets()
-        node.power_seeds.append(seed)
-        self._lifecycle.on_exit(ProcessState.POWERED_OFF)
-        lost = self.disk().lose_power(seed)
+        with interrupt_deferred():
+            self.block_io()
+            self.freeze()
+            with node.disk_at_full_speed():  # Pending disk calls fail now, when no thread can observe that.
+                self._lifecycle.stop(by_force=True)
+            self._drop_sockets()
+            node.power_seeds.append(seed)
+            self._lifecycle.on_exit(ProcessState.POWERED_OFF)
+            lost = self.disk().lose_power(seed)
         check_ports_closed(node)
         return lost
 

@@ -17,6 +17,7 @@ from msgspec import structs
 
 from cutheal import masking
 from cutheal.clock import monotonic
+from cutheal.ctrl_c import interrupt_deferred
 from cutheal.harness.cluster.nodes.crashes import NodeCrashes
 from cutheal.harness.cluster.nodes.data_directory import copy_directory, empty_directory
 from cutheal.harness.cluster.nodes.environment import is_ready_made, with_journal
@@ -207,7 +208,7 @@ class NodeLifecycle:
         self._announce_reset(is_wipe=False)
         if node.links.uses_namespaces:
             node.links.require_hosts("restart").power_on(node.name)
-        with node.waking:
+        with interrupt_deferred(), node.waking:
             self.adopt_process(self._launcher.spawn(self.launch()))
             node.links.node_started(node.name)
 
@@ -287,7 +288,7 @@ class NodeLifecycle:
         node = self._node
         main_signal = protocol.main_signal_of(node.program)
         self.crashes.settle(includes_start=False)
-        with self.expecting_silence():
+        with self.expecting_silence(ProcessState.KILLED if by_force else ProcessState.TERMINATED):
             self.journal.before_stop()
             node.stopping = node.process
             if by_force:
@@ -310,7 +311,7 @@ class NodeLifecycle:
         node = self._node
         node.process.wait_signalable()
         self.crashes.settle(includes_start=False)
-        with self.expecting_silence():
+        with self.expecting_silence(ProcessState.TERMINATED):
             self.journal.before_stop()
             process = node.stopping = node.process
             process.terminate_main()
@@ -348,14 +349,21 @@ class NodeLifecycle:
         return process.wait(limit_real_s - EXIT_REAL_S)
 
     @contextmanager
-    def expecting_silence(self) -> Iterator[None]:
-        """Stop expecting probe responses before a signal is sent. Another thread may be verifying a cut."""
+    def expecting_silence(self, outcome: ProcessState | None = None) -> Iterator[None]:
+        """Stop expecting probe responses before a signal is sent. Another thread may be verifying a cut.
+
+        Args:
+            outcome: The node's condition once it has exited, if the signal is meant to end it.
+        """
         node = self._node
         self.before_fault()
         node.links.set_condition(node.name, ProcessState.PAUSED)
         try:
             yield
-        except BaseException:  # The process is still running.
+        except BaseException as error:  # The process may still be running.
+            is_interrupt = not isinstance(error, Exception)  # Ctrl-C, or the timeout of a test
+            if outcome and is_interrupt and node.stopping is node.process:
+                self.crashes.expect_stop(outcome)
             node.stopping = None
             if node.is_running:
                 node.links.set_condition(node.name, ProcessState.RUNNING)
