@@ -38,6 +38,8 @@ class Code(msgspec.Struct, frozen=True):
     function: str
     file: str | None = None
     sys_path: tuple[str, ...] = msgspec.field(default_factory=lambda: tuple(sys.path))
+    preferred_directories: tuple[str, ...] = ()
+    """A module of the same name in one of these takes the place of `file`."""
 
     def to_json(self) -> str:
         """Serialize the reference, to pass it to another process."""
@@ -114,7 +116,7 @@ def _parse_name(name: str) -> Code:
 
 def _import(code: Code) -> ModuleType:
     by_name = _find_spec(code.module)
-    if by_name is not None and code.file in (None, by_name.origin):
+    if by_name is not None and (code.file in (None, by_name.origin) or _is_preferred(by_name, code)):
         return importlib.import_module(code.module)
     if code.file is None:
         first_entries = ", ".join(filter(None, code.sys_path[:3]))
@@ -125,6 +127,12 @@ def _import(code: Code) -> ModuleType:
     sys.modules[code.module] = module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     return module
+
+
+def _is_preferred(found: ModuleSpec, code: Code) -> bool:
+    stems = [Path(directory, *code.module.split(".")).resolve() for directory in code.preferred_directories]
+    files = [file for stem in stems for file in (stem.with_suffix(".py"), stem / "__init__.py")]
+    return found.origin is not None and Path(found.origin).resolve() in files
 
 
 def _find_spec(module: str) -> ModuleSpec | None:

@@ -15,6 +15,8 @@ from pathlib import Path
 from types import NoneType
 from typing import TYPE_CHECKING, Any, ClassVar, TypeGuard
 
+from msgspec import structs
+
 from cutheal import masking
 from cutheal.dependencies import require
 from cutheal.harness.machine.processes.users import closed_parent
@@ -51,16 +53,21 @@ class _PythonCode:
         """The name that messages use for it."""
         return self.code.function
 
+    @property
+    def _target(self) -> object:
+        """The function or its name, as the user has passed it."""
+        raise NotImplementedError
+
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
         require(*self.runner_packages)
         if "waitress" in self.runner_packages:
             require_waitress_members()
-        return Start(
-            entry=f"{RUNNER_MODULE}:{self.runner}",
-            argv=(self.code.to_json(), plan.to_json()),
-            env=placeholders.fill_env(self.env, plan),
-        )
+        code, env = self.code, placeholders.fill_env(self.env, plan)
+        if (path := dict(env).get("PYTHONPATH")) and not isinstance(self._target, str):
+            # Otherwise pytest's copy of the module would run with another version of the rest of its package.
+            code = structs.replace(code, preferred_directories=tuple(path.split(os.pathsep)))
+        return Start(entry=f"{RUNNER_MODULE}:{self.runner}", argv=(code.to_json(), plan.to_json()), env=env)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +92,8 @@ class Wsgi(_PythonCode):
         factory: A module-level function that takes the `NodePlan` and returns the application, or its name as
             "package.module:function" or "path/to/file.py:function". It is called in the node's process.
         env: Variables that are added to pytest's environment before the module is imported. They may contain
-            the placeholders of `Command`: `{"REDIS_URL": "redis://{links[redis]}"}`.
+            the placeholders of `Command`: `{"REDIS_URL": "redis://{links[redis]}"}`. One that Python reads
+            at its start, such as `PYTHONPATH`, takes effect too.
         netns: Run each node in its own network namespace, where every port is free and node names resolve.
 
     Raises:
@@ -111,6 +119,10 @@ class Wsgi(_PythonCode):
             raise ProgramError(EXPECTED_FACTORY)
         object.__setattr__(self, "code", code_of(self.factory))
         check_env(self.env)
+
+    @property
+    def _target(self) -> object:
+        return self.factory
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +160,10 @@ class Function(_PythonCode):
     def __post_init__(self) -> None:
         object.__setattr__(self, "code", code_of(self.function))
         check_env(self.env)
+
+    @property
+    def _target(self) -> object:
+        return self.function
 
     @property
     def has_peer_port(self) -> bool:

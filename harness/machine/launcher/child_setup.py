@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from cutheal.harness.machine.kernel import linux, namespaces
+from cutheal.harness.machine.launcher.fresh_interpreter import differ_at_start, exec_entry
 from cutheal.harness.machine.launcher.host_entry import enter_host
 from cutheal.harness.machine.launcher.launcher_protocol import ChildSpec
 from cutheal.harness.machine.launcher.supervisor import Supervisor, execute, exit_like
@@ -30,6 +31,8 @@ from cutheal.stacks import dump_stacks_on
 
 STARTED_REPORT = struct.Struct("!QQQ")
 """What a child reports once it is set up: its request number, its pid, and the pid of its tree's root."""
+
+_ENVIRONMENT_AT_START = dict(os.environ)
 
 
 def run_forked(spec: ChildSpec, log_fd: int) -> NoReturn:
@@ -57,12 +60,22 @@ def main() -> NoReturn:
     def match_forked_state() -> None:
         for descriptor in filter(None, (spec.started_fd, spec.signal_pipe_fd)):
             os.set_inheritable(descriptor, False)
-        _set_streams()
         sys.path[:] = dict.fromkeys([*spec.start.sys_path, *sys.path])
-        if coverage_support.coverage_is_active():
-            coverage_support.exit_cleanly_on_sigterm()
 
-    status = _exit_status_of(partial(_set_up_and_run, spec, match_forked_state))
+    _run_in_new_interpreter(partial(_set_up_and_run, spec, match_forked_state))
+
+
+def continue_after_exec(name: str, entry: str, argv: Sequence[str]) -> NoReturn:
+    """Run an entry point in the interpreter that `exec_entry` has started. The process is already set up."""
+    linux.set_process_name(name)
+    _run_in_new_interpreter(partial(run_entry, name, entry, argv))
+
+
+def _run_in_new_interpreter(body: Callable[[], int]) -> NoReturn:
+    _set_streams()
+    if coverage_support.coverage_is_active():
+        coverage_support.exit_cleanly_on_sigterm()
+    status = _exit_status_of(body)
     atexit._run_exitfuncs()  # noqa: SLF001 - a normal exit would also wait for threads, which may never end
     os._exit(status)
 
@@ -185,6 +198,8 @@ def _fork_entry(spec: ChildSpec) -> int:
 
 def _run_entry(spec: ChildSpec) -> int:
     assert spec.launch.entry is not None, "a command has a supervisor"
+    if differ_at_start(os.environ, _ENVIRONMENT_AT_START):
+        exec_entry(spec.launch)
     return run_entry(spec.launch.name, spec.launch.entry, spec.launch.argv)
 
 
