@@ -18,6 +18,7 @@ from cutheal.harness.cluster.waiting.waits import NodeDied
 from cutheal.harness.faults.active import ActiveCut, ActiveFault
 from cutheal.harness.interactive.live_events import JsonObject, LiveEventLog
 from cutheal.harness.interactive.session_roles import SessionRoles
+from cutheal.harness.machine.logs.leader_lines import aliases_of
 from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.processes import LauncherDied, ProcessDied
 from cutheal.harness.machine.processes.process import ProcessState
@@ -60,6 +61,7 @@ class ClusterWatcher:
         self._start_monotonic_s = min(node.conditions[0][0] for node in cluster.nodes)
         self._log_followers: dict[str, LogFollower] = {}
         self._lines_by_call_id: dict[str, list[LoggedLine]] = defaultdict(list)
+        self._nodes_by_logged_id: dict[str, str] = {}
         self._finished_call_ids: list[str] = []
         """Calls that had finished at the previous poll. By the next one, both ends have logged them."""
         self._captured_until_ns = 0
@@ -154,7 +156,10 @@ class ClusterWatcher:
         now_ns = monotonic_ns()
         start_ns = round(self._start_monotonic_s * _NS_PER_S)
         times = LogTimes(wall_ns() - now_ns, None, start_ns, now_ns, self._cluster.pace)
-        for node in self._cluster.nodes:
+        nodes = self._cluster.nodes
+        aliases = {node.name: aliases_of(node.name, node.address) for node in nodes}
+        for node in nodes:
+            peers = {alias for name in aliases if name != node.name for alias in aliases[name]}
             follower = self._log_followers.setdefault(node.name, LogFollower(node.log.path, None))
             for text in follower.read():
                 line = node_logs.fresh_line(text[:LINE_CHARACTERS_MAX], times, now_ns)
@@ -163,11 +168,15 @@ class ClusterWatcher:
                     continue
                 common_fields = {"at_ms": self._to_event_ms(line.time_ns / _NS_PER_S), "node": node.name}
                 yield "log", common_fields | {"level": line.level, "text": line.text}
-                is_leader = leaders.claims_leadership(line)
-                if is_leader is not None:
+                statement = leaders.role_statement(line, peers, aliases[node.name])
+                if statement and self._is_own_id(node.name, statement.node_id):
                     self._nodes_that_log_roles.add(node.name)
-                    role = "leader" if is_leader else "follower"
+                    role = "leader" if statement.is_leader else "follower"
                     yield role, common_fields | {"term": leaders.term_of(line)}
+
+    def _is_own_id(self, node: str, node_id: str | None) -> bool:
+        """An event cannot be taken back, so an ID belongs to the node that has logged it first."""
+        return node_id is None or self._nodes_by_logged_id.setdefault(node_id, node) == node
 
     def _new_messages(self) -> Iterator[SeenMessage]:
         yield from self._messages_from_logs()

@@ -4,7 +4,6 @@
 "leftOut", so that nothing is dropped silently. Secrets are masked.
 """
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import accumulate
@@ -31,7 +30,7 @@ from cutheal.harness.report.fault_timeline import describe_fault, with_downtimes
 from cutheal.harness.report.findings import BUDGET_REAL_S, ReportFinding, find_anomalies
 from cutheal.harness.report.headline import Event, Timeline
 from cutheal.harness.report.lanes import assign_lanes, first_client
-from cutheal.harness.report.leaders import Leadership, leaderships, observed_leaderships
+from cutheal.harness.report.leaders import Leadership, logged_leaderships, observed_leaderships
 from cutheal.harness.report.node_logs import LoggedLine, SeenMessage
 from cutheal.harness.report.operation_phrases import describe_transaction
 from cutheal.harness.report.run_record import NodeRecord, RequestRecord, Span, masked_record
@@ -150,22 +149,14 @@ def _keep_last(items: Sequence[T], limit: int, noun: str, omitted: list[str]) ->
 
 
 def _leaders(bundle: Bundle) -> list[Leadership]:
-    periods = []
-    for node in bundle.nodes:
-        if node.name in bundle.logs and not node.is_helper:
-            peers = {alias for other in bundle.nodes for alias in _aliases(other)} - _aliases(node)
-            periods += leaderships(node.name, bundle.logs[node.name].lines, node.states, peers)
+    voters = [node.name for node in bundle.nodes if node.name in bundle.logs and not node.is_helper]
+    periods = logged_leaderships(bundle.nodes, {name: bundle.logs[name].lines for name in voters})
     # A log dates an election exactly, so `leader=` counts only for the groups whose logs name no leader.
     logged = {node.group for node in bundle.nodes for period in periods if period.node == node.name}
     for node in bundle.nodes:
         if node.group not in logged:
             periods += observed_leaderships(node)
     return sorted(periods, key=lambda period: period.since_ns)
-
-
-def _aliases(node: NodeRecord) -> set[str]:
-    """Return what logs may call a node. They lack the prefix that tells the clusters of one test apart."""
-    return {node.name, re.sub(r"^\d+-", "", node.name), node.address}
 
 
 def _leader_row(leader: Leadership, timeline: Timeline) -> Row:

@@ -4,10 +4,12 @@ Only a node's statements about itself count. During a partition two nodes may bo
 and the report must show exactly that.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from cutheal.harness.machine.logs import leader_lines
+from cutheal.harness.machine.logs.leader_lines import RoleStatement
 from cutheal.harness.machine.processes.process import ProcessState
 from cutheal.harness.report.node_logs import LoggedLine
 from cutheal.harness.report.run_record import NodeRecord, Span
@@ -26,16 +28,30 @@ class Leadership(NamedTuple):
     """If False, it comes from a call of `leader=`, and may have begun any time before that."""
 
 
-def leaderships(
-    node: str, lines: Iterable[LoggedLine], states: Sequence[Span], peers: Collection[str] = ()
+def logged_leaderships(
+    nodes: Sequence[NodeRecord], logs: Mapping[str, Iterable[LoggedLine]]
+) -> list[Leadership]:
+    """Return the periods in which the nodes that have a log claimed to be the leader."""
+    statements: dict[str, list[tuple[LoggedLine, RoleStatement]]] = {}
+    for node in filter(lambda node: node.name in logs, nodes):
+        # The nodes of another cluster of the test may have the same names.
+        peers = {alias for other in nodes if other is not node for alias in _aliases(other)} - _names(node)
+        statements[node.name] = _statements(logs[node.name], peers, _aliases(node))
+    periods = []
+    for node in filter(lambda node: node.name in logs, nodes):
+        others = (found for name, found in statements.items() if name != node.name)
+        foreign_ids = {statement.node_id for found in others for _, statement in found} - {None}
+        own = [(line, stated) for line, stated in statements[node.name] if stated.node_id not in foreign_ids]
+        periods += _periods(node.name, own, node.states)
+    return periods
+
+
+def _periods(
+    node: str, statements: Iterable[tuple[LoggedLine, RoleStatement]], states: Sequence[Span]
 ) -> list[Leadership]:
     """Return the periods in which a node claimed to be the leader. Its exit ends such a period."""
     changes = [(state.since_ns, False, "") for state in states if state.what not in _ALIVE]
-    logged = []
-    for line in lines:
-        is_leader = None if line.is_continuation else claims_leadership(line, peers)
-        if is_leader is not None:
-            logged.append((line.time_ns, is_leader, term_of(line)))
+    logged = [(line.time_ns, statement.is_leader, term_of(line)) for line, statement in statements]
 
     periods: list[Leadership] = []
     current: Leadership | None = None
@@ -58,11 +74,29 @@ def observed_leaderships(node: NodeRecord) -> list[Leadership]:
     return periods
 
 
-def claims_leadership(line: LoggedLine, peers: Collection[str] = ()) -> bool | None:
-    """Return whether a node is the leader from this line of its log on, or None if the line does not say."""
-    if line.fields:
-        return line.fields.get("state") == "leader" if line.fields.get("event") == "raft_leader" else None
-    return leader_lines.claims_leadership(line.text, peers)
+def role_statement(line: LoggedLine, peers: Collection[str], own: Collection[str]) -> RoleStatement | None:
+    """Return the role that a node states in a line of its log, given the aliases of its peers and its own."""
+    if line.is_continuation:
+        return None
+    if not line.fields:
+        return leader_lines.role_statement(line.text, peers, own)
+    is_role = line.fields.get("event") == "raft_leader"
+    return RoleStatement(line.fields.get("state") == "leader") if is_role else None
+
+
+def _statements(
+    lines: Iterable[LoggedLine], peers: Collection[str], own: Collection[str]
+) -> list[tuple[LoggedLine, RoleStatement]]:
+    return [(line, statement) for line in lines if (statement := role_statement(line, peers, own))]
+
+
+def _names(node: NodeRecord) -> set[str]:
+    """Logs lack the prefix that tells the clusters of one test apart."""
+    return {node.name, re.sub(r"^\d+-", "", node.name)}
+
+
+def _aliases(node: NodeRecord) -> set[str]:
+    return _names(node) | leader_lines.aliases_of(node.name, node.address)
 
 
 def term_of(line: LoggedLine) -> str:

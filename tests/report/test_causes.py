@@ -13,10 +13,10 @@ from cutheal.harness.machine.logs.node_log import NodeLog as Log
 from cutheal.harness.machine.processes import Exit, ProcessDied
 from cutheal.harness.machine.waits.waiting import wait_for
 from cutheal.harness.report.document import build_document
-from cutheal.harness.report.leaders import leaderships
+from cutheal.harness.report.leaders import Leadership, logged_leaderships
 from cutheal.harness.report.log_times import LogTimes
 from cutheal.harness.report.node_logs import LoggedLine, read_log
-from cutheal.harness.report.run_record import Span, record_of
+from cutheal.harness.report.run_record import NodeRecord, Span, record_of
 from tests.report.bundles import BEGIN, S, write_bundle
 
 if TYPE_CHECKING:
@@ -109,6 +109,31 @@ def test_without_leaders_the_headline_names_the_active_faults(tmp_path: Path) ->
 def test_only_a_nodes_own_claim_makes_it_the_leader(text: str, expected: list[str]) -> None:
     lines = [LoggedLine(index, "info", text, {}) for index, text in enumerate(text.split("; "))]
     assert [claim.term for claim in leaderships("s1", lines, ())] == expected
+
+
+def leaderships(name: str, lines: Sequence[LoggedLine], states: Sequence[Span]) -> list[Leadership]:
+    return logged_leaderships([NodeRecord(name, "10.0.0.1:9333", tuple(states))], {name: lines})
+
+
+@pytest.mark.parametrize(
+    ("text", "leaders"),
+    [
+        ("[{name}:9333.19333] s1:9333.19333 becomes leader.", ["s1"]),
+        ("10.0.0.2:19333 won the election", ["s2"]),
+        ("node 7 became leader", []),
+        ("node {number} became leader", ["s1", "s2", "s3"]),
+        ("raft.go:220 became leader", ["s1", "s2", "s3"]),
+    ],
+)
+def test_a_line_that_every_node_logs_about_the_leader_is_no_split_brain(
+    text: str, leaders: list[str]
+) -> None:
+    nodes = [NodeRecord(f"s{number}", f"10.0.0.{number}:9333", ()) for number in (1, 2, 3)]
+    logs = {
+        node.name: [LoggedLine(1, "info", text.format(name=node.name, number=node.name[1]), {})]
+        for node in nodes
+    }
+    assert [period.node for period in logged_leaderships(nodes, logs)] == leaders
 
 
 def test_nodecore_leadership_follows_its_log() -> None:

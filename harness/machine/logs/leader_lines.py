@@ -127,12 +127,19 @@ _HYPOTHETICAL = re.compile(
 """Matches the text before a phrase that is not a statement of fact, as in "Not becoming primary"."""
 
 _SUBJECT = re.compile(
-    r"(?P<other>\b(?:peer|remote|another|other) )?"
-    r"""['"\[<]?(?P<name>[\w.:-]*\w)['"\]>]?"""
+    r"(?<!\S)(?P<other>(?:peer|remote|another|other) )?"
+    r"(?P<name>(?:(?:node|server|member|replica|broker|instance) |\S+ (?:at|on|@) )?\S*[^\s:,;])"
     r"(?: \([^)]*\))?(?: (?:is|has|was|just|now))* $",
     re.IGNORECASE,
 )
 """Matches the end of the text before a verb, such as "peer s2 (10.0.0.2) has "."""
+
+_NODE_ID = re.compile(
+    r"""(?:^|["'=])((?:node|server|member|replica|broker|instance|id)[ _#=-]?\d+"""
+    r"|(?:\w+://)?(?:\d+(?:\.\d+){3}|localhost):\d[\d.]*)['\"/]?$",
+    re.IGNORECASE,
+)
+"""Matches a subject that is some node by the system's own numbering, or by a port that is not known here."""
 
 _SUBJECT_LENGTH_MAX = 200
 _TERM = re.compile(
@@ -140,23 +147,45 @@ _TERM = re.compile(
 )
 
 
-def claims_leadership(text: str, peers: Collection[str] = ()) -> bool | None:
-    """Return whether a node is the leader from this line of its log on, or None if the line does not say.
+class RoleStatement(NamedTuple):
+    """Whether a node is the leader from a line of its log on.
+
+    Args:
+        is_leader: The role.
+        node_id: The subject, such as "node 2", if the line alone does not show which node that is. If the log
+            of another node has a statement about it too, neither of them counts.
+    """
+
+    is_leader: bool
+    node_id: str | None = None
+
+
+def aliases_of(name: str, *addresses: str) -> set[str]:
+    """Return what logs may call a node, given its name and its addresses as `host:port`."""
+    hosts = (address.rpartition(":")[0] for address in addresses)
+    return set(filter(None, (name, *addresses, *hosts)))
+
+
+def role_statement(text: str, peers: Collection[str] = (), own: Collection[str] = ()) -> RoleStatement | None:
+    """Return the role that a node states in a line of its log, or None if the line states none.
 
     Args:
         text: The line.
-        peers: The names and addresses of the other nodes. A sentence about one of them does not count.
+        peers: The aliases of the other nodes. A sentence about one of them does not count.
+        own: Those of the node itself. One that is in both, such as a shared host, decides nothing.
     """
     if not any(map(text.lower().__contains__, ROLE_KEYWORDS)):
         return None
     for log_format in _LOG_FORMATS.values():
         if log_format.identifies.search(text):
             if log_format.leads.search(text):
-                return True
-            return False if log_format.follows.search(text) else None
+                return RoleStatement(is_leader=True)
+            return RoleStatement(is_leader=False) if log_format.follows.search(text) else None
     for phrases, is_leader in ((_LEADS, True), (_FOLLOWS, False)):
-        if any(_is_own_statement(text[: phrase.start()], peers) for phrase in phrases.finditer(text)):
-            return is_leader
+        for phrase in phrases.finditer(text):
+            context = text[: phrase.start()][-_SUBJECT_LENGTH_MAX:]
+            if statement := _own_statement(context, peers, own, is_leader=is_leader):
+                return statement
     return None
 
 
@@ -171,9 +200,25 @@ def term_of(text: str) -> int | None:
     return int(match[1] or match[2]) if match else None
 
 
-def _is_own_statement(text_before_phrase: str, peers: Collection[str]) -> bool:
-    context = text_before_phrase[-_SUBJECT_LENGTH_MAX:]
-    if _HYPOTHETICAL.search(context):
-        return False
-    subject = _SUBJECT.search(context)
-    return subject is None or not (subject["other"] or subject["name"] in peers)
+def _own_statement(
+    text_before_phrase: str, peers: Collection[str], own: Collection[str], *, is_leader: bool
+) -> RoleStatement | None:
+    if _HYPOTHETICAL.search(text_before_phrase):
+        return None
+    subject = _SUBJECT.search(text_before_phrase)
+    if subject is None:
+        return RoleStatement(is_leader)
+    if subject["other"]:
+        return None
+    named = [alias for alias in {*peers} ^ {*own} if _has_alias(subject["name"], alias)]
+    if named:  # The longest decides, because "db1" is a part of "app-db1".
+        return RoleStatement(is_leader) if max(named, key=len) in own else None
+    node_id = _NODE_ID.search(subject["name"])
+    return RoleStatement(is_leader, node_id[1].lower() if node_id else None)
+
+
+def _has_alias(subject: str, alias: str) -> bool:
+    """Return whether a subject such as "s1:9333.19333", "rabbit@s1" or "http://s1/" names a node."""
+    # A name without a number is also an ordinary word, as in the logger "app.raft".
+    after = r"(?!\w)" if any(map(str.isdigit, alias)) else r"(?![\w-]|\.\w)"
+    return re.search(rf"(?<![\w.]){re.escape(alias)}{after}", subject, re.IGNORECASE) is not None

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cutheal.harness.machine.logs.leader_lines import claims_leadership, system_of, term_of
+from cutheal.harness.machine.logs.leader_lines import role_statement, system_of, term_of
 
 MONGODB = '{"t":{"$date":"2026-12-26T15:40:36.680+00:00"},"s":"I",  "c":"REPL", "msg":"%s","attr":{%s}}'
 MONGODB_OWN = MONGODB % ("Replica set state transition", '"newState":"%s","oldState":"%s"')
@@ -31,6 +31,9 @@ LEADS = [
     "INFO: no action. I am (s1) the leader with the lock",
     "INFO: no action.  i am the leader with the lock",
     "s1 leads term 3",
+    "s1:9333.19333 becomes leader.",
+    "s21 became leader",
+    "s2 is gone: became leader",
     "s2 timed out, so s1 became leader",
 ]
 FOLLOWS = [
@@ -68,6 +71,13 @@ ABOUT_A_PEER = [
     "s2 is stepping down",
     "peer 7 lost its leadership",
     "another node became leader",
+    "I0105 12:11:31.828987 master_server.go:220 [s1:9333.19333] s2:9333.19333 becomes leader.",
+    "10.0.0.2:4000.14000 becomes leader",
+    "rabbit@s2 became leader",
+    "http://s2:2380/ won the election",
+    "S2.cluster.local is now a follower",
+    "Node{id=s2} has become the leader",
+    "s2 at 192.168.0.9 became leader",
 ]
 NO_CHANGE = [
     MONGODB % ("Not becoming primary, we received insufficient votes", ""),
@@ -82,6 +92,11 @@ NO_CHANGE = [
     "checking whether I am the leader",
 ]
 PEERS = {"s2", "10.0.0.2:4000"}
+
+
+def claims_leadership(line: str, peers: set[str]) -> bool | None:
+    statement = role_statement(line, peers)
+    return statement.is_leader if statement else None
 
 
 @pytest.mark.parametrize("line", LEADS)
