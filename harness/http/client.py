@@ -21,7 +21,7 @@ from cutheal.clock import monotonic_ns
 from cutheal.errors import CuthealError
 from cutheal.harness.http.own_requests import OwnRequests
 from cutheal.harness.http.pool import ConnectionPool, HttpReply, InvalidRequest, NotConnected
-from cutheal.harness.http.request_count import note_request
+from cutheal.harness.http.request_count import note_request, note_response
 from cutheal.masking import learn_from
 
 __tracebackhide__ = True  # pytest shows errors at the test's own line; --full-trace shows these frames
@@ -211,6 +211,7 @@ class HttpClient:
             message = f"{method} {self.url}{target}: no answer: {str(error) or type(error).__name__}"
             raise Unreachable(message, is_definite=isinstance(error, NotConnected)) from None
         self._record(since_ns, method, target, response.status)
+        note_response(method, path, response.status, response.headers)
         return response
 
     def get(self, path: str, **parameters: Any) -> "lazy_types.Response":
@@ -304,6 +305,7 @@ class HttpClient:
             message = f"{method} {self.url}{path}: no answer: {error}"
             raise Unreachable(message, is_definite=_failed_to_connect(error)) from None
         self._record(since_ns, method, target, response.status_code)
+        note_response(method, path, response.status_code, response.headers)
         if not response.ok:
             outcome = response.headers.get(OUTCOME_HEADER, "")
             raise ApiError(response.status_code, response.text.strip(), f"{method} {self.url}{path}", outcome)

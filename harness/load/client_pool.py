@@ -11,10 +11,12 @@ from itertools import chain, takewhile
 
 from cutheal.clock import monotonic
 from cutheal.coroutines import resolve_awaitable
+from cutheal.harness.http.request_count import counting_requests
 from cutheal.harness.load.error_kinds import error_kind
 from cutheal.harness.load.load_client import LoadClient, LoadOperation
 from cutheal.harness.load.load_plan import LoadPlan, scheduled_times_s
 from cutheal.harness.load.samples import CompletedCall, SampleWriter
+from cutheal.harness.programs.rejections import rejection_of
 
 EXAMPLE_CHARS_MAX = 300
 
@@ -116,7 +118,10 @@ class ClientPool:
         sent_at = monotonic()
         kind = example = None
         try:
-            resolve_awaitable(self._operation(client))
+            with counting_requests() as requests:
+                result = resolve_awaitable(self._operation(client))
+            if rejection := rejection_of(result, requests):
+                kind, example = str(rejection.status), rejection.description[:EXAMPLE_CHARS_MAX]
         except Exception as error:
             if not client._is_failed_request(error):  # noqa: SLF001 - it is not meant for tests
                 raise

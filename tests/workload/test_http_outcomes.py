@@ -48,6 +48,7 @@ def outcome_of(node, functions, f, key):
 
 
 OTHER_NODE = "http://{s2.address}/"
+LOGIN_PAGES = ("/login", "/accounts/login/?next=/x", "/users/sign_in", "/wp-login.php", "/oauth2/start")
 
 
 @pytest.mark.parametrize(
@@ -60,6 +61,9 @@ OTHER_NODE = "http://{s2.address}/"
         (302, "//{s1.links[s2]}/", Indeterminate),
         (302, "http://s2:no-port/", Indeterminate),
         (301, "/moved", Refused),
+        *((302, page, Refused) for page in LOGIN_PAGES),
+        (303, "http://{s2.address}/login", Refused),
+        (302, "/authors/login-history", None),
         (302, "", None),
         (302, "/done", None),
         (303, "http://{s1.address}/done", None),
@@ -104,6 +108,7 @@ async def with_aiohttp(api, key, _value):
         (200, "", None),
         (303, "/done", None),
         (302, OTHER_NODE, Indeterminate),
+        (302, "/login", Indeterminate),
         (408, "", Indeterminate),
         (503, "", Indeterminate),
     ],
@@ -115,3 +120,28 @@ def test_a_returned_response_can_leave_the_outcome_open(nodes, write, status, lo
 @pytest.mark.parametrize(("write", "expected"), [(with_requests, None), (with_node_api, Indeterminate)])
 def test_a_307_is_acknowledged_only_if_the_client_repeats_the_write(nodes, write, expected):
     assert outcome_of(nodes[0], {"write": write}, "write", target_for(nodes, 307, OTHER_NODE)) is expected
+
+
+def without_result(api, key, _value):
+    api.put(key)
+
+
+def after_a_login(api, key, _value):
+    api.put(key)
+    api.put("/200-")
+
+
+@pytest.mark.parametrize(
+    ("write", "status", "location", "expected"),
+    [
+        (without_result, 302, "/login", Indeterminate),
+        (without_result, 308, "/with-a-slash/", Indeterminate),
+        (without_result, 303, "/done", None),
+        (after_a_login, 302, "/login", None),
+        (with_requests, 401, "", Indeterminate),
+    ],
+)
+def test_a_write_is_not_acknowledged_if_its_last_request_was_turned_away(
+    nodes, write, status, location, expected
+):
+    assert outcome_of(nodes[0], {"write": write}, "write", target_for(nodes, status, location)) is expected

@@ -19,6 +19,7 @@ from cutheal.harness.http.client import ApiError, HttpClient, Unreachable
 from cutheal.harness.http.request_count import counting_requests
 from cutheal.harness.programs.plan import NodePlan
 from cutheal.harness.programs.protocol import close_api, is_refusal
+from cutheal.harness.programs.rejections import rejection_of
 from cutheal.harness.programs.wrapped_errors import is_error_of
 from cutheal.harness.workload.clients.http_outcomes import asking, require_known_outcome
 from cutheal.harness.workload.clients.served_by import ServingNodeTracker
@@ -128,7 +129,7 @@ class FunctionClient:
             raise Refused(f"no connection to {self.asks}: {_describe(error)}") from None
         with counting_requests() as requests:
             try:
-                return self._resolve(function(self._connection, *arguments))
+                result = self._resolve(function(self._connection, *arguments))
             except Unreplicated:
                 raise
             except Refused as refused:
@@ -143,6 +144,9 @@ class FunctionClient:
                 error_type = Refused if self._had_no_effect(error, requests.started) else Indeterminate
                 self.close()
                 raise error_type(f"{self.asks}: {_describe(error)}") from None
+        if rejection := rejection_of(result, requests):  # An earlier request may have had an effect.
+            raise Indeterminate(f"{self.asks}: {rejection.description}")
+        return result
 
     def _had_no_effect(self, error: Exception, requests: int) -> bool:
         """Return whether an error proves that the whole operation had no effect, not just its last step."""

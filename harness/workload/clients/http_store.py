@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
@@ -11,6 +11,9 @@ from urllib.parse import quote
 
 from cutheal.harness.checkers.history import Json
 from cutheal.harness.http.client import ACCEPT_ANY, ApiError, HttpClient
+from cutheal.harness.http.request_count import Redirect
+from cutheal.harness.programs.rejections import login_rejection
+from cutheal.harness.programs.responses import url_of
 from cutheal.harness.workload.clients import REGISTER_MODELS, Functions, Store
 from cutheal.harness.workload.clients.http_outcomes import raise_if_redirected_away, require_known_outcome
 from cutheal.harness.workload.workload import Refused
@@ -19,7 +22,9 @@ _NOT_PERFORMED = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
 """These ask the client to repeat its request, wherever they lead."""
 
 _MOVED = (HTTPStatus.MOVED_PERMANENTLY, *_NOT_PERFORMED)
-"""On the same node, a 301 does so too. A 302 or 303 to that node follows a successful write."""
+"""On the same node, a 301 does so too. A 302 or 303 to that node follows a write, or asks for a login."""
+
+_REDIRECTS = range(HTTPStatus.MULTIPLE_CHOICES, HTTPStatus.BAD_REQUEST)
 
 _JSON_REQUEST = {**ACCEPT_ANY, "Content-Type": "application/json"}
 
@@ -115,6 +120,7 @@ def _change_quickly(change: Callable[..., None], path: str, api: HttpClient, key
     method, headers, body = request
     headers = {**headers, "User-Agent": default_user_agent()}
     reply = api._ask_keeping_cookies(method, target, headers, body)  # noqa: SLF001
+    _refuse_login(reply.status, reply.headers, target)
     raise_if_redirected_away(reply.status, reply.headers, api.url + target)
     if reply.status in _MOVED:
         raise Refused(f"{reply.status}, a redirect to {reply.headers.get('location')}")
@@ -130,8 +136,16 @@ def _json_header(api: object) -> dict[str, Any]:
     return {"headers": {"Content-Type": "application/json"}} if type(api) is HttpClient else {}
 
 
+def _refuse_login(status: int, headers: Mapping[str, str], url: str) -> None:
+    redirect = Redirect("", url, status, headers.get("location", ""))
+    if status in _REDIRECTS and (description := login_rejection(redirect)):
+        raise Refused(description)
+
+
 def _require_handled(response: Any) -> Any:
-    status = getattr(response, "status_code", None)
+    status: Any = getattr(response, "status_code", None)
+    if status in _REDIRECTS:
+        _refuse_login(status, response.headers, url_of(response))
     if status not in _NOT_PERFORMED:
         require_known_outcome(response)
     if status in _MOVED:

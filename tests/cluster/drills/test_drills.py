@@ -410,3 +410,22 @@ def test_a_gap_fails_the_test_and_is_in_the_table_but_a_fact_is_not(inner, monke
             "recovered, with unchecked-data",
         ]
         assert NO_WRITE_HELD not in text
+
+
+def make_login_wall(_node):
+    def app(environ, start_response):
+        is_write = environ["REQUEST_METHOD"] == "POST"
+        start_response("302 Found" if is_write else "200 OK", [("Location", "/login")])
+        return []
+
+    return app
+
+
+def test_a_call_that_is_redirected_to_a_login_page_has_failed(cluster_factory):
+    cluster = cluster_factory(nodes={"db": Redis(), "app": ExternalProgram(Wsgi(make_login_wall))})
+
+    def order():
+        cluster["app"].api.post("/orders")
+
+    with pytest.raises(Inconclusive, match="/login"):
+        cluster.drill("switchover", order, within_real_s=1)

@@ -7,13 +7,15 @@ the connection that the test has used before, and will use afterwards.
 import threading
 from collections.abc import Callable, Generator
 from contextlib import suppress
+from functools import partial
 
 from cutheal.clock import monotonic
 from cutheal.harness.checkers.history import Call, HistoryClosed, HistoryWriter, Kind
-from cutheal.harness.cluster.drills.calling.failures import failure_of, raised
+from cutheal.harness.cluster.drills.calling.failures import failure_of, raised, rejected
 from cutheal.harness.cluster.drills.calling.ledger import Ledger
 from cutheal.harness.cluster.drills.calling.user_function import UserFunction
 from cutheal.harness.cluster.drills.verdict.observations import CallerLog, EndedCall, Failure
+from cutheal.harness.http.request_count import RequestCount, counting_requests
 from cutheal.harness.machine.waits.interruption import CallBlocked
 from cutheal.harness.machine.waits.waiting import pause
 
@@ -89,7 +91,9 @@ class Caller:
         call = Call(f="add", key=WORK_KEY, value=number) if number else Call(f="call")
         self._writer.write(self._index, Kind.INVOKE, call)
         try:
-            failure, is_empty = self.function.call(_examine, *([number] if number else []))
+            with counting_requests() as requests:
+                arguments = [number] if number else []
+                failure, is_empty = self.function.call(partial(_examine, requests), *arguments)
         except CallBlocked:
             raise
         except Exception as error:  # noqa: BLE001 - any exception of the operation is a failed call
@@ -103,8 +107,8 @@ class Caller:
         self.busy_since = None
 
 
-def _examine(result: object) -> tuple[Failure | None, bool]:
+def _examine(requests: RequestCount, result: object) -> tuple[Failure | None, bool]:
     """Return the failure that a result reports, and whether the result is empty."""
     if isinstance(result, Generator):
         raise TypeError("the operation yields, so its body would never run; use return in place of yield")
-    return failure_of(result), type(result) in _PLAIN_TYPES and not result
+    return failure_of(result) or rejected(result, requests), type(result) in _PLAIN_TYPES and not result

@@ -4,6 +4,8 @@ from contextlib import suppress
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.cluster.drills.verdict.observations import Failure
+from cutheal.harness.http.request_count import RequestCount
+from cutheal.harness.programs.rejections import rejection_of
 
 MESSAGE_CHARS_MAX = 200
 FIRST_ERROR_STATUS = 400
@@ -19,6 +21,15 @@ def failure_of(result: object) -> Failure | None:
     if isinstance(status := _attribute(result, "returncode"), int) and status:
         return Failure(f"exit status {status}", f"returned exit status {status}")
     return Failure("False", "returned False") if result is False else None
+
+
+def rejected(result: object, requests: RequestCount) -> Failure | None:
+    """Return the failure of a call whose last request was not performed, as when it led to a login page."""
+    if rejection := rejection_of(result, requests):
+        return Failure(
+            f"status {rejection.status}", f"got {excerpt(rejection.description, MESSAGE_CHARS_MAX)}"
+        )
+    return None
 
 
 def _attribute(result: object, name: str) -> object:
