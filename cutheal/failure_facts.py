@@ -39,6 +39,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
         headline: The whole headline, if the exception already names the faults that matter.
         key: The first key that a replication check has found to be wrong.
         is_gap: Whether the exception says that the test has tested less than it asked for.
+        is_of_machine: Whether the headline names a problem of the machine, to which no fault adds anything.
     """
 
     wait: TimedOutWait | None = None
@@ -48,6 +49,7 @@ class FailureFacts(Struct, frozen=True, omit_defaults=True):
     headline: str | None = None
     key: str | None = None
     is_gap: bool = False
+    is_of_machine: bool = False
 
 
 def with_facts(error: E, **fields: object) -> E:

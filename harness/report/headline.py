@@ -61,6 +61,8 @@ def headline(
     record: RunRecord, timeline: Timeline | None = None, findings: Sequence[ReportFinding] = ()
 ) -> str:
     """Return one line that says what went wrong, and which faults were active at the time."""
+    if record.failure and record.failure.is_of_machine and record.failure.headline:
+        return record.failure.headline
     if timeline is None:
         timeline = Timeline(faults=fault_timeline.with_downtimes(record.faults, record))
     # An upgrade lasts for the rest of the run, so it gets a clause of its own instead of displacing a fault.

@@ -15,6 +15,7 @@ from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
 from cutheal.harness.http.client import ApiError, Unreachable
 from cutheal.harness.machine.containers.engine import NoContainers
+from cutheal.harness.machine.full_directory import full_directory
 from cutheal.harness.machine.logs.log_tail import lack_of_files
 from cutheal.harness.machine.loopback import exempt_loopback_from_proxy
 from cutheal.harness.machine.processes import LauncherDied, LaunchRefused, ProcessDied
@@ -104,7 +105,9 @@ def command_session(arguments: argparse.Namespace) -> Iterator[Session]:
         node_log_level=arguments.node_log_level,
     )
     try:
-        with closing(Session(options)) as session:
+        with _naming_full_directory(directory):
+            session = Session(options)
+        with closing(session), _naming_full_directory(directory):  # Closing frees the space.
             try:
                 yield session
             except Exception as failure:
@@ -113,6 +116,16 @@ def command_session(arguments: argparse.Namespace) -> Iterator[Session]:
                 raise
     finally:
         shutil.rmtree(directory, ignore_errors=True)  # It remains if the launcher failed to start.
+
+
+@contextmanager
+def _naming_full_directory(run_directory: Path) -> Iterator[None]:
+    try:
+        yield
+    except Exception as failure:
+        if problem := full_directory(run_directory, failure):
+            raise OSError(errno.ENOSPC, problem) from failure
+        raise
 
 
 def _temp_directory() -> Path:

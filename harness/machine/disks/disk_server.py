@@ -30,6 +30,7 @@ from cutheal.harness.machine.disks.recording.recorder import Occasion
 from cutheal.harness.machine.disks.simulated_disk import IoFault, SimulatedDisk
 from cutheal.harness.machine.disks.sync_interception import supervise
 from cutheal.harness.machine.event_loop import EventLoop
+from cutheal.harness.machine.full_directory import own_lack_of_space
 from cutheal.harness.machine.kernel import namespaces
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
 from cutheal.harness.machine.sockets.destination_watch import DestinationRecord
@@ -170,7 +171,12 @@ class DiskServer:
     def _use_recording(self, command: Mapping[str, Any]) -> Mapping[str, object]:
         self._flush_mapped_pages()  # otherwise a copy would lack them, or they would land in restored files
         names = set(os.listdir(self._backing))  # noqa: PTH208 - only the names are needed
-        response = self._recordings.execute(command)
+        try:
+            response = self._recordings.execute(command)
+        except OSError as error:
+            if lack := own_lack_of_space(error):
+                raise ValueError(lack) from None
+            raise
         if (
             command["how"] in REPLACING_COMMANDS
         ):  # A container's mount, with its caches, may outlive its node.

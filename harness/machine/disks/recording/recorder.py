@@ -20,6 +20,7 @@ from cutheal.harness.machine.disks.recording.request_log import SYNC_ALL, Logged
 from cutheal.harness.machine.disks.recording.request_steps import STEP_OPCODES, StepNames
 from cutheal.harness.machine.disks.recording.steps import Action, Step
 from cutheal.harness.machine.disks.simulated_disk import SimulatedDisk
+from cutheal.harness.machine.full_directory import own_lack_of_space
 
 ENTRY_OPCODES = frozenset(
     {Opcode.LOOKUP, Opcode.CREATE, Opcode.TMPFILE, Opcode.MKDIR, Opcode.MKNOD, Opcode.SYMLINK, Opcode.LINK}
@@ -181,6 +182,7 @@ class Recorder:
         except _LimitReached as limit:
             self.problem = self.problem or str(limit)
         except OSError as error:
-            self.problem = self.problem or f"its recording in {self.directory} cannot be written: {error}"
+            reason = own_lack_of_space(error) or error
+            self.problem = self.problem or f"its recording in {self.directory} cannot be written: {reason}"
             with suppress(OSError):  # The node's own files need the space.
                 os.truncate(self.directory / REQUESTS_FILE, 0)
