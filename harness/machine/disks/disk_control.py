@@ -1,5 +1,6 @@
 """The test's side of a simulated disk: the methods of `node.disk`, and the objects that they return."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from threading import Lock
@@ -277,7 +278,9 @@ class DiskControl:
         lost = msgspec.convert(self._control.request(do="lose_power", seed=seed), LostPower)
         had_no_effect = not lost and not self.counts().writes
         detail = "nothing was ever written to its disk" if had_no_effect else describe_loss(lost)
-        facts = FaultFacts(FaultKind.POWER_LOSS, nodes=(self._node,), detail=detail, loses_data=bool(lost))
+        # Headlines repeat the facts, so only the description lists the files.
+        counts = describe_loss(lost, lists_files=False) if lost else detail
+        facts = FaultFacts(FaultKind.POWER_LOSS, nodes=(self._node,), detail=counts, loses_data=bool(lost))
         description = f"{self._node} lost power: {detail}"
         if lost and self.sync_warning:
             description += f"; {self.sync_warning}"
@@ -329,7 +332,7 @@ class DiskControl:
         record_instant_fault(description, self._note, facts=FaultFacts(FaultKind.OTHER, nodes=(self._node,)))
 
 
-def describe_loss(lost: LostPower) -> str:
+def describe_loss(lost: LostPower, *, lists_files: bool = True) -> str:
     """Return a summary such as "3 writes lost (2 in wal, 1 in index)"."""
     if not lost:
         return "nothing was lost, because all data had reached the disk"
@@ -338,11 +341,22 @@ def describe_loss(lost: LostPower) -> str:
         writes = pluralize(sum(loss.writes for loss in lost.files.values()), "write")
         in_part = " in part" if any(loss.blocks_kept for loss in lost.files.values()) else ""
         files = _abbreviate([f"{loss.writes} in {path}" for path, loss in lost.files.items()])
-        parts.append(f"{writes} lost{in_part} ({files})")
+        parts.append((f"{writes} lost{in_part}", files))
     if lost.names:
-        changes = _abbreviate([" ".join(change) for change in lost.names])
-        parts.append(f"{pluralize(len(lost.names), 'directory change')} undone ({changes})")
-    return "; ".join(parts)
+        parts.append((f"{pluralize(len(lost.names), 'directory change')} undone", _list_changes(lost)))
+    return "; ".join(f"{count} ({files})" if lists_files else count for count, files in parts)
+
+
+def _list_changes(lost: LostPower) -> str:
+    """List each kind of change once. The creation of a file that has lost writes does not name it again."""
+    created = {("made", path) for path in lost.files}.intersection(lost.names)
+    times = Counter(" ".join(change) for change in lost.names if change not in created)
+    changes = [change if count == 1 else f"{change} {count} times" for change, count in times.items()]
+    if len(created) == len(lost.files) == 1:
+        changes.append("made that file")
+    elif created:
+        changes.append(f"made {len(created)} of those files")
+    return _abbreviate(changes)
 
 
 def _describe_positions(positions: Sequence[FilePosition]) -> str:

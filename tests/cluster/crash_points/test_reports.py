@@ -186,3 +186,23 @@ def test_ctrl_c_in_the_loop_leaves_no_process_and_no_mount(inner):
     assert len(processes) >= 4
     assert psutil.wait_procs(processes, timeout=60)[1] == []
     assert str(inner.temporary) not in Path("/proc/self/mountinfo").read_text()
+
+
+def test_a_failure_lists_the_files_of_a_power_loss_once(inner):
+    result = inner(
+        test="""
+        from pathlib import Path
+        from cutheal import ExternalProgram, Wsgi
+
+        def make_app(node):
+            Path(node.data_dir, "ledger").write_text("1")
+            return lambda environ, start_response: start_response("200 OK", []) or []
+
+        @pytest.mark.cluster(program=ExternalProgram(Wsgi(make_app)), nodes=1, disk=True)
+        def test_power(cluster):
+            cluster["s1"].lose_power()
+            assert False
+        """
+    )
+    result.assert_outcomes(failed=1)
+    assert result.stdout.str().count("ledger") == 1
