@@ -170,4 +170,5 @@ def _finding(
         what=f"{what}: {format_values(elements)}",
         operations=distinct[: MAX_EVIDENCE + 1],
         count=len(elements),
+        lists_elements=True,
     )

@@ -10,6 +10,9 @@ from cutheal.excerpt import pluralize, printable
 from cutheal.harness.checkers.formatting import explain_first, format_key, format_operation, one_line_summary
 from cutheal.harness.checkers.operation import ABSENT, Operation, Value
 
+EXAMPLES_MAX = 4
+"""A message has so many operations of the first finding that lists elements, for each kind of anomaly."""
+
 
 class Verdict(StrEnum):
     """Whether a history has the property that was checked.
@@ -117,6 +120,7 @@ class Finding:
         is_cycle: Whether the operations form a dependency cycle. `what` then calls them T1, T2 and so on.
         kind: The kind of anomaly.
         count: How many elements are affected, including those that `operations` omits.
+        lists_elements: Whether `what` lists the elements, so that the operations are only examples.
     """
 
     key: Value
@@ -125,6 +129,7 @@ class Finding:
     is_cycle: bool = False
     kind: Anomaly = Anomaly.OTHER
     count: int = 1
+    lists_elements: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -154,7 +159,16 @@ class Conclusion:
         return one_line_summary(self.verdict, details or [self.open or pluralize(self.checked, "operation")])
 
     def __str__(self) -> str:
-        return "\n".join(explain_first(self.findings, explain_finding)) or repr(self)
+        explained = set[Anomaly]()
+
+        def explain(finding: Finding) -> str:
+            if not finding.lists_elements:
+                return explain_finding(finding)
+            is_first = finding.kind not in explained
+            explained.add(finding.kind)
+            return explain_finding(finding, EXAMPLES_MAX) if is_first else summarize_finding(finding)
+
+        return "\n".join(explain_first(self.findings, explain)) or repr(self)
 
 
 def conclude(
@@ -181,10 +195,13 @@ def summarize_finding(finding: Finding) -> str:
     return description if finding.key is ABSENT else f"{format_key(finding.key)}: {description}"
 
 
-def explain_finding(finding: Finding) -> str:
-    """Return the summary of a finding, followed by one line for each of its operations."""
+def explain_finding(finding: Finding, operations_max: int | None = None) -> str:
+    """Return the summary of a finding, and a line for each operation, or for the first few and the last."""
     lines = [f"{summarize_finding(finding)}:"]
-    for number, operation in enumerate(finding.operations, start=1):
+    operations = finding.operations
+    if operations_max and len(operations) > operations_max:
+        operations = (*operations[: operations_max - 1], operations[-1])
+    for number, operation in enumerate(operations, start=1):
         name = f"T{number}: " if finding.is_cycle else ""
         lines.append(f"    {name}{format_operation(operation)}")
     return "\n".join(lines)
