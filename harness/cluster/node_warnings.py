@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from cutheal.clock import monotonic
 from cutheal.harness.cluster.nodes.node import Node
 from cutheal.harness.cluster.shared_files import describe_shared_files
 from cutheal.harness.programs.protocol import names_of_container
@@ -13,12 +14,14 @@ class NodeWarnings:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
+        self._all_nodes: list[Node] = []
         self._nodes: list[Node] = []
         self._started_ns = self._ready_ns = 0
         self.has_lost_thread = False
 
     def watch(self, node: Node) -> None:
         """Include a node that has not been started yet."""
+        self._all_nodes.append(node)
         if node.lifecycle.is_users:
             self._nodes.append(node)
 
@@ -41,6 +44,8 @@ class NodeWarnings:
 
     def before_fault(self) -> None:
         """Note that a fault is about to begin."""
+        for node in self._all_nodes:
+            node.state.fault_marks.append((monotonic(), node.log.last_complete_line_offset()))
         for node in self._nodes:
             node.lifecycle.journal.before_fault()
 

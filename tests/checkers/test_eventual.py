@@ -131,6 +131,7 @@ def test_only_a_promise_that_would_excuse_a_finding_is_named(arguments, conflict
     history = history_of(script, conflicts=conflicts)
     excuses = excuses_for(check_eventual(history).findings, history)
     assert re.findall(r'\w+=[\w"]+', " ".join(excuses)) == arguments
+    assert excuses_for(check_eventual(history).findings, history, guaranteed=["conflicts", "durable"]) == []
 
 
 @pytest.mark.parametrize(
@@ -139,6 +140,7 @@ def test_only_a_promise_that_would_excuse_a_finding_is_named(arguments, conflict
         ("Refused", "latest", "s1 write a; s2 delete; end a"),
         ("delete=", "any", "s1 write a; s2 delete!; end -"),
         (None, "latest", "s1 write a; s2 read a; s2 delete; end a"),
+        (None, "latest", "s1 write a; s2 delete; end a; s1 write b other; s1 delete - other; end b other"),
         (None, "any", "s1 write a; s2 read a; s2 delete!; end -"),
         (None, "any", "s1 write a; s1 delete!; end -"),
     ],

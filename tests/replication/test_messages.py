@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from cutheal import LONG_SCENARIOS, SCENARIOS, read_history
+from cutheal import LONG_SCENARIOS, SCENARIOS, ConditionNotMet, read_history
 from cutheal.fixtures.reporting import replication_table
 from cutheal.harness.cluster.replication import progress
 from cutheal.harness.cluster.replication.fault_kinds import SCENARIOS_BY_KIND
@@ -136,6 +136,22 @@ def test_a_failure_begins_with_a_stuck_node_and_quotes_the_logs(cluster, reads):
     assert ("own contents" in message) is (reads == "of_s1")
     assert re.search(r"s3 .*\n +\d+ times: pull \d+ failed", message)
     assert re.search(r"leader s1 .*\n +\d+ times: warning: s3 is behind", message)
+
+
+@on_store(quirks.WarnsAndServesNoReads)
+def test_a_failure_quotes_the_one_warning_and_no_harmless_line(cluster):
+    message = failure_of(cluster, "crash_in_partition", stories=["create"])
+    assert "orphaned" in message
+    assert "route is up" not in message
+
+
+@on_store(quirks.WarnsAndDiscardsItsData)
+def test_other_failures_quote_a_new_warning_too(cluster):
+    with pytest.raises(ValueError, match="durable=False") as refusal:
+        cluster.check_replication("partition", KEYS, for_s=0.2, within_s=1)
+    assert "orphaned" in str(refusal.value)
+    with pytest.raises(ConditionNotMet, match="orphaned"):
+        cluster.wait_until(lambda: 1, 2, within_s=0.1)
 
 
 @on_store(quirks.KeepsDeletesToItselfAfterACut)

@@ -3,9 +3,9 @@
 Advice that is followed hides the finding, so each kind is given only with evidence from the history.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import chain, islice
+from itertools import chain, dropwhile, islice
 
 from cutheal.excerpt import excerpt
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
@@ -22,8 +22,22 @@ Subhistory = Sequence[Operation]
 _RESPONSE_CHARS_MAX = 240
 
 
-def excuses_for(findings: Sequence[Finding], history: History) -> list[str]:
-    """Return the advice for some findings. An argument is named only if it would excuse all of them."""
+def excuses_for(
+    findings: Sequence[Finding],
+    history: History,
+    *,
+    others: Sequence[Finding] = (),
+    guaranteed: Collection[str] = (),
+) -> list[str]:
+    """Return the advice for some findings. An argument is named only if it would excuse all of them.
+
+    Args:
+        findings: The findings.
+        history: The history that has them.
+        others: Further findings of the same check. A deleted key among them has to be explained too.
+        guaranteed: The promises that the system itself makes, "conflicts" or "durable". To weaken one of
+            those would only hide a bug or an unsafe setting.
+    """
     if not findings:
         return []
     by_key = group_map_operations(history.operations)
@@ -31,22 +45,36 @@ def excuses_for(findings: Sequence[Finding], history: History) -> list[str]:
     stated = Circumstances.of(history)
     any_wins = stated._replace(latest_wins=False)
 
+    with_deletes = [by_key[other.key] for other in others if _has_later_delete(by_key[other.key])]
+    deletes = [next(_misleading_deletes(each, stated), None) for each in (*subhistories, *with_deletes)]
     explanations = chain(
-        (text for subhistory in subhistories for text in _misleading_deletes(subhistory, stated)),
+        filter(None, deletes) if all(deletes) else (),
         (text for subhistory in subhistories for text in _misleading_refusals(subhistory, stated)),
     )
     excuses = list(islice(explanations, 1))
-    if all(_is_legal(subhistory, any_wins) for subhistory in subhistories):
+    may_conflict = "conflicts" not in guaranteed
+    if may_conflict and all(_is_legal(subhistory, any_wins) for subhistory in subhistories):
         excuses.append('If either of two writes that did not see each other may win, pass conflicts="any".')
-    elif history.promises.conflicts != "avoid" and all(
-        ChangeOrder(subhistory, any_wins).has_conflict() for subhistory in subhistories
+    elif (
+        may_conflict
+        and history.promises.conflicts != "avoid"
+        and all(ChangeOrder(subhistory, any_wins).has_conflict() for subhistory in subhistories)
     ):
         excuses.append(
             'If your application never changes a key on two nodes at once, pass conflicts="avoid".'
         )
-    if history.promises.durable and _were_never_saved(findings, by_key, history):
+    if (
+        history.promises.durable
+        and "durable" not in guaranteed
+        and _were_never_saved(findings, by_key, history)
+    ):
         excuses.append("If a node is not meant to keep its data when it is killed, pass durable=False.")
     return excuses
+
+
+def _has_later_delete(subhistory: Subhistory) -> bool:
+    """Return whether a key was deleted after a write. The delete with which a key begins does not count."""
+    return any(operation.f == "delete" for operation in dropwhile(lambda each: each.f != "write", subhistory))
 
 
 def _is_legal(subhistory: Subhistory, circumstances: Circumstances) -> bool:

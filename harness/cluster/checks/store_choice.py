@@ -24,7 +24,7 @@ A *system* is a `DistributedSystem`, such as `Etcd`, whose nodes in a cluster ar
 a connection, functions for some models, and perhaps a `ReplicatedStore`. nodecore is the default program.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -82,6 +82,7 @@ class StoreChoice:
         declared: What the system declares about its store. It is None unless rule 1 has applied.
         uses_declared_client: Whether the test has replaced neither the connection nor an operation of that.
         setup_connect: Opens the connection for `setup`, if that differs from the others.
+        system_store: What the nodes' system declares about its store of keys, whichever rule has applied.
     """
 
     nodes: list[Node]
@@ -92,6 +93,22 @@ class StoreChoice:
     declared: ReplicatedStore | None = None
     uses_declared_client: bool = False
     setup_connect: Connect | None = None
+    system_store: ReplicatedStore | None = None
+
+    @property
+    def guaranteed(self) -> list[str]:
+        """The promises that the system itself makes, and that no advice may weaken."""
+        store = self.system_store
+        holds = {
+            "durable": store and store.durable,
+            "conflicts": store and store.conflicts == "latest" and self.uses_declared_client,
+        }
+        return [promise for promise, is_made in holds.items() if is_made]
+
+    @property
+    def known_losses(self) -> Mapping[str, str]:
+        """How the system's design or settings lose changes, for each event."""
+        return self.system_store.known_losses if self.system_store else {}
 
     @property
     def routes_by_key(self) -> bool:
@@ -159,11 +176,17 @@ def choose_store(roster: Roster, arguments: StoreArguments) -> StoreChoice:
         return StoreChoice(targets, program_connect, given)
 
     if arguments.store or (given and model not in clients.store):  # Rule 4
-        return StoreChoice(targets, clients.connect, given)
+        return StoreChoice(targets, clients.connect, given, system_store=clients.replicated)
 
     if model in clients.store:  # Rule 5
         functions = {**clients.store[model], **given}
-        return StoreChoice(targets, connect or clients.connect, functions, is_log=clients.is_log)
+        return StoreChoice(
+            targets,
+            connect or clients.connect,
+            functions,
+            is_log=clients.is_log,
+            system_store=clients.replicated,
+        )
 
     if arguments.is_replication:
         other_check = 'use cluster.check("set"), or ' if "set" in clients.store else ""
@@ -251,6 +274,7 @@ def _declared_choice(
         given if given.keys() >= set(FUNCTIONS) else {**declared.functions, **given},
         is_durable=declared.durable,
         declared=declared,
+        system_store=declared,
         uses_declared_client=not connect and given.keys().isdisjoint(FUNCTIONS),
         setup_connect=clients.connect if needs_patience and not connect else None,
     )

@@ -11,7 +11,7 @@ from cutheal.harness.cluster.nodes.client import NodeClient
 from cutheal.harness.cluster.nodes.clock import NodeClock
 from cutheal.harness.faults.active import FaultCallback
 from cutheal.harness.faults.cause import current_cause, in_maintenance
-from cutheal.harness.machine.logs.logs import LogFollower
+from cutheal.harness.machine.logs.logs import LogFollower, Mark
 from cutheal.harness.machine.logs.node_log import NodeLog
 from cutheal.harness.machine.processes import Process
 from cutheal.harness.machine.processes.process import ProcessState
@@ -42,6 +42,8 @@ class NodeState:
     """Whether the node runs an external command, whose server may not be the process that we started."""
     is_told_port = False
     """Whether the arguments, variables or files of its process have its port."""
+    disturbed = False
+    """Whether anything has been done to the node since its first start."""
 
     def __init__(
         self,
@@ -65,8 +67,6 @@ class NodeState:
         """Every state that the node has been in, with the CLOCK_MONOTONIC time at which it began."""
         self.on_change: Callable[[], None] = lambda: None
         """Called after each change of `condition`."""
-        self.disturbed = False
-        """Whether anything has been done to the node since its first start."""
         self.power_seeds: list[int | None] = []
         """The seed of each power loss so far."""
         self.working_directory: str | None = None
@@ -99,6 +99,8 @@ class NodeState:
         self.restarting = Lock()  # held while the restart policy checks the state of the node and starts it
         self.client = NodeClient()
         self.log_start = log.mark()
+        self.fault_marks: list[tuple[float, Mark]] = []
+        """The CLOCK_MONOTONIC time just before each fault of the cluster, and the end of the log then."""
         self.log_searches: dict[str, LogFollower | None] = {}
         """The ongoing search for each pattern of `has_logged`, or None once it has been found."""
 
@@ -166,10 +168,15 @@ class NodeState:
             searches[pattern] = None
         return searches[pattern] is None
 
+    def first_fault_mark(self, since: float) -> Mark | None:
+        """Return where the log ended at the first fault after a CLOCK_MONOTONIC time, if there was one."""
+        return next((mark for time, mark in self.fault_marks if time >= since), None)
+
     def clear_history(self) -> None:
         """Discard the record of what was done to the node, and the client that the last test used."""
         self.conditions[:] = [(monotonic(), self.condition)]
         self.causes.clear()
+        self.fault_marks.clear()
         self.maintenance_times.clear()
         self.wipe_times.clear()
         self.power_seeds.clear()

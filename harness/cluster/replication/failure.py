@@ -1,19 +1,20 @@
 """The message of a failed replication check: what went wrong, and the stories that show it."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import groupby
+from itertools import chain, groupby
 from textwrap import wrap
 
 from cutheal.excerpt import LINE_CHARS_MAX, WRAP_COLUMNS, excerpt, pluralize
 from cutheal.failure_facts import with_facts
 from cutheal.harness.checkers import Anomaly, Finding, Operation, Value
 from cutheal.harness.checkers.eventual.checker import describe_ending, describe_problems, describe_value
-from cutheal.harness.checkers.eventual.excuses import excuses_for, exits_of
+from cutheal.harness.checkers.eventual.excuses import excuses_for
 from cutheal.harness.checkers.eventual.key_timeline import narrate
 from cutheal.harness.checkers.eventual.legal_values import ChangeOrder, Circumstances
 from cutheal.harness.checkers.formatting import abbreviate, explain_first
 from cutheal.harness.checkers.grouping import final_reads, group_map_operations, successful
 from cutheal.harness.checkers.history import History
+from cutheal.harness.cluster.checks.known_losses import explain_losses, is_loss
 from cutheal.harness.cluster.replication.moments import Event
 from cutheal.harness.cluster.replication.store import CALL, CheckedStore
 from cutheal.harness.cluster.replication.stories import LOAD_STORIES, PROBE
@@ -66,6 +67,7 @@ def failure_with_stories(
     problems = describe_problems(findings, history)
     headline = f"{suspects.preamble}{problems[findings[0].kind].capitalize()} {store.moment}"
     known_losses = _known_losses(store, history, findings)
+    is_explained = bool(known_losses) and all(map(is_loss, findings))
     lines: list[str] = []
     for kind, group in groupby(findings, lambda finding: finding.kind):
         of_kind = list(group)
@@ -76,14 +78,16 @@ def failure_with_stories(
         lines += _tell_stories(store, history, [str(finding.key) for finding in of_kind])
         if kind is Anomaly.DIVERGED:
             lines += _paragraph(_explain_divergence(store, do_contents_differ=do_contents_differ))
-        for excuse in () if known_losses else excuses_for(of_kind, history):
-            lines += _paragraph(excuse)
-    if not known_losses and _fails_only_with_deletes(findings, subhistories):
+        if not is_explained:
+            for excuse in excuses_for(of_kind, history, others=findings, guaranteed=store.choice.guaranteed):
+                lines += _paragraph(excuse)
+    if not is_explained and _fails_only_with_deletes(findings, subhistories):
         lines.append("  Keys that were only written are correct.")
-    for excuse in known_losses or (
-        *_only_some_nodes_replicate(store, history, subhistories),
-        *_primary_stays_empty(store, history),
-    ):
+    on_nodes = chain(
+        _only_some_nodes_replicate(store, history, subhistories), _primary_stays_empty(store, history)
+    )
+    # A system's own client already knows which nodes take writes.
+    for excuse in chain(known_losses, () if is_explained or store.choice.uses_declared_client else on_nodes):
         lines += _paragraph(excuse)
     return _failure(store, headline, lines, [str(finding.key) for finding in findings])
 
@@ -104,7 +108,7 @@ def describe_shown(shown_by_key: Mapping[str, Mapping[str, Value]]) -> list[str]
 
 def explain_moment(store: CheckedStore) -> list[str]:
     """Return the system's own explanations for any failure at this moment, such as an unsafe setting."""
-    losses = store.choice.declared.known_losses if store.choice.declared else {}
+    losses = store.choice.known_losses
     events = _LOSS_EVENTS.get(store.moment.event, ())
     return list(dict.fromkeys(losses[event] for event in events if event in losses))
 
@@ -124,17 +128,9 @@ def explanation_lines(store: CheckedStore) -> list[str]:
 
 def _known_losses(store: CheckedStore, history: History, findings: Sequence[Finding]) -> list[str]:
     """Return the system's own explanations for lost changes, for the events that this check has had."""
-    are_losses = all(finding.kind in (Anomaly.LOST, Anomaly.RESURRECTED) for finding in findings)
-    if not (store.choice.declared and are_losses):
-        return []
-    wipe_times_ns = {wipe.time_ns for wipe in history.wipes}
-    has_happened = {
-        "failover": store.parts.leaders.has_changed_since(store.began),
-        "restart": any(time_ns not in wipe_times_ns for time_ns, _ in exits_of(history)),
-        "wipe": bool(wipe_times_ns),
-    }
-    texts = (text for event, text in store.choice.declared.known_losses.items() if has_happened.get(event))
-    return [text for text in dict.fromkeys(texts) if text not in explain_moment(store)]
+    has_failed_over = bool(store.choice.known_losses) and store.parts.leaders.has_changed_since(store.began)
+    texts = explain_losses(store.choice.known_losses, findings, history, has_failed_over=has_failed_over)
+    return [text for text in texts if text not in explain_moment(store)]
 
 
 def _failure(store: CheckedStore, problem: str, lines: list[str], keys: Sequence[str]) -> AssertionError:

@@ -81,7 +81,7 @@ def _try_within_limit(store: CheckedStore, name: str, step: Callable[[], object]
         return None
     left_s = timeout_s - patience_s
     waited, left = store.format_duration(monotonic() - began), f"{left_s:.0f} s"
-    logs = list(quote_logs(store, Suspects([node.name for node in store.nodes])))
+    logs = quote_logs(store, Suspects([node.name for node in store.nodes]))
     _, comparison = _compare_data(store)
     store.progress.report_details(
         f"waiting for {name} after {waited}; a slow server gets another {left}", [*logs, *comparison]

@@ -31,7 +31,7 @@ class RepeatedLine(NamedTuple):
     @property
     def shape(self) -> str:
         """What all of those lines have in common."""
-        return _shape(self.text)
+        return shape_of(self.text)
 
     @property
     def trouble_words(self) -> int:
@@ -44,14 +44,15 @@ def repeated_lines(log: LogFile, since: Mark, count: int, times_min: int = 1) ->
 
     Otherwise an access log would push them out.
     """
-    shapes = [(_shape(line), line) for line in map(str.strip, _recent_lines(log, since)) if line]
+    shapes = [(shape_of(line), line) for line in map(str.strip, _recent_lines(log, since)) if line]
     times, latest = Counter(shape for shape, _ in shapes), dict(shapes)
     frequent = (shape for shape in times if times[shape] >= times_min)
     ranked = sorted(frequent, key=lambda shape: (not _TROUBLE.search(shape), -times[shape]))
     return [RepeatedLine(latest[shape], times[shape]) for shape in ranked[:count]]
 
 
-def _shape(line: str) -> str:
+def shape_of(line: str) -> str:
+    """Return a line without the numbers in which its repetitions differ."""
     return _VARYING.sub("0", line)
 
 

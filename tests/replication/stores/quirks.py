@@ -429,6 +429,30 @@ class StopsPullingAfterACut(RemembersACut):
         super().sync(peer)
 
 
+class WarnsAndDiscardsItsData(InMemory):
+    """Warns once when it is restarted, and is talkative from then on."""
+
+    def start(self):
+        marker = self.directory.with_name(f"{self.name}.started")
+        self.is_restarted = marker.exists()
+        marker.touch()
+        if self.is_restarted:
+            print("[WRN] the bucket looks orphaned, removing it", flush=True)
+        return super().start()
+
+    def sync(self, peer):
+        super().sync(peer)
+        if self.is_restarted:
+            print("[INF] route is up", flush=True)
+
+
+class WarnsAndServesNoReads(WarnsAndDiscardsItsData):
+    def read(self, key):
+        if self.is_restarted:
+            raise Unavailable("no bucket")
+        return super().read(key)
+
+
 class StopsPullingAndReadsElsewhere(StopsPullingAfterACut):
     def read(self, key):
         return self.call("s1", "read", key=key) if self.was_cut_off else super().read(key)
