@@ -1,5 +1,6 @@
 """etcd."""
 
+import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -54,11 +55,17 @@ LOSS_WITHOUT_SYNC = (
 )
 
 SNAPSHOT_COUNT_MAX = 1000
-"""A leader keeps 5,000 entries before its last snapshot, and the largest backlog of a check has 6,000."""
+CATCH_UP_ENTRIES = 5000
+"""A leader keeps so many entries before its last snapshot, and the largest backlog of a check has 6,000."""
+
+CATCH_UP_SETTINGS = ("snapshot-catchup-entries", "experimental-snapshot-catchup-entries")
+
+FREQUENT_COMPACTION_SINCE = (3, 6)
+"""From this version on, a member drops older entries after every 100, whatever `snapshot-count` is."""
 
 NO_SNAPSHOTS = (
     "catching up from a snapshot, because etcd keeps more entries than a check writes; to test that, run the "
-    'long scenarios with settings={"snapshot-count": 300}'
+    "long scenarios with settings={}"
 )
 
 START = """#!/bin/sh
@@ -227,12 +234,21 @@ class Etcd(ReadyMade):
                 "etcd lets an empty member join only while a majority of the others is connected to it",
             ),
             known_losses={"power_loss": LOSS_WITHOUT_SYNC} if is_on(self._setting("unsafe-no-fsync")) else {},
-            left_out=[]
-            if 0 < (as_count(self._setting("snapshot-count")) or 0) <= SNAPSHOT_COUNT_MAX
-            else [NO_SNAPSHOTS],
+            left_out=self._left_out(),
         )
         store = {"set": _refusing_without_login(elements), "register": _refusing_without_login(register)}
         return Clients(connect=connect, store=store, replicated=replicated)
+
+    def _left_out(self) -> list[str]:
+        """Return the entries of `ReplicatedStore.left_out`."""
+        too_high = [
+            name for name in CATCH_UP_SETTINGS if (as_count(self._setting(name)) or 0) > CATCH_UP_ENTRIES
+        ]
+        remedies = dict.fromkeys(too_high, CATCH_UP_ENTRIES)
+        has_low_count = 0 < (as_count(self._setting("snapshot-count")) or 0) <= SNAPSHOT_COUNT_MAX
+        if not has_low_count and self.installation().version < FREQUENT_COMPACTION_SINCE:
+            remedies["snapshot-count"] = 300
+        return [NO_SNAPSHOTS.format(json.dumps(remedies))] if remedies else []
 
 
 class _PassingLoginRefusal:

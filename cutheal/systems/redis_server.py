@@ -55,6 +55,14 @@ LOSS_WITHOUT_SYNC = (
     "A power loss discards the writes that were not synced, and a kill those that were waiting for a slow "
     f'sync. The setting "appendfsync": "always" prevents both. {ONLY_FAILOVER_REMAINS}'
 )
+LOSS_WITHOUT_LOG = (
+    "A power loss discards the writes since the last snapshot. The settings "
+    f'"appendonly": True and "appendfsync": "always" prevent that. {ONLY_FAILOVER_REMAINS}'
+)
+LOSS_IN_REWRITE = (
+    "Redis syncs nothing while it rewrites its log or saves a snapshot, so a power loss discards the writes "
+    'of that time. The setting "no-appendfsync-on-rewrite": False prevents that.'
+)
 LOSS_IN_RESTART = (
     "A primary that is killed returns without its data, and its replicas then copy it. The settings "
     f'"appendonly": True and "appendfsync": "always" prevent that. {ONLY_FAILOVER_REMAINS}'
@@ -195,9 +203,14 @@ class RedisServer(WithAccount):
             losses = {event: text for event, text in losses.items() if event != "restart"}
         elif self._is_unknown("appendonly"):
             left_out = [*left_out, UNKNOWN_DURABILITY]
-        if str(self._setting("appendfsync")).lower() != "always":
-            events = ("restart", "power_loss") if is_durable else ("power_loss",)
-            losses = {**losses, **dict.fromkeys(events, LOSS_WITHOUT_SYNC)}
+        if not is_durable:
+            losses = {**losses, "power_loss": LOSS_WITHOUT_LOG}
+        elif str(self._setting("appendfsync")).lower() != "always":
+            losses = {**losses, **dict.fromkeys(("restart", "power_loss"), LOSS_WITHOUT_SYNC)}
+        if is_on(self._setting("no-appendfsync-on-rewrite")):
+            # The text about `appendfsync` is then that of "restart", which a power loss shows too.
+            other = [] if is_durable else [LOSS_WITHOUT_LOG]
+            losses = {**losses, "power_loss": " ".join([*other, LOSS_IN_REWRITE])}
         return ReplicatedStore(
             functions={
                 "write": lambda client, key, value: call(client, "SET", key, value),

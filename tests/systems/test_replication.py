@@ -148,6 +148,31 @@ def test_a_system_says_what_it_leaves_out_until_a_setting_changes_that(system, s
     assert not replace(system, settings=changed).clients().replicated.left_out
 
 
+def test_etcd_leaves_out_snapshots_only_while_its_version_or_a_setting_keeps_the_entries(monkeypatch):
+    installed = require(Etcd()).installation()
+    monkeypatch.setattr(Etcd, "installation", lambda _: replace(installed, version=(3, 6, 0)))
+    assert not Etcd().clients().replicated.left_out
+    [text] = Etcd(settings={"snapshot-catchup-entries": 20_000}).clients().replicated.left_out
+    assert "snapshot-catchup-entries" in text
+    assert "snapshot-count" not in text
+
+
+def test_postgres_that_commits_asynchronously_is_told_the_setting_and_not_to_drop_its_promise(
+    cluster_factory,
+):
+    settings = {"synchronous_commit": "off", "wal_writer_delay": "10s"}
+    cluster = cluster_factory(program=require(Postgres(nodes=1, settings=settings)))
+
+    def commit_and_kill():
+        with cluster.check("set", within_s=4) as clients:
+            cluster.wait_until(lambda: clients.acknowledged > 5, True, within_s=60)
+            clients.stop()
+            cluster.nodes[0].restart()
+
+    with pytest.raises(AssertionError, match='"synchronous_commit": "on"'):
+        commit_and_kill()
+
+
 def test_what_a_system_leaves_out_is_a_fact_and_no_note(cluster_factory):
     cluster = cluster_factory(program=require(Etcd()))
     assert cluster.check_replication("no_fault", **BRIEFLY).notes == []
@@ -163,8 +188,23 @@ def test_what_a_system_leaves_out_is_a_fact_and_no_note(cluster_factory):
         (Postgres(nodes=3), "failover", SYNCHRONOUS),
         (RedisSentinel(nodes=3), "restart", APPEND_ONLY),
         (Redis(nodes=3, settings={"appendonly": True}), "restart", {"appendfsync": "always"}),
+        (Redis(nodes=3), "power_loss", APPEND_ONLY),
+        (
+            Redis(nodes=3, settings={**APPEND_ONLY, "no-appendfsync-on-rewrite": "yes"}),
+            "power_loss",
+            {"no-appendfsync-on-rewrite": False},
+        ),
     ],
-    ids=["mysql", "mysql_logs", "patroni", "postgres", "sentinel", "redis"],
+    ids=[
+        "mysql",
+        "mysql_logs",
+        "patroni",
+        "postgres",
+        "sentinel",
+        "redis",
+        "redis_snapshots",
+        "redis_rewrite",
+    ],
 )
 def test_the_advised_settings_are_exactly_those_that_the_scenarios_are_run_with(system, event, advised):
     text = require(system).clients().replicated.known_losses[event]
