@@ -40,6 +40,10 @@ class Heal(ClusterCommand, frozen=True, kw_only=True, tag="heal"):
 
     fault: int = 0
 
+    def __post_init__(self) -> None:
+        if self.fault < 0:
+            raise ValueError(f"fault: expected the number of a fault, which is positive, got {self.fault}")
+
 
 _IN_ORDER_OF_HELP: list[type[ClusterCommand]] = [
     *(fault_type for fault_type in FAULT_TYPES if fault_type.is_command),

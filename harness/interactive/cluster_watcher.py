@@ -1,4 +1,4 @@
-"""Publishes what happens in a running cluster as events: faults, node states, log lines and messages.
+"""Publishes what happens in a running cluster as events: members, faults, node states, logs and messages.
 
 The cluster reports faults and state changes through callbacks, so these are published at once. A background
 thread polls for everything else. The names of events and of their fields are part of the control API.
@@ -65,6 +65,8 @@ class ClusterWatcher:
         self._finished_call_ids: list[str] = []
         """Calls that had finished at the previous poll. By the next one, both ends have logged them."""
         self._captured_until_ns = 0
+        self._published_members: JsonObject = {}
+        self._members_lock = threading.Lock()
         self._stopping = threading.Event()
         self._threads = [threading.Thread(target=self._poll_until_stopped, name="cutheal-watch", daemon=True)]
         if self.roles.is_declared:  # `leader=` may wait for a slow node, which must not delay the logs.
@@ -72,6 +74,7 @@ class ClusterWatcher:
 
     def __enter__(self) -> Self:
         self._cluster.recordings.append(self)
+        self.publish_members()
         for node in self._cluster.nodes:
             self.follow(node)
         for thread in self._threads:
@@ -96,6 +99,17 @@ class ClusterWatcher:
     def follow(self, node: Node) -> None:
         """Publish the state changes of a node from now on."""
         node.watchers.append(self._publish_node_state)
+        if node.state.condition is not ProcessState.RUNNING:
+            self._publish_node_state(node)
+
+    def publish_members(self) -> None:
+        """Publish the nodes and the other endpoints, if they have changed."""
+        with self._members_lock:
+            nodes = [{"name": node.name, "address": str(node.address)} for node in self._cluster.nodes]
+            members = {"nodes": nodes, "parties": list(self._cluster.names)}
+            if members != self._published_members:
+                self._published_members = members
+                self.events.add("members", at_ms=self.now_ms(), **members)
 
     def describe_fault(self, fault: ActiveFault) -> JsonObject:
         """Return the payload of a `fault` event."""
@@ -133,6 +147,7 @@ class ClusterWatcher:
             except (ProcessDied, LauncherDied) as error:
                 self.events.add("lost", at_ms=self.now_ms(), why=str(error))
                 return
+            self.publish_members()
             # The logs are read first, because some messages are reconstructed from them.
             events = list(self._read_logs())
             events += [("message", self._describe_message(message)) for message in self._new_messages()]

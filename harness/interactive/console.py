@@ -20,9 +20,11 @@ from cutheal.harness.cluster import Cluster
 from cutheal.harness.cluster.leaders.leader_finder import LeaderSurvey
 from cutheal.harness.cluster.leaders.roles import RoleNotResolved
 from cutheal.harness.cluster.nodes.node import Node
+from cutheal.harness.cluster.nodes.state import UP
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet
 from cutheal.harness.faults.active import ActiveFault
-from cutheal.harness.faults.commands import FailOver, Heal
+from cutheal.harness.faults.catalog import PauseNode
+from cutheal.harness.faults.commands import FailOver, Heal, RemoveNode, Resume
 from cutheal.harness.faults.model import Fault
 from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.faults.roles import Assignment, describe_assignment
@@ -32,14 +34,16 @@ from cutheal.harness.interactive.live_events import JsonObject
 from cutheal.harness.interactive.node_requests import ALL_NODES, AskNode, NodeResponse, send_request
 from cutheal.harness.interactive.queries import ShowLeader, ShowLogs, describe_leader, read_log
 from cutheal.harness.interactive.recorded_session import ClusterSetup, ExecutedCommand
-from cutheal.harness.interactive.saving import Save, SaveResult, save_as_test
+from cutheal.harness.interactive.saving import BadFile, Save, SaveResult, save_as_test
 from cutheal.harness.machine.disks.disk_control import LostPower, describe_loss
+from cutheal.harness.machine.processes import Exit
 from cutheal.harness.programs.protocol import BadSpec, Unsupported
 
 USER_ERRORS = (ValueError, KeyError, Unsupported, BadSpec, RoleNotResolved)
 """Exceptions that reject a command before it changes anything, such as for an unknown node."""
 
-_CommandResult = ActiveFault | NodeResponse | SaveResult | Node | LostPower | Mapping[str, LostPower] | None
+_Effect = Exit | LostPower | Mapping[str, LostPower] | None
+_CommandResult = ActiveFault | NodeResponse | SaveResult | Node | _Effect
 
 
 class Console:
@@ -57,6 +61,7 @@ class Console:
         self._setup = setup
         self._executed: list[ExecutedCommand] = []
         self._cluster_lock = threading.Lock()
+        self._save_lock = threading.Lock()
 
     def execute(self, command: ClusterCommand, front_end: str = "http") -> JsonObject:
         """Execute a command and return its event. It raises what the same call in a test would raise."""
@@ -69,15 +74,17 @@ class Console:
         try:
             with lock:
                 event |= self._resolve_and_run(command)
-        except Exception as error:
-            event |= describe_error(error)
+        except BaseException as error:
+            event |= describe_error(error) | {"until_ms": self._watcher.now_ms()}
             raise
         finally:
+            self._watcher.publish_members()
             self.events.add("order", **event)
         return event
 
     def state(self) -> JsonObject:
         """Return the cluster's current nodes and active faults, as `GET /cluster` does."""
+        last_event = self.events.last_number  # It is read first, so that the state includes this event.
         nodes = [
             {
                 "name": node.name,
@@ -89,7 +96,7 @@ class Console:
             for node in self.cluster.nodes
         ]
         return {
-            "event": self.events.last_number,
+            "event": last_event,
             "now_ms": self._watcher.now_ms(),
             "speed": self._watcher.speed,
             "nodes": nodes,
@@ -111,7 +118,11 @@ class Console:
         if isinstance(command, Fault) and command.needs_disk and not self._setup.has_disks:
             raise Unsupported("the nodes have no simulated disks; run `cutheal up --disk`", call=command.name)
         command, assignment = self._resolve(command)
-        roles = self._roles.survey_for(command.targets)
+        if isinstance(command, PauseNode | Resume):
+            condition = self.cluster.parts.deployment[command.node].condition
+            if condition not in UP:
+                raise ValueError(f"cannot {command.name} {command.node}, which is {condition}; restart it")
+        roles = self._roles.survey_for(self._nodes_affected_by(command))
         if isinstance(command, AskNode) and command.node == ALL_NODES and ALL_NODES not in self.cluster.names:
             return self._ask_all_nodes(command, roles)
         fields = self._run(command, roles)
@@ -119,6 +130,14 @@ class Console:
             fields["said"] += f" ({role_names})"
             fields["roles"] = {role: list(nodes) for role, nodes in assignment.items()}
         return fields
+
+    def _nodes_affected_by(self, command: ClusterCommand) -> list[str]:
+        """Return the nodes that a command names. A failover names none, but affects a whole system."""
+        if not isinstance(command, FailOver):
+            return command.targets
+        if command.target is None:
+            return [node.name for node in self.cluster.nodes]
+        return self.cluster.parts.deployment.with_systems_expanded([command.target])
 
     def _resolve(self, command: ClusterCommand) -> tuple[ClusterCommand, Assignment]:
         try:
@@ -141,9 +160,14 @@ class Console:
     def _run(self, command: ClusterCommand, roles: LeaderSurvey) -> JsonObject:
         """Run a command that names no role, and record it for `save`."""
         start_ms = self._watcher.now_ms()
+        earlier_fault_count = len(self.cluster.faults)
         result = self._dispatch(command)
         end_ms = self._watcher.now_ms()
         fields = self._describe_result(command, result)
+        if isinstance(command, FailOver):  # It returns the successor, and not the cut that it may have made.
+            for number, fault in enumerate(self.cluster.faults, start=1):
+                if number > earlier_fault_count and fault.edges:
+                    fields["fault"] = number
         if not isinstance(command, Save):
             executed = ExecutedCommand(
                 command,
@@ -160,7 +184,7 @@ class Console:
         if isinstance(command, AskNode):
             return send_request(self.cluster, command)
         if isinstance(command, Save):
-            return save_as_test(Path(command.file), Path.cwd(), self._setup, self._executed)
+            return self._save(Path(command.file))
         if isinstance(command, Heal) and command.fault:
             faults = self.cluster.faults
             if command.fault > len(faults):
@@ -169,6 +193,21 @@ class Console:
             return None
         result: _CommandResult = command.call.on(self.cluster)
         return result
+
+    def _save(self, path: Path) -> SaveResult:
+        """Save the session, and publish the progress. Parallel runs would disturb each other's timing."""
+
+        def publish_progress(step: str | None) -> None:
+            said = step and f"saving {path.name}: {step}"
+            self.events.add("progress", at_ms=self._watcher.now_ms(), command="save", said=said)
+
+        if not self._save_lock.acquire(blocking=False):
+            raise BadFile("the session is being saved already; wait until that has finished")
+        try:
+            return save_as_test(path, Path.cwd(), self._setup, self._executed, publish_progress)
+        finally:
+            publish_progress(None)
+            self._save_lock.release()
 
     def _describe_result(self, command: ClusterCommand, result: _CommandResult) -> JsonObject:
         """Return the message for the user, and whatever data the result has for programs."""
@@ -183,26 +222,37 @@ class Console:
             case Node():
                 change = "taken over" if isinstance(command, FailOver) else "joined"
                 return {"said": f"{result.name} has {change}", "node": result.name}
-            case LostPower():
-                return {"said": describe_loss(result)}
             case _:
-                # `lose_power` of the whole cluster returns each node's loss. Other commands return nothing.
-                losses = [f"{name}: {describe_loss(loss)}" for name, loss in (result or {}).items()]
-                return {"said": "; ".join(losses) or self._describe_state_after(command)}
+                return {"said": self._describe_effect(command, result)}
+
+    def _describe_effect(self, command: ClusterCommand, result: _Effect) -> str:
+        match result:
+            case LostPower():
+                return describe_loss(result)
+            case Mapping():
+                return "; ".join(f"{name}: {describe_loss(loss)}" for name, loss in result.items())
+            case Exit():
+                return f"{self._describe_state_after(command)}: it {result.cause}"
+            case None:
+                return self._describe_state_after(command)
 
     def _describe_state_after(self, command: ClusterCommand) -> str:
         """Describe the part of the cluster that a command without a return value has changed."""
         if isinstance(command, Heal):
             remaining = [f"still active: {fault.description}" for fault in self._active_faults()]
             return "; ".join(remaining) or "no faults are active"
+        if isinstance(command, RemoveNode):
+            return f"{command.node} is removed"
         for node in self.cluster.nodes:
             if node.name in command.targets:
                 return f"{node.name} is {node.condition}"
         return "done"
 
 
-def describe_error(error: Exception) -> dict[str, str]:
+def describe_error(error: BaseException) -> dict[str, str]:
     """Return the type and the message of an exception, as the control API reports them."""
+    if isinstance(error, KeyboardInterrupt):
+        return {"error": type(error).__name__, "said": "interrupted"}
     # `str()` of a KeyError would put quotes around its message.
     message = error.args[0] if isinstance(error, KeyError) and error.args else error
     return {"error": type(error).__name__, "said": str(message)}

@@ -23,6 +23,9 @@ _THIRD_PARTY_IMPORTS = {
     "WaitTimeout": "from cutheal import WaitTimeout",
 }
 
+_LATEST_CUT = "cluster.faults[-1]"
+"""How a test gets the cut that `fail_over` has made, which that call does not return."""
+
 
 class GeneratedTest:
     """A test that repeats the commands of a session, and can be rendered with different pauses.
@@ -100,7 +103,6 @@ class GeneratedTest:
     def _steps(self, pauses_s: Sequence[float], request_sources: Iterator[str]) -> Iterator[CodeStep]:
         """Yield the steps of the test. A step with a fault number but without a call heals that fault."""
         active_faults: list[int] = []
-        is_leader_cut_off = False
         for entry, role_step, pause_s in zip(self._executed, self._role_steps, pauses_s, strict=True):
             yield CodeStep(parse_statements(f"cluster.run_for({pause_s:g})") if pause_s else ())
             yield CodeStep(role_step.assignments)
@@ -111,12 +113,10 @@ class GeneratedTest:
                         if not requested or number == requested:
                             active_faults.remove(number)
                             yield CodeStep(cut=number)
-                    if is_leader_cut_off:  # `fail_over` does not return its fault.
-                        yield CodeStep(parse_statements("cluster.heal()"))
-                        is_leader_cut_off = False
-                case FailOver(by=by) as command:
-                    is_leader_cut_off |= by == "partition"
+                case FailOver() as command if entry.fault_number:
+                    active_faults.append(entry.fault_number)
                     yield CodeStep(parse_statements(_call_source(command)))
+                    yield CodeStep(cut=entry.fault_number, call=_LATEST_CUT)
                 case AskNode():
                     yield CodeStep(parse_statements(next(request_sources)))
                 case command if entry.fault_number:

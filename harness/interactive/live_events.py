@@ -1,8 +1,8 @@
 """A bounded, thread-safe log of a cluster's events, which any number of readers can follow.
 
 Events are numbered consecutively from 1. Only the most recent ones are kept, so a reader that falls far
-behind sees a gap. Messages between nodes have their own buffer, because they are so frequent that they
-would otherwise push out the faults and the state changes.
+behind sees a gap. Log lines and messages between nodes have their own buffers, because they are so
+frequent that they would otherwise push out the faults and the state changes.
 """
 
 import threading
@@ -34,7 +34,9 @@ class LiveEventLog:
     """
 
     def __init__(self) -> None:
-        self._messages: deque[LiveEvent] = deque(maxlen=BUFFERED_EVENTS_MAX)
+        self._frequent_events: dict[str, deque[LiveEvent]] = {
+            kind: deque(maxlen=BUFFERED_EVENTS_MAX) for kind in ("log", "message")
+        }
         self._other_events: deque[LiveEvent] = deque(maxlen=BUFFERED_EVENTS_MAX)
         self._changed = threading.Condition()
         self.last_number = 0
@@ -51,7 +53,7 @@ class LiveEventLog:
             previous_number = self.last_number
             for kind, data in events:
                 self.last_number += 1
-                buffer = self._messages if kind == "message" else self._other_events
+                buffer = self._frequent_events.get(kind, self._other_events)
                 buffer.append(LiveEvent(self.last_number, kind, data))
             if self.last_number > previous_number:
                 self._changed.notify_all()
@@ -61,7 +63,7 @@ class LiveEventLog:
         newer: list[LiveEvent] = []
         with self._changed:
             self._changed.wait_for(lambda: self.last_number > number, within_real_s)
-            for buffer in (self._messages, self._other_events):
+            for buffer in (*self._frequent_events.values(), self._other_events):
                 newer += takewhile(lambda event: event.number > number, reversed(buffer))
         return sorted(newer, key=lambda event: event.number)
 

@@ -8,7 +8,7 @@ Pauses around the end of a fault are always kept. They may make no difference wh
 fixed program needs them to recover.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import count, pairwise
 from pathlib import Path
 
@@ -61,7 +61,10 @@ class PauseSearch:
         self._scratch_directory = scratch_directory
         self._session_responses = session_responses
         self._run_numbers = count()
+        self._trial_numbers = count(1)
         self._has_reproduced = False
+        self.on_trial: Callable[[int], None] = lambda _: None
+        """Called with the number of each trial as it begins."""
         self.expected_responses = list(session_responses)
         """What the session's responses have in common with those of the best trial so far."""
 
@@ -101,6 +104,7 @@ class PauseSearch:
 
     def _run_trial(self, pauses_s: Pauses) -> list[list[NodeResponse]] | None:
         """Return the responses of each run, or None if a run failed."""
+        self.on_trial(next(self._trial_numbers))
         directories = [self._scratch_directory / str(next(self._run_numbers)) for _ in range(RUNS_PER_TRIAL)]
         run_requests = []
         for directory in directories:

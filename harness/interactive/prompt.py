@@ -29,7 +29,6 @@ from cutheal.harness.interactive.prompt_syntax import (
     parse_line,
     summary,
 )
-from cutheal.harness.interactive.saving import Save
 
 FRONT_END = "prompt"
 """Marks the events of commands that were typed here, so that their results are not printed twice."""
@@ -122,13 +121,8 @@ def _execute_line(console: Console, line: str) -> str:
     try:
         if name == HELP_COMMAND:
             return command_help(arguments.strip(), netns=netns)
-        command = parse_line(line)
-        if isinstance(command, Save):
-            print("running the new test a few times, which may take a minute or two", flush=True)
-        return _format_result(console.execute(command, FRONT_END))
-    except KeyboardInterrupt:
-        return "interrupted"
-    except Exception as error:  # noqa: BLE001 - a failed command must not end the session
+        return _format_result(console.execute(parse_line(line), FRONT_END))
+    except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - a failed command must not end the session
         return describe_error(error)["said"]
 
 
@@ -172,6 +166,8 @@ def _notification(event: LiveEvent) -> str | None:
             return str(data["why"]).partition("\n")[0]
         case "leader":
             return f"{data['node']} is the leader"
+        case "progress" if data["said"]:
+            return str(data["said"])
         case "lost":
             return str(data["why"])
         case "order" if data["by"] != FRONT_END:

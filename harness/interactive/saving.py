@@ -10,7 +10,7 @@ The command writes only new files, and only below the directory in which the clu
 
 import re
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from pathlib import Path
 from typing import NamedTuple
@@ -75,7 +75,11 @@ class SaveResult(NamedTuple):
 
 
 def save_as_test(
-    path: Path, project_directory: Path, setup: ClusterSetup, executed: Sequence[ExecutedCommand]
+    path: Path,
+    project_directory: Path,
+    setup: ClusterSetup,
+    executed: Sequence[ExecutedCommand],
+    on_progress: Callable[[str], None],
 ) -> SaveResult:
     """Write the session into a new test file, and run it.
 
@@ -84,6 +88,7 @@ def save_as_test(
         project_directory: The directory in which the cluster was started, and in which pytest runs.
         setup: How the test gets its cluster.
         executed: All commands of the session.
+        on_progress: Receives a description of each step as it begins.
 
     Raises:
         BadFile: There is nothing to save, or the file cannot be created.
@@ -101,6 +106,7 @@ def save_as_test(
         session_responses = [without_election_results(response, electorate) for response in session_responses]
     pytest_arguments = [f"{path}::{path.stem}"]
 
+    on_progress("step 1 of 3, starting pytest")
     # The trial runs replace the test function, but pytest needs a file to collect it from.
     path.write_text(test.file_source([0.0] * len(executed), session_responses), encoding="utf-8")
     with (
@@ -109,10 +115,12 @@ def save_as_test(
         PytestRunner(pytest_arguments, project_directory, workers=1, write_bundles=False) as runner,
     ):
         search = PauseSearch(test, runner, Path(scratch_directory), session_responses)
+        search.on_trial = lambda number: on_progress(f"step 2 of 3, trial {number} to find the needed pauses")
         pauses_s = search.find_pauses(executed, setup.time_scale)
         if electorate:  # Two runs often elect the same node, which hides values such as its member ID.
             search.generalize_further(pauses_s)
 
+    on_progress(f"step 3 of 3, running the finished test {VERIFICATION_RUNS} times")
     source = test.file_source(pauses_s, search.expected_responses)
     path.write_text(source, encoding="utf-8")
     with PytestRunner(

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from cutheal.harness.interactive.live_events import BUFFERED_EVENTS_MAX, LiveEventLog
 from tests.interactive.conftest import ControlClient, running_cluster
 
 SIDES = [["s1"], ["s2", "s3"]]
@@ -38,6 +39,21 @@ def test_kill_and_restart_change_the_state_of_a_node(client: ControlClient) -> N
     assert [node["condition"] for node in client.state()["nodes"]] == ["killed", "running", "running"]
     client.execute(command="restart", node="s1")
     assert {node["condition"] for node in client.state()["nodes"]} == {"running"}
+
+
+@pytest.mark.parametrize("command", ["pause", "resume"])
+def test_a_signal_for_a_node_that_is_down_is_rejected(client: ControlClient, command: str) -> None:
+    client.execute(command="kill", node="s1")
+    response = client.post({"command": command, "node": "s1"})
+    client.execute(command="restart", node="s1")
+    assert (response.status_code, response.json()["error"]) == (400, "ValueError")
+
+
+def test_log_lines_do_not_push_the_changes_of_state_out_of_the_history() -> None:
+    events = LiveEventLog()
+    events.add("node", node="s1", condition="killed")
+    events.add_all([("log", {}), ("message", {})] * (BUFFERED_EVENTS_MAX + 1))
+    assert events.after(0)[0].kind == "node"
 
 
 def test_an_unexpected_exit_is_published_as_a_crash(client: ControlClient) -> None:
@@ -77,6 +93,7 @@ def test_a_fault_from_a_schedule_is_accepted_as_a_command(client: ControlClient)
         ({"command": "kil", "node": "s1"}, "MalformedCommand"),
         ({"command": "restart", "node": "s1", "wipe": "no"}, "MalformedCommand"),
         ({"command": "heal", "fault": 999}, "MalformedCommand"),
+        ({"command": "heal", "fault": -1}, "MalformedCommand"),
         ({"command": "partition", "sides": SIDES, "cut": "holt"}, "ValueError"),
         ({"command": "lose_power"}, "Unsupported"),
     ],

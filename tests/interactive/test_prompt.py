@@ -1,13 +1,10 @@
 """The prompt of `cutheal up` parses typed commands, and works on a real terminal."""
 
 import os
-import pty
 import re
 import signal
 import subprocess
-import termios
 from collections.abc import Iterator
-from contextlib import suppress
 from importlib.util import find_spec
 
 import pytest
@@ -18,8 +15,8 @@ from cutheal.harness.faults.operation import ClusterCommand
 from cutheal.harness.interactive.command_json import CONSOLE_COMMANDS, MalformedCommand
 from cutheal.harness.interactive.node_requests import AskNode
 from cutheal.harness.interactive.prompt_syntax import command_help, parse_line
-from cutheal.harness.machine.waits.waiting import wait_for
 from tests.interactive.conftest import TIMEOUT_REAL_S, UP_COMMAND
+from tests.interactive.terminal import Terminal, prompt_on_terminal
 
 SIDES = (("web",), ("db", "worker"))
 
@@ -67,52 +64,10 @@ def test_help_for_a_command_has_examples_that_parse(name: str) -> None:
     assert {parse_line(example.strip()).name for example in examples} == {name}
 
 
-ANSI_ESCAPE = re.compile(r"\x1b\[[?\d;]*[A-Za-z]")
-
-
-class Terminal:
-    """The user's side of a pseudoterminal."""
-
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
-        self._output = ""
-        os.set_blocking(descriptor, False)
-
-    def type(self, keys: str) -> None:
-        os.write(self._descriptor, keys.encode())
-
-    def wait_for(self, pattern: str) -> str:
-        """Wait until the output after the previous match contains the pattern, and return the match."""
-
-        def search_output() -> re.Match[str] | None:
-            with suppress(BlockingIOError):
-                self._output += ANSI_ESCAPE.sub(
-                    "", os.read(self._descriptor, 1 << 16).decode(errors="replace")
-                )
-            return re.search(pattern, self._output)
-
-        found = wait_for(pattern, search_output, bool, TIMEOUT_REAL_S, describe=lambda _: self._output)
-        assert found
-        self._output = self._output[found.end() :]
-        return found[0]
-
-
 @pytest.fixture
 def terminal() -> Iterator[Terminal]:
-    user_side, program_side = pty.openpty()
-    termios.tcsetwinsize(user_side, (40, 150))
-    environment = os.environ | {"TERM": "xterm", "PROMPT_TOOLKIT_NO_CPR": "1"}
-    with subprocess.Popen(
-        UP_COMMAND, stdin=program_side, stdout=program_side, env=environment, start_new_session=True
-    ) as up:
-        os.close(program_side)
-        try:
-            yield Terminal(user_side)
-            os.write(user_side, b"\x04")
-            assert up.wait(TIMEOUT_REAL_S) == 0
-        finally:
-            up.kill()
-            os.close(user_side)
+    with prompt_on_terminal() as terminal:
+        yield terminal
 
 
 @pytest.mark.skipif(not find_spec("prompt_toolkit"), reason="no prompt_toolkit")
