@@ -27,6 +27,7 @@ _STYLES = ("colors.css", "page.css")
 _SCRIPTS = (
     "data.js",
     "text.js",
+    "search.js",
     "layout.js",
     "canvas.js",
     "timeline.js",
@@ -39,7 +40,14 @@ _SCRIPTS = (
 )
 """These are concatenated, and share one scope. The last one starts the page."""
 
-_LIVE_SCRIPTS = ("map.js", "live_commands.js", "live_events.js", "live.js")
+_LIVE_SCRIPTS = (
+    "map.js",
+    "partition_line.js",
+    "live_status.js",
+    "live_commands.js",
+    "live_events.js",
+    "live.js",
+)
 
 
 class Failed(NamedTuple):

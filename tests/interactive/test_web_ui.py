@@ -77,10 +77,11 @@ def test_the_keyboard_kills_and_restarts_a_node(web_ui: "Page", client: ControlC
     web_ui.wait_for_selector("[data-endpoint='s2'].down >> text=killed")
     assert node_states(client) == ["running", "killed", "running"]
     assert "s2 is killed" in web_ui.inner_text("h1")
-    web_ui.focus("#command-restart")
+    web_ui.locator("#command-restart:enabled").focus()
     web_ui.keyboard.press("Enter")
     web_ui.wait_for_selector("[data-endpoint='s2'].up")
     assert node_states(client) == ["running"] * 3
+    web_ui.wait_for_selector("#command-restart:enabled:focus")
 
 
 def test_html_in_commands_and_errors_is_escaped(web_ui: "Page", client: ControlClient) -> None:

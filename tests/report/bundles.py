@@ -103,3 +103,12 @@ def drawn(page: "Page", what: str, expected: int) -> None:
 
 def listed(page: "Page", expected: int) -> None:
     page.wait_for_selector(f"#list[data-lines='{expected}']")
+
+
+def button_places(page: "Page", within: str) -> dict[str, list[float]]:
+    """Return the rectangle of each visible button in some elements, in the coordinates of the document."""
+    script = """(buttons) => Object.fromEntries(buttons.map((button) => {
+      const { x, y, width, height } = button.getBoundingClientRect();
+      return [button.id || button.dataset.kind, [x + scrollX, y + scrollY, width, height].map(Math.round)];
+    }))"""
+    return dict(page.locator(f":is({within}) button:visible").evaluate_all(script))

@@ -88,8 +88,8 @@ def test_keys_navigate_zoom_and_search_and_the_url_restores_the_view(page: "Page
     page.keyboard.press("+")
     page.keyboard.press("/")
     page.keyboard.type("k1 write")
-    assert page.inner_text("#hits") == "20 found"
-    listed(page, 20)
+    assert page.inner_text("#hits") == "21 found"  # The writes, and the finding about that key.
+    listed(page, 21)
     page.wait_for_url("**find=k1*write*")
     address, drawn_then = page.url, page.get_attribute("#timeline", "data-operations")
     page.keyboard.press("Enter")
@@ -101,7 +101,7 @@ def test_keys_navigate_zoom_and_search_and_the_url_restores_the_view(page: "Page
     assert "k1" in page.inner_text("#detail")
     page.goto("about:blank")
     page.goto(address)
-    listed(page, 20)
+    listed(page, 21)
     assert page.input_value("#find") == "k1 write"
     assert page.get_attribute("#timeline", "data-operations") == drawn_then
 

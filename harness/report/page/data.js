@@ -55,6 +55,36 @@ const failures =
   report.failed === null ? [] : [{ kind: "failure", begin: report.failed, end: report.failed }];
 const commands = []; // Only the web UI has these.
 
+// Notes are the texts that are not events, such as pytest's output. Only a search lists them.
+function noteItem(label, extraLines, time = report.failed ?? report.passed ?? 0) {
+  return { kind: "note", begin: time, end: time, label, extraLines };
+}
+
+function noteOfFinding({ title, text, moments, steps, order, culprit }) {
+  const events = moments.map(([, event]) => event);
+  const values = steps.map(([, event, shown]) => event ?? Object.entries(shown).flat().join(" "));
+  const linearizedStates = order.map(([, state]) => `state ${state}`);
+  const lines = [...text.split("\n"), ...events, ...values, ...linearizedStates];
+  return noteItem(title, lines, operations[culprit]?.begin);
+}
+
+function collectNotes() {
+  const textsOf = (selector) => [...document.querySelectorAll(selector)].map(({ textContent }) => textContent);
+  const sections = [...document.querySelectorAll("header :is(details, figure)")].map((section) =>
+    noteItem(section.firstElementChild.textContent, section.querySelector("pre").textContent.split("\n")),
+  );
+  const events = report.moments.map(([, text]) => text);
+  return [
+    ...textsOf("h1, header p:not(:empty), footer p:not([hidden])").map((text) => noteItem(text)),
+    ...sections,
+    ...(events.length ? [noteItem("The last events", events)] : []),
+    ...report.effects.map(([time, text]) => noteItem(text, [], time)),
+    ...report.findings.map(noteOfFinding),
+  ];
+}
+
+const notes = report.live ? [] : collectNotes();
+
 // A client runs one operation at a time, so only operations that never completed can overlap in a lane.
 const clientLanes = report.lanes.map((name, index) => ({
   name,
@@ -104,6 +134,7 @@ const ITEMS_BY_KIND = {
   leader: leaders,
   command: commands,
   failure: failures,
+  note: notes,
 };
 
 // All items in chronological order. Their IDs are stable, so that a URL can refer to one.

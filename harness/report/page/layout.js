@@ -62,7 +62,7 @@ function rowNamesOf(item) {
 }
 
 function passesFilter(item) {
-  if (item.kind === "failure" || (!view.onlyRow && !view.hiddenRows.size)) return true;
+  if (item.kind === "failure" || item.kind === "note" || (!view.onlyRow && !view.hiddenRows.size)) return true;
   const names = rowNamesOf(item);
   if (view.onlyRow && !names.includes(view.onlyRow)) return false;
   if (item.kind === "fault") return true;
@@ -154,8 +154,8 @@ function addClientRows(lanes) {
 
 function addNodeRows() {
   const relatedNames = new Set(view.onlyRow ? [view.onlyRow, ...layout.messages.flatMap(rowNamesOf)] : []);
-  for (const { name } of report.nodes) {
-    if (!view.onlyRow || relatedNames.has(name)) addRow({ kind: "node", name, height: nodeHeight() });
+  for (const { name, since } of report.nodes) {
+    if (!view.onlyRow || relatedNames.has(name)) addRow({ kind: "node", name, since, height: nodeHeight() });
   }
   layout.height += GROUP_GAP;
 }

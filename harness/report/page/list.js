@@ -3,6 +3,7 @@
 
 const LINE_HEIGHT = 20;
 const EXTRA_LINES = 150;
+const MATCH_INDENT = 220;
 const KIND_TITLES = { log: "Logs", operation: "Operations", request: "Requests", message: "Messages" };
 
 const listBox = element("list");
@@ -83,10 +84,13 @@ function createLine(item, index) {
   line.style.top = `${index * LINE_HEIGHT}px`;
   line.setAttribute("role", "option");
   line.setAttribute("aria-selected", String(isSelected));
+  const matchingLine = matchingExtraLine(item);
   line.append(
     createTextElement("time", `${formatSeconds(item.begin).padStart(10)}  `),
     createTextElement("b", `${ownerOf(item)}  `),
-    createTextElement("span", summaryOf(item)),
+    // The summary is cut short, or it could push the match out of sight.
+    createTextElement("span", matchingLine ? `${fitText(summaryOf(item), MATCH_INDENT)}  ` : summaryOf(item)),
+    matchingLine ? createTextElement("mark", matchingLine.trim()) : "",
   );
   return line;
 }

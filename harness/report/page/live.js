@@ -31,6 +31,7 @@ function followLive() {
 
 function drawFrame() {
   lastMs = Math.max(lastMs, clusterClock.nowMs());
+  updateElapsedTimes();
   if (view.followsLive) {
     view.begin = lastMs - (view.end - view.begin);
     view.end = lastMs;
@@ -49,6 +50,7 @@ function drawFrame() {
   const isListDue = redraw.hasUnlistedItems && performance.now() - redraw.listedAtMs >= LIST_INTERVAL_MS;
   if (redraw.needsLayout || isListDue) {
     fillList();
+    if (searchWords.length) showHitCount();
     redraw.hasUnlistedItems = false;
     redraw.listedAtMs = performance.now();
   }
@@ -62,29 +64,54 @@ function describeActiveFault(fault) {
 
 function updateHeading() {
   const phrases = faults.filter(isOngoing).map(describeActiveFault);
-  for (const state of states.filter(isOngoing)) phrases.push(`${state.node} is ${state.label}`);
+  for (const state of states.filter(isOngoing)) {
+    if (endpoints.has(state.node)) phrases.push(`${state.node} is ${state.label}`);
+  }
   const leading = currentLeaders();
   if (leading.length) phrases.push(`${leading.join(" and ")} ${leading.length > 1 ? "lead" : "leads"}`);
   const heading = phrases.join("; ") || "all nodes are running and connected";
-  document.querySelector("h1").textContent = printable(heading);
+  Object.assign(document.querySelector("h1"), { textContent: printable(heading), title: printable(heading) });
 }
 
-function subscribeToEvents() {
+// The page stays hidden while past events are replayed, so that nothing can be done to an outdated map.
+const isLoading = () => document.body.hasAttribute("aria-busy");
+
+function subscribeToEvents(state) {
   const events = new EventSource(`${CONTROL_URL}events`);
-  for (const [kind, handle] of Object.entries(STATE_EVENT_HANDLERS)) {
+  const listen = (kind, handle) =>
     events.addEventListener(kind, (event) => {
-      const data = JSON.parse(event.data);
+      handle(JSON.parse(event.data));
+      if (isLoading() && Number(event.lastEventId) >= state.event) finishLoading(state);
+    });
+  for (const [kind, handle] of Object.entries(STATE_EVENT_HANDLERS)) {
+    listen(kind, (data) => {
       clusterClock.advanceTo(data.until_ms ?? data.at_ms);
       handle(data);
       redraw.needsLayout = true;
-      requestAnimationFrame(drawFrame);
+      if (!isLoading()) requestAnimationFrame(drawFrame);
     });
   }
   for (const [kind, buildItem] of Object.entries(ITEM_BUILDERS)) {
-    events.addEventListener(kind, (event) => addFrequentItem(buildItem(JSON.parse(event.data))));
+    listen(kind, (data) => addFrequentItem(buildItem(data)));
   }
   events.addEventListener("open", () => (element("disconnected").hidden = true));
-  events.addEventListener("error", () => (element("disconnected").hidden = false));
+  events.addEventListener("error", () => {
+    element("disconnected").hidden = false;
+    if (isLoading()) showLoadingError();
+  });
+}
+
+function showLoadingError() {
+  document.querySelector("h1").textContent = "Cannot load the cluster. Is `cutheal up` still running?";
+}
+
+function finishLoading(state) {
+  completeFromState(state);
+  lastMs = clusterClock.nowMs();
+  document.body.removeAttribute("aria-busy");
+  followLive();
+  drawFrame();
+  setInterval(() => requestAnimationFrame(drawFrame), FRAME_INTERVAL_MS);
 }
 
 // Adds a log line or a message, without a new layout if that can be avoided.
@@ -102,19 +129,13 @@ async function startLiveView() {
   try {
     state = await (await fetch(`${CONTROL_URL}cluster`)).json();
   } catch {
-    document.querySelector("h1").textContent = "Cannot load the cluster. Is `cutheal up` still running?";
+    showLoadingError();
     return;
   }
   clusterClock.speed = state.speed;
   clusterClock.offsetMs = state.now_ms - performance.now() * state.speed;
   element("summary").textContent = describeSpeed(state.speed);
-  applyClusterState(state);
-  lastMs = state.now_ms;
-  document.body.removeAttribute("aria-busy");
-  followLive();
-  drawFrame();
-  subscribeToEvents();
-  setInterval(() => requestAnimationFrame(drawFrame), FRAME_INTERVAL_MS);
+  subscribeToEvents(state);
 }
 
 startLiveView();

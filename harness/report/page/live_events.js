@@ -1,31 +1,37 @@
 // Turns the events of the control API into items of the timeline.
 
-// The host of the process that started the cluster, which the map omits.
-let testHostName = "test";
-
 const faultsByNumber = new Map();
 const namesByAddress = new Map();
+const nodesWithEvents = new Set();
 
-function addEndpoint(name, { isNode }) {
+// Gives an endpoint a row, which it keeps after its removal, and returns that row's description.
+function rowOfEndpoint(name, since) {
   if (!report.nodes.some((node) => node.name === name)) {
-    report.nodes.push({ name, address: "", isNode, states: [] });
+    report.nodes.push({ name, address: "", isNode: false, states: [], since });
   }
-  if (!endpoints.has(name)) placeEndpoints([...endpoints.keys(), name]);
+  return report.nodes.find((node) => node.name === name);
 }
 
-// Shows the response to `GET /cluster`. The events that follow begin earlier, and fill in the past.
-function applyClusterState(state) {
-  for (const { name, address } of state.nodes) {
+function onMembers({ nodes, parties, at_ms: time }) {
+  const since = endpoints.size ? time : 0;
+  for (const { name, address } of nodes) {
     if (address) namesByAddress.set(address, name);
-    addEndpoint(name, { isNode: true });
+    rowOfEndpoint(name, since).isNode = true;
   }
-  if (endpoints.has("test")) testHostName = "pytest";
-  for (const name of state.parties) {
-    if (name !== testHostName) addEndpoint(name, { isNode: false });
-  }
-  state.faults.forEach(onFault);
+  // The map omits the host of the process that started the cluster.
+  const testHostName = nodes.some(({ name }) => name === "test") ? "pytest" : "test";
+  const names = [...nodes.map(({ name }) => name), ...parties.filter((name) => name !== testHostName)];
+  for (const name of names) rowOfEndpoint(name, since);
+  placeEndpoints(report.nodes.map(({ name }) => name).filter((name) => names.includes(name)));
+}
+
+// The history comes from the events alone, so that it is the same after a reload. In a very long session, the
+// first events are gone. The response to `GET /cluster` then supplies what they have left behind.
+function completeFromState(state) {
+  if (!endpoints.size) onMembers(state);
+  state.faults.filter(({ fault }) => !faultsByNumber.has(fault)).forEach(onFault);
   for (const { name, condition } of state.nodes) {
-    if (condition !== "running") onNodeChange({ node: name, condition, at_ms: state.now_ms });
+    if (!nodesWithEvents.has(name)) onNodeChange({ node: name, condition, at_ms: state.now_ms });
   }
 }
 
@@ -35,42 +41,41 @@ function onFault(event) {
   const known = faultsByNumber.get(event.fault);
   if (known) {
     Object.assign(known, { end, label });
+    known.isHit = matchesSearch(known);
     return;
   }
   const fault = { kind: "fault", begin, end, label, requested: event.asked_ms ?? begin, cut, edges, facts };
   faultsByNumber.set(event.fault, fault);
   addItem(fault);
-  for (const name of new Set(edges.flat())) {
-    if (name !== testHostName && !endpoints.has(name)) addEndpoint(name, { isNode: false });
-  }
 }
 
 function onNodeChange({ node, condition, at_ms: begin, why }) {
+  nodesWithEvents.add(node);
   const previous = states.findLast((state) => state.node === node && isOngoing(state));
   if (previous?.label === condition) {
-    // The initial state had no start time. This event supplies it.
     previous.begin = Math.min(previous.begin, begin);
     return;
   }
-  if (previous) previous.end = begin;
-  if (!report.nodes.some(({ name }) => name === node)) addEndpoint(node, { isNode: true });
+  if (previous) previous.end = Math.max(previous.begin, begin);
   if (condition !== "running" && condition !== "done") {
-    addItem({ kind: "state", begin, end: null, label: condition, node, extraLines: why ? [why] : undefined });
+    const extraLines = why ? why.split("\n") : undefined;
+    addItem({ kind: "state", begin, end: null, label: condition, node, extraLines });
     if (condition !== "paused") endLeadership(node, begin);
   }
-  if (condition === "removed") placeEndpoints([...endpoints.keys()].filter((name) => name !== node));
 }
 
 function onLeader({ node, at_ms: begin, term }) {
   const isKnown = leaders.some((item) => item.node === node && isOngoing(item) && item.term === term);
   if (isKnown) return;
   endLeadership(node, begin);
-  addItem(leaderItem(begin, null, node, term));
+  // Logs are polled, so the node may have exited since it wrote this line.
+  const exit = states.find((state) => state.node === node && state.label !== "paused" && state.begin >= begin);
+  addItem(leaderItem(begin, exit?.begin ?? null, node, term));
 }
 
 function endLeadership(node, end) {
   for (const item of leaders) {
-    if (item.node === node && isOngoing(item)) item.end = end;
+    if (item.node === node && isOngoing(item)) item.end = Math.max(item.begin, end);
   }
 }
 
@@ -78,13 +83,21 @@ function onCommand({ order: command, at_ms: begin, until_ms: end, said: message,
   const words = Object.values(command).map((value) =>
     typeof value === "string" ? value : JSON.stringify(value),
   );
+  if (command.command === "save" && !isLoading()) showStatus({ text: message, hasFailed: Boolean(error) });
   const result = error ? `${error}: ${message}` : message;
   addItem({ kind: "command", begin, end, label: `${words.join(" ")} \u2192 ${result}` });
 }
 
+// The server reports a save, so the page also shows one that began at the prompt or before a reload.
+function onProgress({ command, said, at_ms: time }) {
+  const ageMs = (clusterClock.nowMs() - time) / clusterClock.speed;
+  if (said) showProgress(command, said, performance.now() - ageMs);
+  else endProgress(command);
+}
+
 function onClusterLost({ at_ms: begin, why }) {
   addItem({ kind: "command", begin, end: begin, label: `cluster lost: ${why}` });
-  showStatus(why);
+  showStatus({ text: why, hasFailed: true });
 }
 
 function logItem({ at_ms: begin, node, level, text }) {
@@ -109,11 +122,13 @@ function messageItem(event) {
 
 // These events change the state of the cluster, so they are drawn at once.
 const STATE_EVENT_HANDLERS = {
+  members: onMembers,
   fault: onFault,
   node: onNodeChange,
   leader: onLeader,
   follower: (event) => endLeadership(event.node, event.at_ms),
   order: onCommand,
+  progress: onProgress,
   lost: onClusterLost,
 };
 

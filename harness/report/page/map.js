@@ -8,7 +8,8 @@ const ENDPOINT_HEIGHT = 38;
 const ENDPOINT_PADDING = 28;
 const LETTER_WIDTH = 8;
 const MAX_NAME_LETTERS = 16;
-const MIN_PARTITION_LINE_LENGTH = 40;
+const STATUS_LETTERS = 6; // With the padding, that is room for a status such as "terminated".
+const MAX_WIDE_ENDPOINTS = 8;
 
 const mapSvg = element("map");
 const endpoints = new Map(); // By name.
@@ -32,11 +33,13 @@ function addShape(tag, attributes, parent = mapSvg) {
 
 // Rebuilds the map with these endpoints on an ellipse, and a link between each pair.
 function placeEndpoints(names) {
+  cancelPartitionLine(); // It was aimed at the old places.
   mapSvg.replaceChildren();
   endpoints.clear();
   const nodeNames = new Set(report.nodes.filter((node) => node.isNode).map((node) => node.name));
   for (const [index, name] of names.entries()) {
-    const width = Math.min(MAX_NAME_LETTERS, name.length) * LETTER_WIDTH + ENDPOINT_PADDING;
+    const letters = names.length > MAX_WIDE_ENDPOINTS ? name.length : Math.max(STATUS_LETTERS, name.length);
+    const width = Math.min(MAX_NAME_LETTERS, letters) * LETTER_WIDTH + ENDPOINT_PADDING;
     const position = positionOnEllipse(index, names.length, width);
     endpoints.set(name, { name, width, isNode: nodeNames.has(name), ...position });
   }
@@ -152,64 +155,6 @@ function drawEndpoint({ name, y, group, nameText, statusText }) {
   group.setAttribute("aria-pressed", String(selection.has(name)));
   group.setAttribute("aria-label", `${printable(name)} ${status || "running"}`);
 }
-
-// The line that the user is dragging across the map, which partitions the cluster when it is released.
-let partitionLine = null;
-
-function pointOnMap(event) {
-  const box = mapSvg.getBoundingClientRect();
-  const unitsPerPixel = Math.max(MAP_WIDTH / box.width, MAP_HEIGHT / box.height);
-  return {
-    x: MAP_WIDTH / 2 + (event.clientX - box.left - box.width / 2) * unitsPerPixel,
-    y: MAP_HEIGHT / 2 + (event.clientY - box.top - box.height / 2) * unitsPerPixel,
-  };
-}
-
-// A shorter line is only a click with an unsteady hand.
-const isLongEnough = ({ from, to }) => Math.hypot(to.x - from.x, to.y - from.y) > MIN_PARTITION_LINE_LENGTH;
-
-function sidesOf({ from, to }) {
-  const sides = [[], []];
-  for (const { name, x, y } of endpoints.values()) {
-    const crossProduct = (to.x - from.x) * (y - from.y) - (to.y - from.y) * (x - from.x);
-    sides[crossProduct > 0 ? 1 : 0].push(name);
-  }
-  return sides;
-}
-
-function removePartitionLine() {
-  partitionLine?.shape.remove();
-  partitionLine = null;
-}
-
-mapSvg.addEventListener("pointerdown", (event) => {
-  if (event.target.closest(".endpoint")) return;
-  const point = pointOnMap(event);
-  partitionLine = { from: point, to: point, shape: addShape("line", { class: "partition-line" }) };
-});
-
-window.addEventListener("pointermove", (event) => {
-  if (!partitionLine) return;
-  partitionLine.to = pointOnMap(event);
-  const { from, to, shape } = partitionLine;
-  const coordinates = { x1: from.x, y1: from.y, x2: to.x, y2: to.y };
-  for (const [name, value] of Object.entries(coordinates)) shape.setAttribute(name, value);
-  if (isLongEnough(partitionLine)) {
-    const sideTexts = sidesOf(partitionLine).map((side) => side.join(" "));
-    showStatus(sideTexts.join(" | "));
-  }
-});
-
-window.addEventListener("pointerup", () => {
-  const line = partitionLine;
-  removePartitionLine();
-  if (!line || !isLongEnough(line)) return;
-  const sides = sidesOf(line);
-  if (sides.every((side) => side.length)) sendPartition(sides);
-  else showStatus("All nodes are on the same side of that line.");
-});
-
-window.addEventListener("pointercancel", removePartitionLine);
 
 document.addEventListener("keydown", (event) => {
   if (event.key === "Escape") toggleSelection([]);

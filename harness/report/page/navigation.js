@@ -87,7 +87,7 @@ const centerOn = (ms) => panByMs(ms - (view.begin + view.end) / 2);
 function select(item) {
   view.selected = item;
   moveCursor(item.begin);
-  detailsPane.textContent = detailsOf(item);
+  showDetails(item);
   if (item.begin < view.begin || item.begin > view.end) centerOn(item.begin);
   else refreshView();
   if (item.kind !== "operation") return;
@@ -95,6 +95,16 @@ function select(item) {
   const isVisible =
     scroller.scrollTop <= top && top + CLIENT_HEIGHT <= scroller.scrollTop + scroller.clientHeight;
   if (!isVisible) scroller.scrollTop = top - scroller.clientHeight / 2;
+}
+
+// Shows an item in full. Its extra lines that have a search word are marked, and scrolled into view.
+function showDetails(item) {
+  const [summary, ...extraLines] = detailsOf(item).split("\n");
+  const marked = extraLines.map((line) => (hasAnyWord(line) ? createTextElement("mark", line) : line));
+  detailsPane.replaceChildren(summary);
+  for (const line of marked) detailsPane.append("\n", line);
+  const match = marked[extraLines.indexOf(matchingExtraLine(item))];
+  detailsPane.scrollTop = match ? match.offsetTop - detailsPane.clientHeight / 2 : 0;
 }
 
 function moveCursor(ms) {
@@ -279,18 +289,25 @@ function createFolded(title, children) {
 function search(text) {
   element("find").value = text;
   setSearchWords(text);
-  const hitCount = items.filter((item) => item.isHit).length;
-  element("hits").textContent = searchWords.length ? `${formatNumber(hitCount)} found` : "";
+  showHitCount();
   fillList();
   refreshView();
+}
+
+function showHitCount() {
+  const hits = items.filter((item) => item.isHit);
+  const position = hits.indexOf(view.selected) + 1;
+  const count = formatNumber(hits.length);
+  const text = position ? `${formatNumber(position)} of ${count}` : `${count} found`;
+  element("hits").textContent = searchWords.length ? text : "";
 }
 
 function selectAdjacentHit(direction) {
   const hits = items.filter((item) => item.isHit);
   if (!hits.length) return;
   const index = (adjacentIndex(hits, direction, view.cursor ?? 0) + hits.length) % hits.length;
-  element("hits").textContent = `${formatNumber(index + 1)} of ${formatNumber(hits.length)}`;
   select(hits[index]);
+  showHitCount();
 }
 
 // Clears the selection, the search and all filters.

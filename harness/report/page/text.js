@@ -1,4 +1,4 @@
-// Formats items as text, and searches that text.
+// Formats items as text.
 
 // Control and bidirectional characters, which a browser would interpret instead of showing.
 const CONTROL_CHARACTERS = /[\u0000-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]/g;
@@ -88,32 +88,12 @@ function detailsOf(item) {
   }
   const hasOwner = ["state", "log", "operation", "request", "message"].includes(item.kind);
   const owner = hasOwner ? `${ownerOf(item)}  ` : "";
-  const extraLines = item.kind === "request" && item.request ? [item.source] : (item.extraLines ?? []);
-  return [`${time}  ${owner}${summaryOf(item)}`, ...extraLines.map(printable)].join("\n");
+  return [`${time}  ${owner}${summaryOf(item)}`, ...extraLinesOf(item)].join("\n");
 }
 
-// An item matches the search if its text contains every search word.
-let searchWords = [];
-
-function matchesSearch(item) {
-  if (!searchWords.length) return false;
-  const text = `${ownerOf(item)} ${item.level ?? ""} ${summaryOf(item)}`.toLowerCase();
-  return searchWords.every((word) => text.includes(word) || hasWholeWord(text, word));
+// Returns the lines that follow an item's summary in the details pane, such as those of a traceback.
+function extraLinesOf(item) {
+  if (item.kind === "fault") return cutOffsOf(item).map(({ node, label }) => printable(`${node} ${label}`));
+  if (item.kind === "request") return item.request ? [printable(item.source)] : [];
+  return item.extraLines?.map(printable) ?? [];
 }
-
-// A word in quotes, such as "delete-1-5", also matches without them, but not as a part of a longer name.
-function hasWholeWord(text, quoted) {
-  const word = /^"(.+)"$/.exec(quoted)?.[1];
-  const isPartOfName = (character) => /[\w-]/.test(character ?? "");
-  for (let at = word ? text.indexOf(word) : -1; at >= 0; at = text.indexOf(word, at + 1)) {
-    if (!isPartOfName(text[at - 1]) && !isPartOfName(text[at + word.length])) return true;
-  }
-  return false;
-}
-
-function setSearchWords(text) {
-  searchWords = text.toLowerCase().match(/"[^"]+"(?!\S)|\S+/g) ?? [];
-  for (const item of items) item.isHit = matchesSearch(item);
-}
-
-const isDimmedBySearch = (item) => searchWords.length > 0 && !item.isHit;

@@ -153,7 +153,8 @@ function forEachOnNode(spans, drawSpan) {
 function drawNodes(context) {
   for (const row of rowsOfKind("node")) {
     const top = row.middle - NODE_BAR_HEIGHT / 2;
-    fillRect(context, colors.up, gutterWidth, top, xOf(lastMs) - gutterWidth, NODE_BAR_HEIGHT);
+    const left = row.since ? Math.max(gutterWidth, xOf(row.since)) : gutterWidth;
+    fillRect(context, colors.up, left, top, Math.max(0, xOf(lastMs) - left), NODE_BAR_HEIGHT);
   }
   forEachOnNode(layout.cutOffs, (cutOff, { left, width }, top) => {
     fillRect(context, colors.cut, left, top, Math.max(2, width), NODE_BAR_HEIGHT);
