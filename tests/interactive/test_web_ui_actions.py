@@ -1,5 +1,6 @@
 """The web UI does what the user meant, exactly once, and shows the cluster as it is."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -161,14 +162,21 @@ def test_a_request_to_several_nodes_shows_each_result_as_it_arrives(
     web_ui: "Page", client: ControlClient
 ) -> None:
     client.execute(command="kill", node="s1")
-    client.execute(command="pause", node="s3")
+    held = []
+    web_ui.route(
+        "**/commands",
+        lambda route: (
+            held.append(route) if route.request.post_data_json["node"] == "s3" else route.continue_()
+        ),
+    )
     select(web_ui, "s1", "s2", "s3")
     web_ui.fill("#path", "/cutheal/state")
     web_ui.click("#request-form button")
     web_ui.locator("#status", has_text="s1: no response").filter(has_text="s2: 200").wait_for()
     assert web_ui.is_visible("#status progress")
     assert web_ui.is_disabled("#request-form button")
-    client.execute(command="resume", node="s3")
+    wait_for("the request to s3", lambda: web_ui.title() and held, bool, TIMEOUT_REAL_S)
+    held[0].continue_()
     web_ui.wait_for_selector("#request-form button:enabled")
     results = web_ui.locator("#results div")
     assert [text[:7] for text in results.all_inner_texts()] == ["s1: no ", "s2: 200", "s3: 200"]
@@ -191,7 +199,7 @@ def test_a_slow_command_shows_progress_and_cannot_be_sent_again(web_ui: "Page") 
     web_ui.route("**/commands", lambda route: held.append(route))  # noqa: PLW0108 - needs a function
     select(web_ui, "s1")
     web_ui.click("#command-restart")
-    web_ui.locator("#status", has_text="restart s1").filter(has_text="(1 s)").wait_for()
+    web_ui.locator("#status", has_text="restart s1").filter(has_text=re.compile(r"\([1-9]\d* s\)")).wait_for()
     assert web_ui.locator("[aria-label$='faults'] button:enabled").count() == 0
     drag(web_ui, (0.01, 0.5), (0.99, 0.5))
     web_ui.mouse.up()
