@@ -67,7 +67,7 @@ def test_a_damaged_value_is_short_and_differs_from_its_label(damage):
 
 def test_a_long_partition_outlasts_the_patience_of_a_leader(cluster_factory):
     cluster = cluster_of(cluster_factory, long_bugs.LeaderGivesUpOnItsFollowers, env={"PATIENCE_S": "2"})
-    with pytest.raises(AssertionError, match=r"\A.*cut off.* \d+ s"):
+    with pytest.raises(AssertionError, match=r"\A.*cut off.* [\d.]+ s"):
         cluster.check_replication("long_partition", KEYS, for_s=0.8, within_s=8)
     assert "lost" in findings_of(cluster)
 

@@ -107,9 +107,9 @@ def test_the_summary_has_the_measured_duration_of_the_longest_fault(cluster):
     """`flapping` keeps no fault for as long as `for_s`."""
     cluster.check_replication("flapping", KEYS, stories=["update"], for_s=2, durable=False)
     cuts = [fault for fault in read_history(cluster.histories[-1]).faults if fault.facts.cut]
-    longest_s = max(cut.until_ns - cut.since_ns for cut in cuts) / 1e9 / cluster.time_scale
+    longest_s = max(cut.until_ns - cut.since_ns for cut in cuts) / 1e9
     (row,) = cluster.parts.replication_rows
-    assert float(row[-2].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06 if longest_s < 2 else 0.6)
+    assert float(row[-2].removesuffix(" s")) == pytest.approx(longest_s, abs=0.06)
 
 
 def failure_of(cluster, scenario, **arguments):

@@ -180,7 +180,7 @@ def _explain_divergence(store: CheckedStore, *, do_contents_differ: bool) -> str
         or contents.filter.uncompared
         or not contents.reflect_changes
     ):
-        return f"The nodes had {store.format_duration(store.within_real_s)} to agree; within_s= changes that."
+        return f"The nodes had {store.format_timeout(store.within_real_s)} to agree; within_s= changes that."
     return (
         "data= is equal on all nodes, and only the reads differ. Either a read uses a cache or an index that "
         "data= does not, or several records have this key, and read= has to choose the same on every node."

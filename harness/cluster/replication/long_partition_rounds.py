@@ -78,7 +78,7 @@ def even_split(stage: Stage, a: Node, _b: Node, c: Node) -> None:
 def _await_write_without(stage: Stage, killed: Node, running: Sequence[Node]) -> None:
     """Wait until the running nodes have noticed a kill, so that each half is half of the members."""
     if not stage.await_write(running):
-        waited = stage.store.format_duration(stage.store.within_real_s)
+        waited = stage.store.format_timeout(stage.store.within_real_s)
         stage.store.verdict.observe(
             Case.DETAIL,
             f"no node took a write within {waited} while {killed.name} was down, so the nodes may not have "
@@ -115,7 +115,7 @@ def _long_cut(
                 start_client(threads, of_node, pause_real_s=stage.real_s(CLIENT_PAUSE))
             stage.wait(CUT_DURATION)
         yield
-        store.moment = moment._replace(duration=store.format_duration(monotonic() - began))
+    store.note_end_of_fault(moment, began)
 
 
 ROUNDS: tuple[Round, ...] = (leader_alone, even_split)

@@ -80,7 +80,8 @@ def _try_within_limit(store: CheckedStore, name: str, step: Callable[[], object]
     if store.parts.waits.repeat_step(name, has_succeeded, timeout_s):
         return None
     left_s = timeout_s - patience_s
-    waited, left = store.format_duration(monotonic() - began), f"{left_s:.0f} s"
+    waited = store.format_duration(monotonic() - began)
+    left = store.format_duration(left_s * store.parts.time_scale)
     logs = quote_logs(store, Suspects([node.name for node in store.nodes]))
     _, comparison = _compare_data(store)
     store.progress.report_details(

@@ -3,10 +3,12 @@
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from math import isclose
 
 from cutheal.clock import monotonic
 from cutheal.harness.checkers.history.live import LiveHistory
 from cutheal.harness.checkers.promises import Promises
+from cutheal.harness.cluster.checks.replica_reads import longest_fault_real_s
 from cutheal.harness.cluster.checks.replicas import Replicas, poll_until
 from cutheal.harness.cluster.checks.store_choice import REPLICATION_CALL, StoreChoice
 from cutheal.harness.cluster.nodes.node import Node
@@ -143,9 +145,30 @@ class CheckedStore:
             self.poll(name, lambda: False, real_s, is_long_as_a_rule=True)
 
     def format_duration(self, real_s: float) -> str:
-        """Format a duration in the unit of `for_s` and `within_s`."""
-        scaled_s = real_s / self.parts.time_scale
-        return f"{scaled_s:.0f} s" if scaled_s >= 2 else f"{scaled_s:.1f} s"
+        """Format a duration on the clock of histories and reports, which a time scale does not affect."""
+        seconds = real_s * self.parts.deployment.speed
+        return f"{seconds:.1f}".removesuffix(".0") + " s"
+
+    def format_timeout(self, real_s: float) -> str:
+        """Like `format_duration`, but add the value in the unit of `within_s` if that differs."""
+        duration, scaled_s = self.format_duration(real_s), real_s / self.parts.time_scale
+        is_scaled = not isclose(scaled_s, real_s * self.parts.deployment.speed)
+        return f"{duration} ({scaled_s:g} scaled seconds)" if is_scaled else duration
+
+    def note_end_of_fault(self, moment: Moment, began: float) -> None:
+        """Give a moment the recorded duration of the fault that was active at `began` and has just ended.
+
+        If there is no such fault, as in a round of several short ones, it gets the time since then.
+        """
+        history = self.history.snapshot()
+        began_ns, to_real = began * 1e9, history.pace.real
+        ended = [
+            fault
+            for fault in history.faults
+            if fault.until_ns and to_real(fault.since_ns) <= began_ns <= to_real(fault.until_ns)
+        ]
+        real_s = longest_fault_real_s(ended, history.pace) or monotonic() - began
+        self.moment = moment._replace(duration=self.format_duration(real_s))
 
     def is_only_writer(self, node: Node) -> bool:
         """Return whether no other node takes writes, so that nothing could refill this one."""

@@ -36,7 +36,7 @@ def await_successor(stage: Stage, old: Node, *, overlap: bool = True) -> Node | 
         leadership.irreplaceable.add(old.name)
         _observe_outage(
             stage,
-            f"no other node took a write within {store.format_duration(within_real_s)} "
+            f"no other node took a write within {store.format_timeout(within_real_s)} "
             f"without {old.name}; raise within_s=, or pass nodes=[{old.name!r}] if it is a fixed primary",
         )
     return successor
@@ -49,7 +49,7 @@ def require_successor_write(stage: Stage, successor: Node, old: Node, *, overlap
     writers = [successor] if successor.name in store.writers else stage.others(old)
     if stage.await_write(writers, overlap=overlap):
         return True
-    waited = store.format_duration(store.within_real_s)
+    waited = store.format_timeout(store.within_real_s)
     store.verdict.observe(
         Case.MISSED_ROUND, f"the successor {successor.name} took no write within {waited}; raise within_s="
     )
