@@ -7,10 +7,17 @@ from typing import Any
 from cutheal import Command, Node
 from cutheal.systems.ready_made import ReadyMade
 
+SOCKET_DIRECTORY = "../{name}.socket"
+"""The directory of `Command.unix_socket`, seen from `data_dir`. A socket's full path may be too long."""
+
 
 @dataclass(frozen=True)
 class EitherMode(ReadyMade):
-    """The base class of systems whose servers are told each peer's address, which can then be a link."""
+    """The base class of systems whose servers are told each peer's address, which can then be a link.
+
+    Without a namespace, every user of the machine could reach a TCP port. So the servers then listen on a
+    Unix socket, and cutheal serves their port.
+    """
 
     _needs_netns = False
 
@@ -27,10 +34,6 @@ class EitherMode(ReadyMade):
     @property
     def _uses_namespaces(self) -> bool:
         return self.netns is not False
-
-    def _listen_on(self, everywhere: str) -> str:
-        """Return the address to listen on. Without a namespace, `everywhere` would face the real network."""
-        return everywhere if self._uses_namespaces else "{host}"
 
 
 def route(source: Node, target: Node) -> str:

@@ -23,7 +23,7 @@ from cutheal import (
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import MariaDbCli
-from cutheal.systems.either_mode import route
+from cutheal.systems.either_mode import SOCKET_DIRECTORY, route
 from cutheal.systems.mysql_dialects import (
     CRASH_SAFE_LOGS,
     MARIADB,
@@ -54,7 +54,7 @@ if [ -e replaced ] || [ ! -e joined ]; then  # A new copy comes from the primary
     first='DO 0'
     [ -z "$primary" ] || first=$(echo "$FOLLOW" | sed "s/PRIMARY/$primary/")
     (
-        until "$client" --no-defaults --socket=data/socket --user=root --execute "$first" 2>/dev/null
+        until "$client" --no-defaults --socket="$SOCKET" --user=root --execute "$first" 2>/dev/null
         do sleep 0.1; done
         touch joined && sync joined server-id primary . && echo "cutheal: the server is set up"
     ) &
@@ -66,6 +66,8 @@ fi
 [ -z "$primary" ] || set -- "$@" --read-only $AS_REPLICA
 exec "$server" --defaults-file=./my.cnf --server-id="1$(cat server-id)" "$@"
 """
+
+SOCKET = "mysql"
 
 IS_SET_UP = "cutheal: the server is set up"
 
@@ -148,12 +150,16 @@ class MySQL(MySqlServer, Operated):
         settings = {
             "port": port,
             **NODE_SETTINGS,
-            "bind-address": self._listen_on("0.0.0.0"),
             "log-bin": "binlog",
             **dialect.settings,
             **schema_settings(self.settings),
             **self.settings,
         }
+        socket = "data/socket"
+        if not self._uses_namespaces:
+            socket = f"{SOCKET_DIRECTORY}/{SOCKET}"
+            settings = {**dialect.behind_proxy, **settings}
+            settings |= {"bind-address": "{host}", "skip-networking": True, "socket": f"../{socket}"}
         if dialect is MARIADB:  # The default reserves 8 TB of addresses.
             settings["loose-innodb_buffer_pool_size_max"] = self._setting("innodb_buffer_pool_size", "128M")
         client = found.tool(dialect.client)
@@ -167,6 +173,7 @@ class MySQL(MySqlServer, Operated):
             },
             env={
                 "FIRST": names[0],
+                "SOCKET": socket,
                 "AS_REPLICA": f"--loose-{self._primary_switch}=OFF" if self._primary_switch else "",
                 "FOLLOW": self._follow_statements("PRIMARY", port),
                 "INSTALL": dialect.install,
@@ -176,6 +183,7 @@ class MySQL(MySqlServer, Operated):
                 "TMPDIR": "{data_dir}/tmp",
             },
             port=port,
+            unix_socket=None if self._uses_namespaces else SOCKET,
             user=UNPRIVILEGED_USER,
         )
         connect = partial(MariaDbCli, client, password=self.password, database=self._database)

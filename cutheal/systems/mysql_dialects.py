@@ -61,6 +61,8 @@ class Dialect:
     install: str
     """Shell commands that create the data directory with `$INSTALLER` and `$server`, and run tmp/new.sql."""
     settings: Mapping[str, Any]
+    behind_proxy: Mapping[str, Any]
+    """Further settings for a server whose clients use TCP, while it sees a Unix socket."""
     change_source: str
     """Points a replica at a primary. It would retry a lost connection only once a minute."""
     executed: str
@@ -97,6 +99,12 @@ MYSQL = Dialect(
         "mysqlx": "OFF",
         "loose-innodb_redo_log_capacity": "8M",
     },
+    # On a Unix socket, caching_sha2_password expects a password in plain text, which no TCP client sends.
+    behind_proxy={
+        "loose-authentication_policy": "sha256_password,,",
+        "loose-default_authentication_plugin": "sha256_password",
+        "log_error_suppression_list": "MY-013360",  # Each login would log that the plugin is deprecated.
+    },
     change_source=(
         "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_PORT = {port}, "
         "SOURCE_USER = 'replication', SOURCE_PASSWORD = '{password}', GET_SOURCE_PUBLIC_KEY = 1, "
@@ -122,6 +130,7 @@ MARIADB = Dialect(
     installer="mariadb-install-db",
     install=f"{INSTALL_MARIADB} --skip-test-db --skip-name-resolve --skip-log-bin; {BOOTSTRAP_MARIADB}",
     settings={"log_slave_updates": "ON", "innodb_log_file_size": "8M"},
+    behind_proxy={},
     change_source=(
         "SET GLOBAL gtid_slave_pos = @@gtid_current_pos; "
         "CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_PORT = {port}, MASTER_USE_GTID = slave_pos, "

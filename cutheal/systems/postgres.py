@@ -6,19 +6,19 @@ import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, Self
 
 from cutheal import ExternalProgram, Node
 from cutheal.systems.accounts import literally
 from cutheal.systems.admin.errors import ServerError
 from cutheal.systems.admin.sql_tools import Psql
-from cutheal.systems.either_mode import EitherMode, route
+from cutheal.systems.either_mode import SOCKET_DIRECTORY, EitherMode, route
 from cutheal.systems.postgres_extensions import find_with_extensions
 from cutheal.systems.postgres_locale import initdb_options
 from cutheal.systems.postgres_server import OWN_RULES, REJECTION, SOFTWARE, PostgresServer
 from cutheal.systems.postgres_settings import quoted, replication_problem
 from cutheal.systems.ready_made import UNPRIVILEGED_USER, free_port
-from cutheal.systems.settings import all_problems, as_text, is_off
+from cutheal.systems.settings import all_problems, as_text, is_off, is_on
 from cutheal.systems.software import Installation
 
 START = """#!/bin/sh
@@ -61,6 +61,10 @@ FENCE = (
     "SELECT pg_reload_conf()",
     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
     "WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()",
+)
+
+OPEN_WITH_TLS = (
+    "with ssl in proxy mode, every user of this machine can reach the server; pass password=, or netns=True"
 )
 
 DIVERGED = "forked off current database system timeline"
@@ -108,9 +112,22 @@ class Postgres(PostgresServer, EitherMode):
         return False
 
     def _settings_problem(self) -> str | None:
+        is_open = not (self._uses_namespaces or self._uses_unix_socket or self.password)
         return all_problems(
-            super()._settings_problem(), replication_problem(self._parameters, self.nodes - 1)
+            super()._settings_problem(),
+            replication_problem(self._parameters, self.nodes - 1),
+            OPEN_WITH_TLS if is_open else None,
         )
+
+    @property
+    def _uses_unix_socket(self) -> bool:
+        """PostgreSQL offers no TLS on a Unix socket."""
+        return not self._uses_namespaces and not is_on(self._parameters.get("ssl"))
+
+    def upgrade_problem(self, new: Self) -> str | None:
+        if new._uses_unix_socket != self._uses_unix_socket:
+            return "in proxy mode, ssl decides how the servers are reached; keep it the same"
+        return super().upgrade_problem(new)
 
     def installation(self) -> Installation:
         return find_with_extensions(SOFTWARE, self.bin_dir, self._named_version, self.extensions)
@@ -123,7 +140,7 @@ class Postgres(PostgresServer, EitherMode):
         )
         settings = {
             "port": port,
-            "listen_addresses": self._listen_on("*"),
+            "listen_addresses": "*" if self._uses_namespaces else "{host}",
             "unix_socket_directories": "",
             **({"max_wal_senders": 2 * self.nodes} if self.nodes > DEFAULT_WAL_SENDERS else {}),
             # A killed server would leave its files in the machine's /dev/shm.
@@ -131,9 +148,15 @@ class Postgres(PostgresServer, EitherMode):
             **kept_log,
             **self._parameters,
         }
+        rules = self._hba
+        if self._uses_unix_socket:
+            directories = [f"../{SOCKET_DIRECTORY}", str(settings["unix_socket_directories"])]
+            settings["unix_socket_directories"] = ",".join(filter(None, directories))
+            settings |= {"listen_addresses": "", "unix_socket_permissions": "0700"}
+            rules = [f"local {database} all {self._auth_method}" for database in ("all", "replication")]
         if is_off(settings.get("default_transaction_read_only")):
             del settings["default_transaction_read_only"]  # The command line would override `FENCE`.
-        files = {"start": START, "pg_hba.conf": "\n".join(self._hba), "account.sql": self._account_file()}
+        files = {"start": START, "pg_hba.conf": "\n".join(rules), "account.sql": self._account_file()}
         if "config_file" not in settings:  # On the command line, the names would override `hold_writes`.
             standbys = quoted(as_text(settings.pop("synchronous_standby_names", ""), "on", "off"))
             files["standbys.conf"] = literally(f"synchronous_standby_names = {standbys}\n")
@@ -154,6 +177,7 @@ class Postgres(PostgresServer, EitherMode):
                 "target_session_attrs=read-write connect_timeout=2",
             },
             port=port,
+            unix_socket=f".s.PGSQL.{port}" if self._uses_unix_socket else None,
             user=UNPRIVILEGED_USER,
         )
         connect = partial(Psql, found.tool("psql"), password=self.password, database=self._database)

@@ -118,8 +118,11 @@ class PostgresServer(WithAccount):
 
     @property
     def _hba(self) -> list[str]:
-        method = "md5" if self.password else "trust"  # It uses SCRAM if the password is stored that way.
-        return [f"host {database} all all {method}" for database in ("all", "replication")]
+        return [f"host {database} all all {self._auth_method}" for database in ("all", "replication")]
+
+    @property
+    def _auth_method(self) -> str:
+        return "md5" if self.password else "trust"  # It uses SCRAM if the password is stored that way.
 
     def _account_file(self) -> File:
         """Return the statements for a new primary. The user is a superuser, as in PostgreSQL's own image."""

@@ -7,7 +7,7 @@ from typing import Any
 
 from cutheal import Clients, ExternalProgram, File, Node, NodePlan
 from cutheal.systems.admin.errors import ServerError
-from cutheal.systems.either_mode import route
+from cutheal.systems.either_mode import SOCKET_DIRECTORY, route
 from cutheal.systems.operated import READ_PRIMARY, Operated, as_routes
 from cutheal.systems.ready_made import OWN_NAME, Functions, free_port
 from cutheal.systems.redis_server import (
@@ -35,6 +35,9 @@ START = f"""#!/bin/sh
 exec "$@"
 """
 
+SOCKET = "redis"
+ONLY_UNIX_SOCKET = ("--port", "0", "--unixsocket", f"{SOCKET_DIRECTORY}/{SOCKET}")
+
 HOLD_MS = 120_000
 """The server is killed long before this, unless the operation takes a minute to reach its write."""
 
@@ -57,6 +60,10 @@ class Redis(RedisServer, Operated):
 
     name = "Redis"
 
+    def _is_reserved(self, name: str) -> bool:
+        is_taken = not self._uses_namespaces and name == "unixsocket" and name in self.settings
+        return is_taken or super()._is_reserved(name)
+
     def _settings_problem(self) -> str | None:
         return all_problems(super()._settings_problem(), self._missing_replicas(self.nodes - 1))
 
@@ -65,11 +72,12 @@ class Redis(RedisServer, Operated):
         # `FAILOVER` connects to the address that a replica announces.
         addresses = {"port": port, "replica-announce-ip": "{advertise.host}"}
         if not self._uses_namespaces:
-            addresses["bind"] = "{host}"
+            addresses |= {"bind": "{host}", "replica-announce-port": port}
         server = [
             str(self.installation().server),
             "account.conf",
             *as_options(addresses, self.settings),
+            *(() if self._uses_namespaces else ONLY_UNIX_SOCKET),  # An included file may name the port too.
         ]
         command = self._command(
             names,
@@ -77,6 +85,7 @@ class Redis(RedisServer, Operated):
             files={"start": START, "account.conf": File(self._account_lines(), mode=0o600)},
             env={"FIRST": names[0]},
             port=port,
+            unix_socket=None if self._uses_namespaces else SOCKET,
         )
         return dict.fromkeys(
             names, self._redis(command, database=self._database, leader=is_primary, timeout_s=60)

@@ -19,6 +19,7 @@ from cutheal.harness.faults.idle_faults import idle_faults
 from cutheal.harness.faults.operation import MethodCall
 from cutheal.harness.machine.logs.logs import LogFollower
 from cutheal.harness.machine.processes.process import ProcessState
+from cutheal.harness.machine.sockets.allowed_users import take_refusals
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
 from cutheal.harness.network.proxies.verification.matrix import FaultNotApplied
 from cutheal.verdicts import Case, Observation, Observations
@@ -238,6 +239,7 @@ class ClusterParts:
         for node in (*self.deployment.nodes, *self.deployment.removed):
             if restarts := node.lifecycle.restarts.take_summary():
                 self.observations.add(Case.DETAIL, restarts)
+        self.observations.extend(take_refusals(self.deployment.directory.parent))
         return self.observations.take()
 
     @property

@@ -30,6 +30,7 @@ from cutheal.dependencies import CLUSTER, require
 from cutheal.harness.cluster import spec as specs
 from cutheal.harness.cluster.cluster import Cluster
 from cutheal.harness.cluster.deployment import Deployment
+from cutheal.harness.cluster.nodes.environment import is_ready_made
 from cutheal.harness.cluster.nodes.startup import boot_timeout_s
 from cutheal.harness.cluster.placement import Placement
 from cutheal.harness.cluster.reuse.pool import ClusterPool, PooledCluster
@@ -52,10 +53,12 @@ from cutheal.harness.machine.sockets.ports import Reservations
 from cutheal.harness.machine.waits.timeout_policy import TimeoutPolicy
 from cutheal.harness.network.interface import Network
 from cutheal.harness.network.proxies.backend_process import BackendProcess
-from cutheal.harness.network.proxies.backends import Backend, choose
+from cutheal.harness.network.proxies.backends import Backend
 from cutheal.harness.network.proxies.link_network import LinkNetwork
+from cutheal.harness.network.proxies.session_backends import SessionBackends
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied, ToxiproxyApi
 from cutheal.harness.programs.protocol import ProgramError, Unsupported, View, prepare, uses_netns
+from cutheal.harness.programs.system import parts_of
 from cutheal.harness.programs.variant import SLOTS_PER_NODE
 
 # ruff: noqa: PLC0415 - an optional part is imported when a test first uses it
@@ -81,6 +84,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
             With None, the last session to end removes it.
         worker: The worker's name in messages.
         links: The proxy backend: `auto`, `toxiproxy` or `embedded`.
+        allowed_users: The IDs of further accounts that may connect to its clusters.
         time_scale: Wall-clock seconds per scaled second, for clusters that do not set their own.
         speed: The factor by which time is accelerated in namespace mode. With None, `time_scale` applies.
         seed: The seed for all random choices.
@@ -95,6 +99,7 @@ class SessionOptions(Struct, frozen=True, kw_only=True):
     run_owner_pid: int | None = field(default_factory=os.getpid)
     worker: str = "master"
     links: str = "auto"
+    allowed_users: tuple[int, ...] = ()
     time_scale: float = specs.TIME_SCALE_DEFAULT
     speed: float | None = None
     seed: int = 0
@@ -132,18 +137,21 @@ class Session:
         self._canary = Canary()
         self.starvation = StarvationMonitor(self._names_by_pid)
         self._canary_lock = Lock()
-        self._launcher, self._proxy_backend = self._start_helpers()
+        self._backends = SessionBackends(options.links, self._start_backend)
+        self._backend_of: dict[str, BackendProcess] = {}
+        """The proxy backend of each open cluster in proxy mode, by the cluster's name."""
+        self._launcher = self._start_launcher()
         run_directories.remove_stale(options.run_directory.parent)
 
     @property
     def link_server(self) -> ToxiproxyApi:
-        """The client of the proxy backend, which has its `backend`, `version` and `api_address`."""
-        return self._proxy_backend.api
+        """The client of `link_backend`, with its `backend`, `version` and `api_address`. This starts it."""
+        return self._backends.process_of(self._backends.chosen).api
 
     @property
     def link_backend(self) -> Backend:
-        """The proxy backend that was chosen, and the reason for that choice."""
-        return self._proxy_backend.backend
+        """The proxy backend that was chosen for the latest cluster, and the reason for that choice."""
+        return self._backends.chosen
 
     @property
     def slots_capacity(self) -> int:
@@ -234,7 +242,7 @@ class Session:
             if not self._launcher.is_alive:
                 return self._replace_launcher()
             messages = [deployment.links.revive() for deployment in self._deployments.values()]
-            messages.append(self._revive_proxy_backend())
+            messages += map(self._revive_proxy_backend, list(self._backends.running.values()))
             return "; ".join(filter(None, messages)) or None
         except LauncherDied:  # It died after the check above.
             return self._replace_launcher()
@@ -243,7 +251,8 @@ class Session:
         """Return one line for each process, proxy or port that a closed cluster left behind."""
         if not self._launcher.is_alive:
             return []
-        expected_pids = {self._proxy_backend.process.pid}
+        backends = list(self._backends.running.values())
+        expected_pids = {backend.process.pid for backend in backends}
         for deployment in self._deployments.values():
             expected_pids.update(deployment.pids)
         processes = [process for process in self._launcher.processes if process.pid not in expected_pids]
@@ -251,12 +260,15 @@ class Session:
         if not self._deployments:
             lines += [
                 f"proxy {name}"
-                for name in self._proxy_backend.api.proxies()
+                for backend in backends
+                for name in backend.api.proxies()
                 if _CLUSTER_PROXY_NAME.match(name)
             ]
-            api_address = self.link_server.api_address
+            api_addresses = {backend.api.api_address for backend in backends}
             lines += [
-                f"reserved port {address}" for address in self._ports.addresses if address != api_address
+                f"reserved port {address}"
+                for address in self._ports.addresses
+                if address not in api_addresses
             ]
         return lines
 
@@ -274,7 +286,7 @@ class Session:
         self._close_clusters()
         self._canary.stop()
         self.starvation.stop()
-        self._proxy_backend.api.close()
+        self._backends.close()
         if self.options.keep:
             run_directories.keep(self.options.run_directory)
         else:
@@ -310,25 +322,25 @@ class Session:
         cluster.ready_since = monotonic()
         return views
 
-    def _start_helpers(self) -> tuple[Launcher, BackendProcess]:
-        """Start the launcher and the proxy backend."""
+    def _start_launcher(self) -> Launcher:
         options = self.options
         owner_pid = options.run_owner_pid
         shared = RunDirectory(path=options.run_directory, owner_pid=owner_pid) if owner_pid else None
-        backend = choose(options.links)
-        launcher = Launcher.start(options.directory, shared=shared)
+        launcher = Launcher.start(options.directory, shared=shared, allowed_users=options.allowed_users)
         raise_open_file_limit()  # Probes need many sockets. Nodes keep the user's limit.
         try:
             run_directories.make_private(options.run_directory)
-            links = BackendProcess(
-                backend, options.directory, launcher, self._ports, options.seed, self._restore_links
-            )
         except BaseException:
             self._remove_directories()
             launcher.close()
-            self._ports.close()
             raise
-        return launcher, links
+        return launcher
+
+    def _start_backend(self, backend: Backend) -> BackendProcess:
+        options = self.options
+        return BackendProcess(
+            backend, options.directory, self._launcher, self._ports, options.seed, self._restore_links
+        )
 
     def _replace_launcher(self) -> str:
         cause = "the launcher was closed"
@@ -337,30 +349,37 @@ class Session:
         except LauncherDied as died:
             cause = str(died)
         self._close_clusters()
-        self._proxy_backend.api.close()
+        self._backends.close()
         self._launcher.close()
         self._ports.close()
         self._ports = Reservations()
-        self._launcher, self._proxy_backend = self._start_helpers()
+        self._launcher = self._start_launcher()
         return f"{cause}; a new one was started"
 
-    def _revive_proxy_backend(self) -> str | None:
+    def _revive_proxy_backend(self, backend: BackendProcess) -> str | None:
         try:
-            self._proxy_backend.api.proxies()
+            backend.api.proxies()
         except LinkServerDied as died:
-            cause = self._proxy_backend.exit_status() or died
-            self._proxy_backend.replace()
+            cause = backend.exit_status() or died
+            backend.replace()
             message = f"the proxy backend died: {cause}; it was replaced"
-            if self._deployments:
-                message += f" and the links of {len(self._deployments)} cluster(s) restored"
+            if restored := self._deployments_on(backend):
+                message += f" and the links of {len(restored)} cluster(s) restored"
             return message
         return None
 
-    def _restore_links(self, api: ToxiproxyApi) -> None:
+    def _restore_links(self, backend: BackendProcess) -> None:
         with ExitStack() as restores:  # Every cluster is restored, even if one of them raises.
-            for deployment in self._deployments.values():
+            for deployment in self._deployments_on(backend):
                 deployment.mark_unreusable("the proxy backend was replaced")
-                restores.callback(deployment.links.restore, api)
+                restores.callback(deployment.links.restore, backend.api)
+
+    def _deployments_on(self, backend: BackendProcess) -> list[Deployment]:
+        return [
+            deployment
+            for name, deployment in self._deployments.items()
+            if self._backend_of.get(name) is backend
+        ]
 
     def _deploy(
         self,
@@ -407,6 +426,10 @@ class Session:
         return deployment
 
     def _create_network(self, spec: ClusterSpec, directory: Path, seed: int, speed: float) -> Network:
+        has_ready_made_system = any(is_ready_made(part.system) for part in parts_of(spec.program).values())
+        backend = self._backends.choose(has_ready_made_system=has_ready_made_system)
+        if has_ready_made_system or uses_netns(spec.program):
+            self._backends.stop_idle_toxiproxy(in_use=list(self._backend_of.values()))
         if uses_netns(spec.program):
             from cutheal.harness.machine.clocks.dilation import ClusterTime
             from cutheal.harness.network.namespaces.hosts.hosts import Hosts
@@ -417,8 +440,9 @@ class Session:
             hosts = Hosts(self._launcher, self._ports, directory, seed, time, names)
             return NamespaceNetwork(hosts, spec.program, lambda node: spec.variant_of(node).channels)
         secret = cluster_secret(seed)
+        server = self._backend_of[directory.name] = self._backends.process_of(backend)
         network = LinkNetwork(
-            self._proxy_backend,
+            server,
             spec.program,
             directory=directory,
             channels={channel: probe(secret) for channel, probe in spec.variant.channels.items()},
@@ -446,6 +470,7 @@ class Session:
             except KeyboardInterrupt:  # The session is about to close, and will finish the job.
                 self._deployments[name] = deployment
                 raise
+        self._backend_of.pop(name, None)
         self._update_canary()
 
     def _update_canary(self) -> None:

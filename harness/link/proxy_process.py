@@ -31,13 +31,17 @@ class ProxyProcess:
     Args:
         directory: where its Unix sockets go. The process removes it when it exits.
         drop_packets: False makes it behave as on a system that cannot drop packets.
+        allowed_users: the further accounts that may connect to its links.
     """
 
-    def __init__(self, directory: Path, *, drop_packets: bool = True) -> None:
+    def __init__(
+        self, directory: Path, *, drop_packets: bool = True, allowed_users: tuple[int, ...] = ()
+    ) -> None:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             # -P keeps the project's own modules from shadowing those that the proxy imports.
             argv = [sys.executable, "-P", "-m", ENTRY_MODULE, str(theirs.fileno()), str(directory)]
+            argv.append(f"--allow-users={','.join(map(str, allowed_users))}")
             self._process = subprocess.Popen(
                 argv if drop_packets else [*argv, "--no-packet-drop"],
                 stdin=subprocess.DEVNULL,

@@ -26,6 +26,7 @@ from cutheal.harness.link.proxy.active_rule import DROPPING_KINDS
 from cutheal.harness.link.proxy.commands import Message
 from cutheal.harness.link.proxy_process import ProxyProcess
 from cutheal.harness.link.shared_link import SharedLink
+from cutheal.harness.machine.sockets.allowed_users import take_refusals
 from cutheal.harness.machine.sockets.ports import PortTaken
 from cutheal.harness.network.forwarding.relay import SocketAddress
 from cutheal.harness.network.proxies.toxiproxy_api import LinkServerDied
@@ -42,6 +43,7 @@ class ServerLinks:
     Args:
         on_limitation: called with an explanation when a fault should drop packets and cannot.
         drop_packets: False makes the proxy behave as on a system that cannot drop packets.
+        allowed_users: the further accounts that may connect to the links.
     """
 
     def __init__(
@@ -49,12 +51,15 @@ class ServerLinks:
         *,
         on_limitation: Callable[[str], None] = lambda _: None,
         drop_packets: bool = True,
+        allowed_users: tuple[int, ...] = (),
     ) -> None:
         self._on_limitation = on_limitation
-        self._drop_packets = drop_packets
         # The path of a Unix socket is limited to about 100 bytes, so this directory is not the run's.
         self._directory = Path(mkdtemp(prefix="link-"))
-        self._proxy = ProxyProcess(self._directory, drop_packets=drop_packets)
+        self._start_proxy = partial(
+            ProxyProcess, self._directory, drop_packets=drop_packets, allowed_users=allowed_users
+        )
+        self._proxy = self._start_proxy()
         self._ids = count(1)
         self._links: list[SharedLink] = []
         self._injectors: list[FaultInjector] = []
@@ -106,6 +111,10 @@ class ServerLinks:
             for injector in self._injectors:
                 injector.count_traffic()
         return idle_faults(faults, has_nemesis_stopped_node=False)
+
+    def take_refusals(self) -> list[Observation]:
+        """Observe the users whose connections were refused since the last call."""
+        return take_refusals(self._directory)
 
     def messages_since(self, time_ns: int) -> dict[str, list[Message]]:
         """Return the requests and replies around the faults since a CLOCK_MONOTONIC time, by link."""
@@ -171,7 +180,7 @@ class ServerLinks:
             return self._proxy.execute(command)
         except LinkServerDied as died:
             self._proxy.close()
-            self._proxy = ProxyProcess(self._directory, drop_packets=self._drop_packets)
+            self._proxy = self._start_proxy()
             for link in self._links:
                 link.restore(self._proxy.execute)
             raise LinkServerDied(

@@ -64,6 +64,7 @@ def listen_unix(loop: EventLoop, path: str | Path, on_connection: Callable[[sock
     listener = socket.socket(socket.AF_UNIX)
     with short_socket_path(path) as short_path:
         listener.bind(short_path)
+    Path(path).chmod(0o600)  # Under root, other users can pass through the directory.
     listener.listen(BACKLOG)
     Listener(loop, listener, lambda connection, _address: on_connection(connection))
 

@@ -209,6 +209,9 @@ class Command:
         inherit_env: Pass False to give it none of pytest's variables, not even PATH, but only those in `env`.
         env_of: Variables that some nodes get in addition to `env`, or in their place, by node name.
         files_of: Likewise for `files`, as in `{"s1": {"server.conf": PRIMARY}}`.
+        unix_socket: For a server of a `DistributedSystem` in proxy mode: the name of a Unix socket on which
+            it listens instead of `port`, in the private directory `{data_dir}.socket`. cutheal then serves
+            that port, and keeps other users of the machine out.
 
     Raises:
         ProgramError: A placeholder is unknown, or the command is empty or a single string.
@@ -228,12 +231,12 @@ class Command:
     inherit_env: bool = True
     env_of: Mapping[str, Mapping[str, str]] = field(default_factory=dict, kw_only=True)
     files_of: Mapping[str, Mapping[str, str | File]] = field(default_factory=dict, kw_only=True)
+    unix_socket: str | None = field(default=None, kw_only=True)
 
     probe_path: ClassVar[None] = None
 
     def __post_init__(self) -> None:
-        if self.port and self.same_ports.get("", self.port) != self.port:
-            raise ProgramError(f"port: expected {self.same_ports['']} as in same_ports, got {self.port}")
+        self._check_main_port()
         if self.cwd and not Path(self.cwd).is_dir():
             raise ProgramError(f"cwd: {Path(self.cwd).absolute()} is not a directory")
         if type(self.user) not in (str, NoneType) or self.user == "":
@@ -338,6 +341,13 @@ class Command:
 
     def _uses(self, *names: str) -> bool:
         return any(placeholders.root(placeholder) in names for placeholder in self._placeholders)
+
+    def _check_main_port(self) -> None:
+        if self.port and self.same_ports.get("", self.port) != self.port:
+            raise ProgramError(f"port: expected {self.same_ports['']} as in same_ports, got {self.port}")
+        name: object = self.unix_socket
+        if name is not None and (self.netns or not isinstance(name, str) or not name or "/" in name):
+            raise ProgramError(f"unix_socket: expected the name of a file, and netns=False, got {name!r}")
 
     def _check_config_is_used(self, plan: NodePlan) -> None:
         for key in plan.config:

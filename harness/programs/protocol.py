@@ -466,6 +466,11 @@ def ports_of(program: object) -> Mapping[str, int]:
     return _optional(program, "ports", {})
 
 
+def unix_socket_of(program: object) -> str | None:
+    """Return the name of the Unix socket on which its nodes listen instead of their main port, if they do."""
+    return _optional(program, "unix_socket", None)
+
+
 def sometimes_closed(program: object) -> Collection[str]:
     """Return the names of the ports on which its nodes do not always listen."""
     return _optional(program, "sometimes_closed", ())

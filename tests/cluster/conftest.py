@@ -9,6 +9,9 @@ from cutheal.fixtures.configuration.settings import settings_of
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.machine.launcher import launcher_client
 from tests.doubles.warm_launchers import warm_launcher
+from tests.fixtures.conftest import inner, link_server
+
+__all__ = ["inner", "link_server"]
 
 
 @pytest.fixture

@@ -165,8 +165,9 @@ def test_failure_to_restore_one_cluster_does_not_block_the_others(
 
     first, second = (session.cluster(ClusterSpec(nodes=2), owner="test") for _ in range(2))
     monkeypatch.setattr(first.links, "restore", refuse)
-    session._proxy_backend.process.kill()
-    session._proxy_backend.process.wait(5)
+    (backend,) = session._backends.running.values()
+    backend.process.kill()
+    backend.process.wait(5)
     with pytest.raises(TargetNotAnswering, match="s1"):
         session.revive()
     second.links.verify()

@@ -27,7 +27,8 @@ def test_slow_accept_callbacks_do_not_starve_timers(monkeypatch: pytest.MonkeyPa
     with socket.create_server(("127.0.0.1", 0)) as server, ExitStack() as clients:
         for _ in range(5):
             clients.enter_context(socket.create_connection(server.getsockname()))
-        Listener(loop, server, lambda client, _: accepted.append(clients.enter_context(client)))
+        listener = Listener(loop, server, lambda client, _: accepted.append(clients.enter_context(client)))
+        clients.callback(listener.close)
         loop.call_at(1, loop.stop)
         loop.run()
     loop.close()

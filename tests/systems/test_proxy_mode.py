@@ -1,6 +1,7 @@
 """What is special about systems that run without namespaces. The contract covers the rest."""
 
 import select
+import shlex
 import socket
 import sys
 from contextlib import closing
@@ -143,9 +144,36 @@ def listening_hosts(cluster):
 
 
 @pytest.mark.parametrize("system", [Redis, Postgres, MySQL])
-def test_a_server_listens_only_on_loopback(cluster_factory, system):
+def test_a_server_has_no_tcp_port_of_its_own(cluster_factory, system):
     cluster = cluster_factory(program=system(1, netns=False))
+    assert listening_hosts(cluster) == set()
+
+
+def test_postgres_with_tls_keeps_its_port_on_loopback_and_needs_a_password(cluster_factory):
+    certificate = shlex.split("openssl req -x509 -newkey rsa -nodes -subj /CN=db -keyout key -out crt")
+
+    class WithCertificate(Postgres):
+        def programs(self, prefix):
+            return {name: replace(one, before=certificate) for name, one in super().programs(prefix).items()}
+
+    settings = {"ssl": True, "ssl_cert_file": "../crt", "ssl_key_file": "../key"}
+    with pytest.raises(ProgramError, match="password="):
+        Postgres(1, settings=settings, netns=False)
+    cluster = cluster_factory(
+        program=WithCertificate(1, settings=settings, netns=False, password="a-Secret-1")
+    )
     assert listening_hosts(cluster) == {cluster.nodes[0].state.local_plan.host}
+    with closing(psycopg2.connect(cluster.primary_url, sslmode="require")) as connection:
+        assert connection.info.ssl_in_use
+
+
+def test_an_included_file_does_not_open_the_port_of_redis(cluster_factory, tmp_path_factory):
+    included = tmp_path_factory.mktemp("redis") / "redis.conf"
+    included.write_text(f"port {free_port(6379)}\nunixsocket elsewhere\n")
+    cluster = cluster_factory(program=Redis(1, settings={"include": str(included)}, netns=False))
+    assert listening_hosts(cluster) == set()
+    with pytest.raises(ProgramError, match="unixsocket"):
+        Redis(settings={"unixsocket": "elsewhere"}, netns=False)
 
 
 def segments_of(pid):
@@ -184,8 +212,13 @@ def test_what_needs_namespaces_is_named_in_one_line_with_the_remedy(cluster_fact
 
 @pytest.mark.parametrize(
     "describe",
-    [lambda: Etcd(netns=False), lambda: Redis(netns="no"), lambda: {"db": Redis(netns=True), "app": APP}],
-    ids=["a system that needs namespaces", "a string", "two modes"],
+    [
+        lambda: Etcd(netns=False),
+        lambda: Redis(netns="no"),
+        lambda: {"db": Redis(netns=True), "app": APP},
+        lambda: {"db": ExternalProgram(Command(["true"], netns=True, unix_socket="db"))},
+    ],
+    ids=["a system that needs namespaces", "a string", "two modes", "a Unix socket in a namespace"],
 )
 def test_a_mode_that_cannot_work_is_refused(cluster_factory, describe):
     with pytest.raises(ProgramError, match="netns"):

@@ -68,7 +68,7 @@ class TestOlderMySql(SecondVersion, test_mysql.TestMariaDb):
 
 
 class TestNewerMySqlInProxyMode(test_mysql.TestMariaDb):
-    system = MySQL(version=MYSQL[-1], netns=False)
+    system = MySQL(version=MYSQL[-1], password="a-Secret-4711", netns=False)
     speed = None
 
 

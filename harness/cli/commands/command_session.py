@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from cutheal.harness.cli.commands.output import ExitCode, add_json
+from cutheal.harness.cli.commands.output import ExitCode, add_allowed_users, add_json
 from cutheal.harness.cluster.session import Session, SessionOptions
 from cutheal.harness.cluster.spec import TIME_SCALE_DEFAULT
 from cutheal.harness.cluster.waiting.waits import ConditionNotMet, NodeDied
@@ -73,6 +73,7 @@ def add_cluster_options(parser: argparse.ArgumentParser) -> None:
         help="proxy backend; auto uses Toxiproxy if $TOXIPROXY_SERVER names it, if it is on PATH or if "
         "`cutheal toxiproxy install` has installed it, and the embedded proxy otherwise (default: auto)",
     )
+    add_allowed_users(parser)
     parser.add_argument(
         "--time-scale",
         type=float,
@@ -100,6 +101,7 @@ def command_session(arguments: argparse.Namespace) -> Iterator[Session]:
         run_directory=directory,
         worker="command",
         links=arguments.links,
+        allowed_users=arguments.allow_users,
         time_scale=arguments.time_scale,
         seed=arguments.seed,
         node_log_level=arguments.node_log_level,

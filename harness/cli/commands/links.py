@@ -13,6 +13,7 @@ from functools import partial
 
 from cutheal.harness.cli.commands.output import (
     ExitCode,
+    add_allowed_users,
     add_integer_option,
     add_json,
     print_diagnostic,
@@ -20,6 +21,8 @@ from cutheal.harness.cli.commands.output import (
 )
 from cutheal.harness.faults.cut import PORT_MAX
 from cutheal.harness.machine.kernel.linux import arm_parent_death
+from cutheal.harness.machine.sockets.allowed_users import Admission
+from cutheal.harness.machine.sockets.gate import Gate
 from cutheal.harness.machine.sockets.ports import HOST
 from cutheal.harness.network.proxies.backends import (
     EMBEDDED,
@@ -68,6 +71,7 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
         metavar="N",
         help="random seed for toxics; embedded backend only (default: random)",
     )
+    add_allowed_users(server)
     add_json(server)
 
 
@@ -85,6 +89,7 @@ def run(arguments: argparse.Namespace) -> int:
         address = f"{HOST}:{listener.getsockname()[1]}"
         if arguments.backend == TOXIPROXY:
             return _serve_toxiproxy(arguments, listener, address)
+        Gate.admission = Admission(arguments.allow_users)
         ready = partial(_print_banner, arguments, EMBEDDED, API_VERSION, address, os.getpid())
         return embedded.serve(listener, arguments.seed, ready)
 

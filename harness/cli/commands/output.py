@@ -125,6 +125,26 @@ def add_budget(
     parser.add_argument("--budget", type=read, default=real_s, metavar="TIME", help=what)
 
 
+def add_allowed_users(parser: argparse.ArgumentParser) -> None:
+    """Add `--allow-users`, whose value is a tuple of user IDs."""
+
+    def parse(text: str) -> tuple[int, ...]:
+        from cutheal.harness.machine.sockets.allowed_users import parse_users  # noqa: PLC0415 - rarely needed
+
+        try:
+            return parse_users(text)
+        except ValueError as error:
+            raise argparse.ArgumentTypeError(str(error)) from None
+
+    parser.add_argument(
+        "--allow-users",
+        type=parse,
+        default=(),
+        metavar="USERS",
+        help="further accounts that may connect, by name or ID, such as www-data,1001",
+    )
+
+
 def add_json(parser: argparse.ArgumentParser) -> None:
     """Add `--json`, which selects machine-readable output."""
     parser.add_argument("--json", action="store_true", help="print the result as one JSON document")

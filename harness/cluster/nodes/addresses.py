@@ -19,9 +19,10 @@ LOCALHOST = "127.0.0.1"
 def server_of(node: NodeState) -> Server | None:
     """Return the owner of the socket at the node's address, or None if there is no need to check.
 
-    In the node's own namespace, and for a program that we forked, it can only be the node itself.
+    In the node's own namespace, and for a program that we forked, it can only be the node itself. In front
+    of a Unix socket, it is cutheal.
     """
-    if node.links.uses_namespaces or not node.is_command:
+    if node.links.uses_namespaces or not node.is_command or protocol.unix_socket_of(node.program):
         return None
     return server_at(socket_address(node.local_plan.address), node.process.live_pids)
 

@@ -140,6 +140,11 @@ class NodeLifecycle:
             names = [Path(name) for name, _ in start.files]
             created = [node.data_dir / path for name in names for path in (name, *name.parents)]
             hand_over([node.data_dir, node.log.path, *created], start.user)
+        if node.part and not self.is_users and not start.engine:
+            # Under root, other users can pass through the run's directory, to a server's data and sockets.
+            node.data_dir.chmod(0o700)
+            node.log.path.touch()
+            node.log.path.chmod(0o600)
         node.is_command = start.entry is None or bool(start.engine)
         node.working_directory = start.cwd
         self._command = None if start.entry else start.argv[0]

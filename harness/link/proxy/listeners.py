@@ -16,9 +16,15 @@ class Listeners:
     """Listens on one Unix socket, or on one port of one or more loopback addresses."""
 
     def __init__(
-        self, loop: EventLoop, on_accept: Callable[[socket.socket], None], *, can_drop_packets: bool
+        self,
+        loop: EventLoop,
+        server: SocketAddress,
+        on_accept: Callable[[socket.socket], None],
+        *,
+        can_drop_packets: bool,
     ) -> None:
         self._loop = loop
+        self._tcp_server = None if isinstance(server, str) else server
         self._on_accept = on_accept
         self._can_drop_packets = can_drop_packets
         self._addresses: list[SocketAddress] = []
@@ -85,7 +91,7 @@ class Listeners:
         if self._is_dropping and self._can_drop_packets and sock.family != socket.AF_UNIX:
             set_dropping(sock, is_dropping=True)
         sock.listen(BACKLOG)
-        self._listening[sock] = Listener(self._loop, sock, self._accept)
+        self._listening[sock] = Listener(self._loop, sock, self._accept, leads_to=self._tcp_server)
 
     def _accept(self, client: socket.socket, _address: object) -> None:
         if self._can_drop_packets and client.family != socket.AF_UNIX:

@@ -5,16 +5,21 @@ it removes DIRECTORY, which holds its Unix sockets.
 """
 
 import argparse
+import os
 import shutil
 import sys
 from collections.abc import Sequence
+from functools import partial
 from multiprocessing.connection import Connection
+from pathlib import Path
 from typing import assert_never
 
 from cutheal.harness.link.proxy import commands
 from cutheal.harness.link.proxy.proxied_link import ProxiedLink
 from cutheal.harness.machine.event_loop import READ, EventLoop
 from cutheal.harness.machine.kernel.linux import raise_open_file_limit
+from cutheal.harness.machine.sockets.allowed_users import Admission, launchers_of, parse_users
+from cutheal.harness.machine.sockets.gate import Gate
 from cutheal.harness.network.forwarding.packet_drop import why_unavailable
 
 
@@ -80,7 +85,10 @@ def main(argv: Sequence[str]) -> int:
     parser.add_argument(
         "--no-packet-drop", action="store_true", help="behave as on a system without IP_MINTTL"
     )
+    parser.add_argument("--allow-users", type=parse_users, default=(), help="further users who may connect")
     arguments = parser.parse_args(argv)
+    launchers = partial(launchers_of, os.getppid())
+    Gate.admission = Admission(arguments.allow_users, launchers, Path(arguments.directory))
     raise_open_file_limit()
     loop = EventLoop()
     why_no_packet_drop = "packet dropping is turned off" if arguments.no_packet_drop else why_unavailable()

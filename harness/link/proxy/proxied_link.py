@@ -31,7 +31,7 @@ class ProxiedLink:
     def __init__(self, loop: EventLoop, server: SocketAddress, *, can_drop_packets: bool) -> None:
         self._loop = loop
         self._state = LinkState(loop=loop, server=server, can_drop_packets=can_drop_packets)
-        self._listeners = Listeners(loop, self._accept, can_drop_packets=can_drop_packets)
+        self._listeners = Listeners(loop, server, self._accept, can_drop_packets=can_drop_packets)
         self._rules: dict[int, ActiveRule] = {}
         self._removed_rules: dict[int, ActiveRule] = {}
         """Those that may still affect a client."""

@@ -27,6 +27,8 @@ from cutheal.harness.machine.launcher.launcher_protocol import ChildSpec
 from cutheal.harness.machine.launcher.supervisor import Supervisor, execute, exit_like
 from cutheal.harness.machine.processes import coverage_support
 from cutheal.harness.machine.processes.users import popen_arguments
+from cutheal.harness.machine.sockets.allowed_users import Admission
+from cutheal.harness.machine.sockets.gate import Gate
 from cutheal.stacks import dump_stacks_on
 
 STARTED_REPORT = struct.Struct("!QQQ")
@@ -107,6 +109,7 @@ def _set_up_and_run(spec: ChildSpec, prepare: Callable[[], None]) -> int:
     """
     _bind_to_launcher(spec)
     prepare()
+    Gate.admission = Admission(spec.start.allowed_users, lambda: [spec.launcher_pid], spec.start.directory)
     if not spec.launch.inherit_env:
         os.environ.clear()
     os.environ.update(spec.launch.env)

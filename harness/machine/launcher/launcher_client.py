@@ -27,6 +27,7 @@ from cutheal.harness.machine.processes import process_tree
 from cutheal.harness.machine.processes.launch_spec import Launch, RunDirectory, signal_name
 from cutheal.harness.machine.processes.process import Process
 from cutheal.harness.machine.processes.process_errors import LauncherDied, LaunchRefused, ProcessesSurvived
+from cutheal.harness.machine.sockets.allowed_users import LAUNCHER_MODULE
 
 START_TIMEOUT_REAL_S = 60.0
 """Long enough for imports, and for new interpreters under a debugger on a busy machine."""
@@ -102,6 +103,7 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         *,
         spawned_path: Path | None = None,
         shared: RunDirectory | None = None,
+        allowed_users: tuple[int, ...] = (),
     ) -> Self:
         """Start a launcher and wait until it is ready.
 
@@ -112,6 +114,7 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
                 `directory`.
             shared: The directory of the whole run. The launcher removes it too if both this process and the
                 directory's owner die, because a killed xdist controller cannot.
+            allowed_users: The further accounts that may connect to the listeners of its helper processes.
 
         Raises:
             LauncherDied: The launcher did not start.
@@ -133,6 +136,7 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
             spawned_path=spawned_path or directory / SPAWNED_FILE,
             sys_path=tuple(sys.path),
             shared=shared,
+            allowed_users=allowed_users,
         )
         try:
             launcher._request([start], START_TIMEOUT_REAL_S)
@@ -305,7 +309,7 @@ def _execute(channel_fd: int) -> "subprocess.Popen[bytes]":
             sys.executable,
             "-P",
             "-m",
-            "cutheal.harness.machine.launcher.launcher",
+            LAUNCHER_MODULE,
             str(channel_fd),
             str(os.getpid()),
         ],

@@ -36,6 +36,7 @@ class LauncherStart(LauncherMessage, frozen=True, kw_only=True):
     spawned_path: Path
     sys_path: tuple[str, ...]
     shared: RunDirectory | None
+    allowed_users: tuple[int, ...] = ()
 
 
 class ChildSpec(Struct, frozen=True):

@@ -2,6 +2,7 @@
 
 import os
 import pwd
+import shutil
 import stat
 from collections.abc import Iterable
 from pathlib import Path
@@ -24,6 +25,14 @@ def hand_over(paths: Iterable[Path], user: str) -> None:
     account = pwd.getpwnam(user)
     for path in paths:
         os.chown(path, account.pw_uid, account.pw_gid)
+
+
+def make_private_directory(path: Path, user: str | None) -> None:
+    """Replace a directory with an empty one that only a user can enter. None means this process's user."""
+    shutil.rmtree(path, ignore_errors=True)
+    path.mkdir(mode=0o700)
+    if user:
+        hand_over([path], user)
 
 
 def closed_parent(path: Path, account: pwd.struct_passwd) -> Path | None:

@@ -15,7 +15,7 @@ INET_DIAG_INFO = 2
 DESTROY_GROUPS = 0b101
 """The multicast groups SKNLGRP_INET_TCP_DESTROY and SKNLGRP_INET6_TCP_DESTROY."""
 
-TCP_FIN_WAIT1, TCP_CLOSE_WAIT, TCP_LAST_ACK, TCP_LISTEN, TCP_CLOSING = 4, 8, 9, 10, 11
+TCP_FIN_WAIT1, TCP_CLOSE, TCP_CLOSE_WAIT, TCP_LAST_ACK, TCP_LISTEN, TCP_CLOSING = 4, 7, 8, 9, 10, 11
 
 _TCP_INFO = struct.Struct("=120xQQII")
 _OPTION_TCP_INFO, _OPTION_TCP_QUICKACK = 11, 12
@@ -78,6 +78,13 @@ def received_bytes_of(sock: socket.socket) -> int | None:
         return int(_TCP_CONNECTION_INFO.unpack(info)[0])
     except (OSError, struct.error):
         return None
+
+
+def has_ended_without_data(sock: socket.socket) -> bool:
+    """Return whether the peer has closed or reset a connection before it sent a byte. This reads nothing."""
+    tcp_info = sock.getsockopt(socket.IPPROTO_TCP, _OPTION_TCP_INFO, _TCP_INFO.size)
+    state, received = tcp_info[0], TcpCounters.parse(tcp_info).bytes_received
+    return (state, received) in ((TCP_CLOSE_WAIT, 1), (TCP_CLOSE, 0))  # A FIN counts like a byte.
 
 
 def acknowledge_now(sock: socket.socket) -> None:

@@ -14,6 +14,7 @@ import struct
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
@@ -99,11 +100,32 @@ class SocketTable(AbstractContextManager["SocketTable"]):
     def inode(self, local: SocketAddress, remote: SocketAddress, protocol: int = socket.IPPROTO_TCP) -> int:
         """Return the inode of the socket with this local and remote address, or 0 if it no longer exists."""
         if protocol not in self._diag_protocols:
-            return _inode_without_diag(local, remote, protocol)
+            found = _find_without_diag(local, remote, protocol)
+            return found.inode if found else 0
         if protocol == socket.IPPROTO_UDP:
             local, remote = remote, local  # For UDP, the kernel looks up the receiver of such a datagram.
         entry = sock_diag.look_up(self._netlink, socket.AF_INET, protocol, local, remote)
         return entry.inode if entry else 0
+
+    def owner(
+        self, local: SocketAddress, remote: SocketAddress, protocol: int = socket.IPPROTO_TCP
+    ) -> sock_diag.Owner | None:
+        """Return whom the socket with these addresses belongs to, or None if it no longer exists."""
+        if protocol not in self._diag_protocols:
+            found = _find_without_diag(local[:2], remote[:2], protocol)
+            return sock_diag.Owner(found.user, found.inode) if found else None
+        if protocol == socket.IPPROTO_UDP:
+            local, remote = remote, local
+        return sock_diag.look_up_owner(self._netlink, protocol, local, remote)
+
+    @cached_property
+    def own_cgroup(self) -> bytes | None:
+        """The ID of the cgroup that this process's sockets are in, if the kernel reports it."""
+        with socket.create_server(("127.0.0.1", 0)) as ours:
+            entry = sock_diag.look_up(
+                self._netlink, socket.AF_INET, socket.IPPROTO_TCP, ours.getsockname(), (ANY, 0)
+            )
+        return entry.cgroup if entry else None
 
     def connected(self, states: int = CONNECTED, among: Iterable[int] | None = None) -> list[Socket]:
         """Return both ends of all TCP connections over IPv4, including those on IPv6 sockets.
@@ -186,13 +208,13 @@ def listening_sockets(at: SocketAddress | None = None) -> list[Socket]:
         return []
 
 
-def _inode_without_diag(local: SocketAddress, remote: SocketAddress, protocol: int) -> int:
-    """Search for an inode. A UDP sender may be unconnected, and may be bound to any address."""
+def _find_without_diag(local: SocketAddress, remote: SocketAddress, protocol: int) -> Socket | None:
+    """Search for a socket. A UDP sender may be unconnected, and may be bound to any address."""
     candidates = [(local, remote)]
     if protocol == socket.IPPROTO_UDP:
         candidates += [(local, (ANY, 0)), ((ANY, local[1]), (ANY, 0))]
     sockets = _sockets_without_diag(protocol)
-    return next((sock.inode for sock in sockets if (sock.local, sock.remote) in candidates), 0)
+    return next((sock for sock in sockets if (sock.local, sock.remote) in candidates), None)
 
 
 def _sockets_without_diag(

@@ -25,7 +25,7 @@ EXIT_NOTICE_TIMEOUT_S = 0.5
 class BackendProcess:
     """A running proxy backend, with its `process` and a client for its `api`.
 
-    `restore` is called with the client for each replacement, and must recreate all links.
+    `restore` is called after each replacement, and must recreate all links.
     """
 
     backend: Backend
@@ -33,7 +33,7 @@ class BackendProcess:
     launcher: Launcher
     ports: Reservations
     seed: int
-    restore: Callable[[ToxiproxyApi], None] = lambda _: None
+    restore: Callable[["BackendProcess"], None] = lambda _: None
 
     def __post_init__(self) -> None:
         self._log_numbers = count(1)
@@ -54,17 +54,26 @@ class BackendProcess:
 
     def replace(self) -> None:
         """Kill the backend, start a new one with a new API port, and restore all links on it."""
-        self.process.end()  # frees the ports of the links
+        self.stop()
+        self.process, self.api = self._start()
+        self.restore(self)
+
+    def stop(self) -> None:
+        """Kill the backend, which frees the ports of its links, and release the port of its API."""
+        self.process.end()
         self.api.close()
         self.ports.release([self._api_address])
-        self.process, self.api = self._start()
-        self.restore(self.api)
 
     def _start(self) -> tuple[Process, ToxiproxyApi]:
         (self._api_address,) = self.ports.reserve(1)
         log_path = self.directory / f"{self.backend.name}-{next(self._log_numbers)}.log"
         process = self.launcher.spawn(self._launch(log_path))
-        return process, wait_ready(self._api_address, pid=process.pid, interrupt=process.raise_if_dead)
+        try:
+            return process, wait_ready(self._api_address, pid=process.pid, interrupt=process.raise_if_dead)
+        except BaseException:
+            process.end()
+            self.ports.release([self._api_address])
+            raise
 
     def _launch(self, log_path: Path) -> Launch:
         name = self.backend.name

@@ -89,6 +89,8 @@ class _RelayedLink:
 
     def _forward_request(self, sock: socket.socket) -> None:
         datagram, sender = sock.recvfrom(DATAGRAM_BYTES_MAX)
+        if not self._loop.gate.admits_datagram(sender, sock.getsockname()):
+            return
         if self._upstream is None or self.drops_requests:
             self.dropped += self.drops_requests and _PROBE not in datagram
             return

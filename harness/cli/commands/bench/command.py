@@ -44,6 +44,7 @@ from cutheal.harness.cluster.session import Session
 from cutheal.harness.load.conditions import ConditionsDiffer, require_same_conditions
 from cutheal.harness.load.figures import ChartsUnavailable, require_charts
 from cutheal.harness.machine.cpus.stall_canary import Canary
+from cutheal.harness.network.proxies.backends import choose
 
 PAIRS = 30
 ALL = "all"
@@ -119,6 +120,7 @@ def _run(arguments: argparse.Namespace) -> int:
     earlier = read_earlier(arguments.compare, names) if arguments.compare else None
     if arguments.charts:
         require_charts()
+    arguments.links = choose(arguments.links).name  # All benchmarks use the one that the results name.
     with command_session(arguments) as session, Canary() as canary:
         conditions = conditions_of(session)
         if earlier:

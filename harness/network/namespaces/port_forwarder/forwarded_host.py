@@ -109,7 +109,8 @@ class ForwardedHost:
             new_socket(socket.AF_INET, socket.SOCK_STREAM, 0), address, BACKLOG
         )
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # accepted sockets inherit it
-        return Listener(self.loop, listener, lambda client, _: on_accept(client))
+        is_on_host = new_socket is self.namespace.new_socket
+        return Listener(self.loop, listener, lambda client, _: on_accept(client), is_private=is_on_host)
 
     def _relay(
         self,

@@ -15,6 +15,7 @@ from cutheal.harness.faults.node_links import socket_address
 from cutheal.harness.machine.event_loop import EventLoop, Listener
 from cutheal.harness.machine.sockets.sockets import SocketAddress
 from cutheal.harness.network.forwarding.message_log import MessageLog
+from cutheal.harness.network.forwarding.relay import family_of
 from cutheal.harness.network.forwarding.tcp_forwarder import OnData, TcpForwarder
 from cutheal.harness.network.forwarding.udp_sockets import DATAGRAM_BYTES_MAX, NatTable, open_udp_socket
 from cutheal.harness.network.proxies.advertised.client_lookup import UNIDENTIFIED, ClientLookup, OtherClient
@@ -39,6 +40,7 @@ class AdvertisedAddress(Struct, frozen=True, kw_only=True):
         only_client: set for an address that only one endpoint uses. No lookup is needed then,
             and `upstream` is that endpoint's link.
         server: for the node of a whole system, the address on which it really listens.
+        unix_socket: the path at which such a node listens instead, so that `server` needs a bridge.
     """
 
     node: str
@@ -48,6 +50,7 @@ class AdvertisedAddress(Struct, frozen=True, kw_only=True):
     via: Mapping[str, str] = field(default_factory=dict)
     only_client: str = ""
     server: str | None = None
+    unix_socket: str | None = None
 
 
 class TcpAddressProxy:
@@ -69,6 +72,7 @@ class TcpAddressProxy:
         self.hidden_count = 0
         """The number of clients rejected since the last report because they could not be inspected."""
         self._link_of = {source: socket_address(link) for source, link in address.via.items()}
+        self._node_address = socket_address(address.server or address.upstream)
         self._loop = loop
         self._lookup = lookup
         self._log = log
@@ -99,7 +103,7 @@ class TcpAddressProxy:
         if self._listener is None:
             sock = socket.create_server(self.listen, backlog=BACKLOG)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # accepted sockets inherit it
-            self._listener = Listener(self._loop, sock, self._accept)
+            self._listener = Listener(self._loop, sock, self._accept, leads_to=self._node_address)
 
     def _accept(self, client: socket.socket, address: SocketAddress) -> None:
         self._identify(
@@ -129,8 +133,9 @@ class TcpAddressProxy:
             look_up()
 
     def _forward(self, client: socket.socket, name: str, on_data: OnData) -> None:
+        route = self._route(name)
         connection = TcpForwarder(
-            self._loop, client, on_data=on_data, on_closed=lambda: self._forget(connection)
+            self._loop, client, socket.socket(family_of(route)), on_data, lambda: self._forget(connection)
         )
         self._connections[connection] = name
         if name in UNIDENTIFIED:
@@ -138,10 +143,13 @@ class TcpAddressProxy:
             if self._rejects_unidentified:
                 self._reject(connection)
                 return
-        self._connect(connection, name)
+        self._connect(connection, route)
 
-    def _connect(self, connection: TcpForwarder, name: str) -> None:
-        connection.connect(self._link_of.get(name, self.upstream))
+    def _route(self, name: str) -> SocketAddress | str:
+        return self._link_of.get(name, self.upstream)
+
+    def _connect(self, connection: TcpForwarder, route: SocketAddress | str) -> None:
+        connection.connect(route)
 
     def _reject(self, connection: TcpForwarder) -> None:
         self.rejected_count += 1
@@ -190,6 +198,8 @@ class UdpAddressProxies:
     def _forward(self, sock: socket.socket, target: NodePort, upstream: SocketAddress) -> None:
         datagram, sender = sock.recvfrom(DATAGRAM_BYTES_MAX)
         source_port = self._port_by_upstream.get(sender)
+        if not source_port and not self._loop.gate.admits_datagram(sender, sock.getsockname()):
+            return
 
         def send(source: str) -> None:
             if self._drops(source, target.node):

@@ -114,7 +114,7 @@ class AddressProxyServer:
         proxy: TcpAddressProxy
         if address.server:
             proxy = SystemProxy(self._loop, self._lookup, self._log, address, address.server)
-            self._systems.add(proxy)
+            self._systems.add(proxy, address.unix_socket)
         else:
             proxy = TcpAddressProxy(self._loop, self._lookup, self._log, address)
             proxy.open()

@@ -24,6 +24,7 @@ from cutheal.harness.network.forwarding.packet_drop import set_dropping
 from cutheal.harness.network.forwarding.tcp_forwarder import TcpForwarder
 from cutheal.harness.network.proxies.advertised.address_proxies import AdvertisedAddress, TcpAddressProxy
 from cutheal.harness.network.proxies.advertised.client_lookup import ClientLookup, OtherClient
+from cutheal.harness.network.proxies.advertised.socket_bridge import SocketBridge
 
 SCAN_INTERVAL_REAL_S = 0.05
 
@@ -39,6 +40,7 @@ class SystemProxy(TcpAddressProxy):
     ) -> None:
         super().__init__(loop, lookup, log, address)
         self.server = socket_address(server)
+        self.bridge: SocketBridge | None = None
         self.is_main = not address.port and not address.only_client
         self.is_silent = False
         self.clients = RecentClients()
@@ -94,11 +96,15 @@ class SystemProxy(TcpAddressProxy):
 
         self._forward(accepted.connection, name, on_data)
 
-    def _connect(self, connection: TcpForwarder, name: str) -> None:
+    def _route(self, name: str) -> SocketAddress | str:
+        route = super()._route(name)
+        return self.bridge.server if self.bridge and route == self.server else route
+
+    def _connect(self, connection: TcpForwarder, route: SocketAddress | str) -> None:
         if self.is_silent:  # The kernel had established it just before the silence.
             connection.silence()
         else:
-            super()._connect(connection, name)
+            super()._connect(connection, route)
 
 
 class SystemProxies:
@@ -109,9 +115,12 @@ class SystemProxies:
         self._table = table
         self._proxies: list[SystemProxy] = []
         self._primaries: dict[SocketAddress, ForwardedPrimary] = {}
+        self._bridges: dict[SocketAddress, SocketBridge] = {}
 
-    def add(self, proxy: SystemProxy) -> None:
-        """Make a proxy follow its server from now on."""
+    def add(self, proxy: SystemProxy, unix_socket: str | None) -> None:
+        """Make a proxy follow its server from now on, which may listen on a Unix socket."""
+        if unix_socket:
+            proxy.bridge = self._bridges[proxy.server] = SocketBridge(self._loop, proxy.server, unix_socket)
         self._proxies.append(proxy)
         if len(self._proxies) == 1:
             self._poll()
@@ -140,6 +149,8 @@ class SystemProxies:
 
     def scan(self) -> None:
         """Open and close the addresses as the servers have."""
+        for bridge in self._bridges.values():
+            bridge.follow_server()
         listening = {sock.local for sock in self._table.listening()}
         for proxy in self._proxies:
             _, port = proxy.server

@@ -134,6 +134,7 @@ class Proxy:
         self._connections: dict[int, ProxiedConnection] = {}
         """The open connections, numbered in the order in which they were accepted."""
         self._accepted_count = 0
+        self._upstreams: list[LoopbackAddress] = []
 
     @property
     def toxics(self) -> list[ToxicConfig]:
@@ -167,7 +168,11 @@ class Proxy:
             raise CannotListen(f"listen tcp {address}: {step}: {reason}") from error
         self.listen = address_text(*sock.getsockname()[:2])
         self.enabled = True
-        self._listener = Listener(self._loop, sock, self._accept)
+        try:
+            self._upstreams = upstream_addresses(self.upstream)
+        except (BadAddress, NotLoopback):
+            self._upstreams = []
+        self._listener = Listener(self._loop, sock, self._accept, leads_to=next(iter(self._upstreams), None))
 
     def stop(self) -> None:
         """Stop listening, and close every connection."""
@@ -229,11 +234,7 @@ class Proxy:
         stages = partial(self._stages, number)
         forget = partial(self._connections.pop, number, None)
         connection = self._connections[number] = ProxiedConnection(self._loop, client, stages, forget)
-        try:
-            addresses = upstream_addresses(self.upstream)
-        except (BadAddress, NotLoopback):
-            addresses = []
-        connection.connect(addresses)
+        connection.connect(self._upstreams)
 
     def _stages(self, number: int, direction: str) -> list[ToxicStage]:
         return [self._stage(config, number) for config in self._chains[direction]]
