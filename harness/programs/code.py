@@ -38,6 +38,8 @@ class Code(msgspec.Struct, frozen=True):
     function: str
     file: str | None = None
     sys_path: tuple[str, ...] = msgspec.field(default_factory=lambda: tuple(sys.path))
+    is_of_object: bool = False
+    """Whether the user has passed the function itself, and so has not chosen `file`."""
     preferred_directories: tuple[str, ...] = ()
     """A module of the same name in one of these takes the place of `file`."""
 
@@ -64,7 +66,7 @@ def code_of(target: Callable[..., Any] | str) -> Code:
     if not name.isidentifier() or module not in sys.modules:
         raise ProgramError(f"{_EXPECTED}, got {target!r}, which a node's process cannot import")
     file = getattr(sys.modules[module], "__file__", None)
-    return Code(module, name, str(Path(file).resolve()) if file else None)
+    return Code(module, name, str(Path(file).resolve()) if file else None, is_of_object=True)
 
 
 def is_application(target: Any) -> bool:

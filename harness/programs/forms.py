@@ -53,18 +53,13 @@ class _PythonCode:
         """The name that messages use for it."""
         return self.code.function
 
-    @property
-    def _target(self) -> object:
-        """The function or its name, as the user has passed it."""
-        raise NotImplementedError
-
     def start(self, plan: NodePlan) -> Start:
         """Return the process to fork for one node."""
         require(*self.runner_packages)
         if "waitress" in self.runner_packages:
             require_waitress_members()
         code, env = self.code, placeholders.fill_env(self.env, plan)
-        if (path := dict(env).get("PYTHONPATH")) and not isinstance(self._target, str):
+        if (path := dict(env).get("PYTHONPATH")) and code.is_of_object:
             # Otherwise pytest's copy of the module would run with another version of the rest of its package.
             code = structs.replace(code, preferred_directories=tuple(path.split(os.pathsep)))
         return Start(entry=f"{RUNNER_MODULE}:{self.runner}", argv=(code.to_json(), plan.to_json()), env=env)
@@ -120,10 +115,6 @@ class Wsgi(_PythonCode):
         object.__setattr__(self, "code", code_of(self.factory))
         check_env(self.env)
 
-    @property
-    def _target(self) -> object:
-        return self.factory
-
 
 @dataclass(frozen=True, slots=True)
 class Function(_PythonCode):
@@ -160,10 +151,6 @@ class Function(_PythonCode):
     def __post_init__(self) -> None:
         object.__setattr__(self, "code", code_of(self.function))
         check_env(self.env)
-
-    @property
-    def _target(self) -> object:
-        return self.function
 
     @property
     def has_peer_port(self) -> bool:

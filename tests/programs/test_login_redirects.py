@@ -53,7 +53,7 @@ def test_a_login_page_has_a_usual_name_or_leads_back(path, location, is_login):
 
 
 def test_a_replication_check_names_the_redirect_before_any_fault(guarded):
-    with pytest.raises(ValueError, match=r"no node takes a write.*/login"):
+    with pytest.raises(ValueError, match=r"write=.*302.*/login"):
         guarded.check_replication(
             "partition", http_route("/keys/{key}"), durable=False, for_s=0.2, within_s=1
         )

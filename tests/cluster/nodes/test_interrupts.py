@@ -1,5 +1,6 @@
 """Ctrl-C or a test's timeout at any moment of a node's stop or start blames no node, and leaks nothing."""
 
+import gc
 import os
 import signal
 import sys
@@ -60,4 +61,5 @@ def test_no_node_is_blamed_wherever_the_interrupt_arrives(cluster, method, inter
         node.restart()
         cluster.wait_ready(within_s=60)
         assert "crashed" not in [condition for _, condition in node.state.conditions], f"interrupted at {at}"
+    gc.collect()  # A later test would otherwise get the warnings about those sockets.
     assert at > STRIDE
