@@ -54,12 +54,15 @@ class PendingRequests:
     def wait(self, within_real_s: float) -> None:
         """Block until the last response arrives or `end` is called. Raises TimeoutError."""
         deadline = monotonic() + within_real_s
-        with self._done_reader:
-            poller = select.poll()  # select() cannot handle descriptors above 1023.
-            poller.register(self._done_reader, select.POLLIN)
-            while not poller.poll(SIGNAL_CHECK_INTERVAL_MS):
-                if monotonic() >= deadline:
-                    raise TimeoutError
+        poller = select.poll()  # select() cannot handle descriptors above 1023.
+        poller.register(self._done_reader, select.POLLIN)
+        while not poller.poll(SIGNAL_CHECK_INTERVAL_MS):
+            if monotonic() >= deadline:
+                raise TimeoutError
+
+    def close(self) -> None:
+        """Give up the waiting side, also if an interrupt has come before the wait."""
+        self._done_reader.close()
 
     def add_response(self, number: int, response: LauncherResponse | Process) -> None:
         """Record a response. The last one ends the wait."""
@@ -229,14 +232,15 @@ class Launcher(contextlib.AbstractContextManager["Launcher"]):
         """Send the requests together, and return their responses in the same order."""
         if not requests:  # No response would end the wait.
             return []
-        with self._send_lock:
-            self.raise_if_lost()
-            pending = PendingRequests(requests)
-            self._pending.update(dict.fromkeys(pending.requests, pending))
-            with contextlib.suppress(OSError):  # If the launcher is gone, the reader thread ends the wait.
-                self._channel.sendall(b"".join(map(launcher_protocol.encode, requests)))
         try:
-            pending.wait(within_real_s)
+            with contextlib.ExitStack() as cleanup:
+                with self._send_lock:
+                    self.raise_if_lost()
+                    pending = cleanup.enter_context(contextlib.closing(PendingRequests(requests)))
+                    self._pending.update(dict.fromkeys(pending.requests, pending))
+                    with contextlib.suppress(OSError):  # The reader thread ends the wait for a lost launcher.
+                        self._channel.sendall(b"".join(map(launcher_protocol.encode, requests)))
+                pending.wait(within_real_s)
         except TimeoutError:
             states = linux.thread_states(self.pid)
             description = (
