@@ -54,7 +54,7 @@ class NodeCrashes:
         """One entry for each open `postponed` block. Unlike a counter, a list needs no lock."""
         self._accounted_for: Process | None = None
         """The last process whose exit has been examined."""
-        self._unawaited_stop: tuple[Process, ProcessState] | None = None
+        self._expected_stop: tuple[Process, ProcessState] | None = None
         self._watch: ServerWatch | None = None
         self.restored_process: Process | None = None
         """The last process that was started on the files of a crash point."""
@@ -118,7 +118,7 @@ class NodeCrashes:
         A program decides how it exits after SIGTERM, so there only a signal such as SIGSEGV is a crash.
         """
         cause = _signal_of(end)
-        if self._unawaited_stop == (self._node.process, ProcessState.TERMINATED):
+        if self._expected_stop == (self._node.process, ProcessState.TERMINATED):
             was_killed = False  # The earlier signal may have ended it first.
         is_container = bool(protocol.names_of_container(self._node.program))
         has_exited_first = was_killed and cause != signal.SIGKILL and not (is_container and end.status == 0)
@@ -130,9 +130,20 @@ class NodeCrashes:
                 self._leave_to_policy(end)
             self._accounted_for = self._node.process
 
-    def expect_stop(self, outcome: ProcessState) -> None:
-        """Give the node a condition when it exits, because the call that has signaled it no longer waits."""
-        self._unawaited_stop = self._node.process, outcome
+    def expect_stop(self, outcome: ProcessState) -> bool:
+        """Note the condition that the node gets when it exits, in case its stop is interrupted.
+
+        Returns:
+            False if an interrupted stop has already done that.
+        """
+        if self._expected_stop and self._expected_stop[0] is self._node.process:
+            return False
+        self._expected_stop = self._node.process, outcome
+        return True
+
+    def cancel_stop(self) -> None:
+        """Undo `expect_stop`, because the node has not got the signal, or has ignored it."""
+        self._expected_stop = None
 
     def accept_own_kill(self) -> None:
         """Do not count it as a crash that the test has called `process.kill()`, to kill nodes all at once."""
@@ -265,8 +276,8 @@ class NodeCrashes:
         end = node.process.exit
         if end is None or not self._is_unstopped():
             return
-        if self._unawaited_stop and self._unawaited_stop[0] is node.process:
-            _, outcome = self._unawaited_stop
+        if self._expected_stop and self._expected_stop[0] is node.process:
+            _, outcome = self._expected_stop
             self.examine_stop(end, was_killed=outcome is ProcessState.KILLED)
             self._on_exit(outcome)
             return

@@ -363,12 +363,13 @@ class NodeLifecycle:
         node = self._node
         self.before_fault()
         node.links.set_condition(node.name, ProcessState.PAUSED)
+        is_first_stop = outcome is not None and self.crashes.expect_stop(outcome)
         try:
             yield
         except BaseException as error:  # The process may still be running.
             is_interrupt = not isinstance(error, Exception)  # Ctrl-C, or the timeout of a test
-            if outcome and is_interrupt and node.stopping is node.process:
-                self.crashes.expect_stop(outcome)
+            if is_first_stop and not (is_interrupt and node.stopping is node.process):
+                self.crashes.cancel_stop()
             node.stopping = None
             if node.is_running:
                 node.links.set_condition(node.name, ProcessState.RUNNING)
