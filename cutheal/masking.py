@@ -1,21 +1,33 @@
-"""Replaces secrets with `***` in what people pass on: the terminal, JUnit XML, job summaries and reports.
+"""Replaces secrets with `***` in what people pass on: the terminal, JUnit XML, job summaries and bundles.
 
 A secret is found by its form (`secret_forms.py`), or because this process has learned its value. Only output
-is masked, so exceptions and the raw files of a bundle keep their text.
+is masked, so exceptions and the files that nodes write keep their text.
 """
 
 import html
 import json
 import os
 import re
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
+from itertools import accumulate, islice
 from typing import Any, TypeVar, cast
 from urllib.parse import quote, quote_plus, unquote
 
-from cutheal.secret_forms import Span, find_secrets, find_suspects, is_secret_setting, looks_like_token
+from cutheal.secret_forms import (
+    Span,
+    find_secrets,
+    find_suspects,
+    is_secret_field,
+    is_secret_setting,
+    looks_like_token,
+)
 
 MASK = "***"
+
+PSEUDONYM = re.compile(r"\*\*\*\d+\*\*\*")
+"""Matches what `pseudonym` returns."""
 
 GRAM_CHARS = 6
 """The shortest secret that is masked wherever it appears, and the shortest remainder of a shortened one."""
@@ -26,13 +38,24 @@ FRAGMENT_CHARS = 16
 SPELLINGS_MAX = 5000
 """Beyond this, `learn_from` learns nothing more, because each request of a test may have a new token."""
 
+VALUE_CHARS_MAX = 10_000
+VALUE_PARTS_MAX = 500
+"""`learn_from_value` skips a longer string, and looks at only so many parts of a collection."""
+
 _PLACES_PER_GRAM = 4
 """This bounds the work for a secret that repeats itself."""
 
 _ORDINARY = re.compile(r"[A-Z]?[a-z]{1,10}|[A-Z]{1,10}|[\d.]{1,9}")
 """A password such as "postgres" is also a word or a number, so it is masked only where a form shows it."""
 
-_OMISSION = re.compile(r"\.{3,}|\u2026| \[\.\.\. \d{1,12} more characters \.\.\.\] |\Z")
+_OMISSIONS = [
+    re.compile(mark) for mark in (r"\.\.\.+", "\u2026", r" \[\.\.\. \d{1,12} more characters \.\.\.\] ")
+]
+_DIFF_LINE = re.compile(r"  [-+] (.*)")
+"""pytest's diff of two strings omits their common beginning and end without a mark."""
+_COLOR = re.compile(r"((?:\x1b|\\{1,2}(?:x1b|u001b|033))\[[\d;:]{0,40}[mK])")
+"""A terminal's escape sequence, also as a repr or JSON shows it. pytest puts them around each token."""
+_COLOR_HINT = ("\x1b[", "1b[", "033[")
 _PHRASE = re.compile(r"[a-z_.-]+")
 _TOKEN = re.compile(r"\w[\w+=-]*")
 
@@ -44,14 +67,36 @@ _places: dict[str, list[tuple[str, int]]] = {}
 T = TypeVar("T")
 
 
-def masked(text: str) -> str:
-    """Return a text without the secrets that have been learned, or that have the form of one."""
-    return _replace(text, [*find_learned(text), *find_secrets(text), *find_suspects(text)])
+def masked(text: str, substitute: Callable[[str], str] | None = None) -> str:
+    """Return a text without the secrets that have been learned, or that have the form of one.
+
+    `substitute` returns what replaces a secret, instead of `MASK`.
+    """
+    return _replace(text, secret_spans(text), substitute)
+
+
+def pseudonym(number: int) -> str:
+    """Return what replaces one of several secrets that have to stay distinct, such as `***2***`."""
+    return f"{MASK}{number}{MASK}"
 
 
 def masked_if_learned(text: str) -> str:
     """Return a text without the secrets that have been learned. This is for text that is not ours."""
-    return _replace(text, find_learned(text))
+    return _replace(text, _find_despite_colors(text, _find_learned))
+
+
+def masked_except(text: str, kept: Iterable[str]) -> str:
+    """Mask a text apart from some strings, such as a path that a suggested command needs."""
+    if not (alternatives := "|".join(map(re.escape, filter(None, kept)))):
+        return masked(text)
+    parts = re.split(f"({alternatives})", text)
+    parts[::2] = map(masked, parts[::2])
+    return "".join(parts)
+
+
+def secret_spans(text: str) -> list[Span]:
+    """Return the start and the end of what `masked` replaces, in order and without overlaps."""
+    return _find_despite_colors(text, _find_learned, find_secrets, find_suspects)
 
 
 def masked_argument(argument: str) -> str:
@@ -83,12 +128,31 @@ def learn(secret: str) -> None:
 
 def learn_from(text: str) -> None:
     """Learn the secrets that a text shows by their form, such as the password of a URL."""
+    text = _COLOR.sub("", text) if _has_colors(text) else text
     for start, end in find_secrets(text):
         secret = text[start:end]
         may_be_prose = text[start - 1] == " " and _PHRASE.fullmatch(secret)  # as in "token: not-found"
         if len(_spellings) < SPELLINGS_MAX and "..." not in secret and not may_be_prose:
             learn(secret)
             learn(unquote(secret))
+
+
+def learn_from_value(name: str, value: object) -> None:
+    """Learn the secrets in a variable, or in the built-in collections that it holds, by their forms."""
+    pending = [(name, value)]
+    for part_name, part in pending:
+        room = max(0, VALUE_PARTS_MAX - len(pending))
+        if type(part) is bytes and len(part) <= VALUE_CHARS_MAX:
+            pending.append((part_name, part.decode(errors="replace")))
+        elif type(part) is str and len(part) <= VALUE_CHARS_MAX:
+            if is_secret_field(part_name, part):
+                learn_from(f"{part_name}={part!r}")
+            learn_from(part)
+        elif issubclass(type(part), dict):  # `isinstance` would make a lazy object evaluate itself.
+            members = list(islice(dict.items(cast("dict[object, object]", part)), room))
+            pending += [(key if type(key) is str else "", member) for key, member in members]
+        elif type(part) in (list, tuple):
+            pending += [("", element) for element in cast("list[object]", part)[:room]]
 
 
 def learn_settings(settings: Mapping[str, object]) -> None:
@@ -111,7 +175,27 @@ def learn_environment() -> None:
     learn_settings(os.environ)
 
 
-def find_learned(text: str) -> Iterator[Span]:
+def _has_colors(text: str) -> bool:
+    return any(hint in text for hint in _COLOR_HINT)
+
+
+def _find_despite_colors(text: str, *finders: Callable[[str], Iterable[Span]]) -> list[Span]:
+    """Search a text as a terminal shows it, and return the merged spans in the text itself."""
+    if not _has_colors(text):
+        return _merged(span for find in finders for span in find(text))
+    parts = _COLOR.split(text)
+    visible = "".join(parts[::2])
+    starts = [0, *accumulate(map(len, parts[::2]))]
+    shifts = [0, *accumulate(map(len, parts[1::2]))]
+
+    def offset_of(position: int) -> int:
+        return position + shifts[bisect_right(starts, position) - 1]
+
+    spans = _merged(span for find in finders for span in find(visible))
+    return [(offset_of(start), offset_of(end - 1) + 1) for start, end in spans]
+
+
+def _find_learned(text: str) -> Iterator[Span]:
     """Yield the start and the end of each learned secret in a text, and of each telling part of one."""
     if not _spellings or len(text) < GRAM_CHARS:
         return
@@ -131,8 +215,9 @@ def find_learned(text: str) -> Iterator[Span]:
 
 def _find_remainders(text: str) -> Iterator[Span]:
     """Yield the beginning of a secret before an omission, and the end of one after it."""
-    for omission in _OMISSION.finditer(text):
-        start, end = omission.span()
+    omissions = [match.span() for mark in _OMISSIONS for match in mark.finditer(text)]
+    omissions += [(edge, edge) for line in _DIFF_LINE.finditer(text) for edge in line.span(1)]
+    for start, end in [*omissions, (len(text), len(text))]:
         for spelling, offset in _places.get(text[max(0, start - GRAM_CHARS) : start], ()):
             if text.endswith(spelling[: offset + GRAM_CHARS], 0, start):
                 yield start - offset - GRAM_CHARS, start
@@ -190,14 +275,23 @@ def _matches_at(text: str, position: int) -> Iterator[tuple[str, int, int]]:
         yield spelling, start, end
 
 
-def _replace(text: str, spans: Iterable[Span]) -> str:
+def _merged(spans: Iterable[Span]) -> list[Span]:
+    merged: list[Span] = []
+    for start, end in sorted(spans):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(merged[-1][1], end)
+        elif start < end:
+            merged.append((start, end))
+    return merged
+
+
+def _replace(text: str, spans: Iterable[Span], substitute: Callable[[str], str] | None = None) -> str:
     parts: list[str] = []
     position = 0
-    for start, end in sorted(spans):
-        if start > position or not parts:
-            parts += [text[position:start], MASK]
-        position = max(position, end)
-    return "".join([*parts, text[position:]]) if parts else text
+    for start, end in spans:
+        parts += [text[position:start], substitute(text[start:end]) if substitute else MASK]
+        position = end
+    return "".join([*parts, text[position:]])
 
 
 def _map_strings(data: Any, change: Callable[[str], str]) -> Any:

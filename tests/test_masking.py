@@ -2,6 +2,7 @@
 
 import html
 import json
+import re
 import shlex
 import time
 from secrets import token_hex
@@ -99,6 +100,14 @@ def test_a_form_is_masked_whatever_its_value(form: str, secret: str) -> None:
 )
 def test_unusual_and_shortened_forms_are_masked(text: str, expected: str) -> None:
     assert masked(text) == expected
+
+
+@pytest.mark.parametrize("escape", ["\x1b", "\\x1b", "\\u001b"])
+@pytest.mark.parametrize("form", FORMS.strip("\n").splitlines())
+def test_a_form_is_masked_between_colors_in_a_long_text(form: str, escape: str) -> None:
+    colored = re.sub(r"\w+", lambda word: f"{escape}[33m{word[0]}{escape}[39;49;00m", form)
+    text = "\u0130 is longer in lowercase\n" * 50 + f"{colored}\nthe end"
+    assert masked(text.replace("§", "Zx81q")) == text.replace("§", "***")
 
 
 @pytest.mark.parametrize("text", HARMLESS.strip().splitlines())
