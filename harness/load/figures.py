@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cutheal.errors import CuthealError
+from cutheal.own_files import replaceable
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
 # ruff: noqa: PLC0415 - see above
 
 INSTALL_COMMAND = "pip install matplotlib"
+
+_DESCRIPTION = "Drawn by cutheal"
+"""It tells an earlier chart from a file of the user's, which is not replaced."""
 
 _DOTS_PER_INCH = 110
 _WIDTH_INCHES = 9.0
@@ -83,12 +87,12 @@ def save_figure(figure: "Figure", directory: Path, name: str) -> tuple[Path, Pat
     from matplotlib import rc_context
 
     directory.mkdir(parents=True, exist_ok=True)
-    png, svg = directory / f"{name}.png", directory / f"{name}.svg"
+    png, svg = (replaceable(directory / f"{name}.{kind}", _DESCRIPTION.encode()) for kind in ("png", "svg"))
     _render_text_literally(figure)
     with rc_context({"svg.hashsalt": "cutheal", "svg.fonttype": "none"}), warnings.catch_warnings():
         warnings.filterwarnings("ignore", r"Glyph .* missing from")  # the PNG shows a box instead
-        figure.savefig(png, dpi=_DOTS_PER_INCH)
-        figure.savefig(svg, metadata={"Date": None})
+        figure.savefig(png, dpi=_DOTS_PER_INCH, metadata={"Description": _DESCRIPTION})
+        figure.savefig(svg, metadata={"Date": None, "Description": _DESCRIPTION})
     return png, svg
 
 

@@ -178,3 +178,10 @@ def test_charts_are_rendered_as_png_and_svg(tmp_path: Path) -> None:
 def test_chart_files_of_different_tests_never_collide(test: str, other: str) -> None:
     assert load_charts._file_name(test) != load_charts._file_name(other)
     assert load_charts._file_name("tests/test_a.py::test_x") == "tests-test_a-py-test_x"
+
+
+def test_charts_replace_only_earlier_charts(tmp_path):
+    first, *others = render_charts(result(), tmp_path)
+    first.write_text("mine")
+    assert render_charts(result(), tmp_path) == [first.with_stem(f"{first.stem}-2"), *others]
+    assert first.read_text() == "mine"
