@@ -7,6 +7,7 @@ from cutheal.excerpt import printable
 from cutheal.harness.sweep.output import phrases
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.results import CallSite, FindingGroup, SiteStatus
+from cutheal.masking import masked
 from cutheal.verdicts import INCONCLUSIVE
 
 SUITE_NAME = "cutheal sweep"
@@ -28,6 +29,9 @@ def render_junit(review: Review) -> str:
     suite.set("tests", str(len(suite)))
     for attribute, tag in {"failures": "failure", "errors": "error", "skipped": "skipped"}.items():
         suite.set(attribute, str(counts[tag]))
+    for detail in root.iterfind(".//testcase/*"):
+        detail.set("message", masked(detail.attrib["message"]))
+        detail.text = detail.text and masked(detail.text)
     ET.indent(root)
     return '<?xml version="1.0" encoding="utf-8"?>\n' + ET.tostring(root, encoding="unicode") + "\n"
 
@@ -67,6 +71,6 @@ def _add_site(suite: ET.Element, site: CallSite) -> ET.Element:
     """Add a test case. Its name has no line number, so that a CI server can follow it from run to run."""
     path = site.frames[0].path if site.frames else SUITE_NAME
     place = site.frames[0].function if site.frames else site.endpoint or site.server.protocol
-    name = printable(f"{place} ({site.label}) [{site.key}]")
+    name = printable(f"{place} ({masked(site.label)}) [{site.key}]")
     module = printable(path.removesuffix(".py").replace("/", "."))
     return ET.SubElement(suite, "testcase", classname=module, name=name)

@@ -17,8 +17,11 @@ from cutheal.harness.sweep.output.phrases import HOW_TO_ACCEPT
 from cutheal.harness.sweep.output.review import Review
 from cutheal.harness.sweep.output.terminal import print_line, print_summary, print_verdict
 from cutheal.harness.sweep.results import SweepResult
+from cutheal.own_files import is_foreign
 from cutheal.text_files import UnreadableFile
 from cutheal.workflow_commands import is_on_github
+
+_OWN_REPORT = rb'"format": *"cutheal sweep| - cutheal sweep</title>'
 
 
 @dataclass(frozen=True)
@@ -57,6 +60,8 @@ def check_output_options(options: OutputOptions) -> None:
     paths = [path for _, path, _ in _reports(options)]
     for path in paths:
         check_writable(path)
+        if path != options.junit_path and is_foreign(path, _OWN_REPORT):  # `--junitxml` is pytest's option.
+            raise UnwritableFile(f"cannot write {path}: it exists and is no report of a sweep")
     if options.accepted_path is not None:
         read_accepted(options.accepted_path)
         paths.append(options.accepted_path)

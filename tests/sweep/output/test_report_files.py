@@ -98,6 +98,26 @@ def test_an_unusable_path_is_refused_before_the_sweep(tmp_path: Path, name: str)
         )
 
 
+def test_only_an_earlier_report_is_replaced(tmp_path: Path) -> None:
+    paths = {"json_path": tmp_path / "sweep.json", "html_path": tmp_path / "index.html"}
+    published(full_sweep(), **paths)
+    check_output_options(OutputOptions(*paths.values()))
+    paths["html_path"].write_text("my site")
+    with pytest.raises(UnwritableFile, match=r"index\.html"):
+        check_output_options(OutputOptions(*paths.values()))
+
+
+def test_junit_and_the_job_summary_show_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary"))
+    leaking = finding("reserve")
+    site = msgspec.structs.replace(leaking.site, label="GET redis://:HIDDEN@db")
+    leaking = msgspec.structs.replace(leaking, site=site)
+    output = published(sweep([leaking]), junit_path=tmp_path / "junit.xml").output
+    for text in (output, (tmp_path / "junit.xml").read_text(), (tmp_path / "summary").read_text()):
+        assert ("redis://:***@db" in text, "HIDDEN" in text) == (True, False)
+
+
 def test_checking_the_options_creates_nothing(tmp_path: Path) -> None:
     check_output_options(OutputOptions(tmp_path / "a/b.json", accepted_path=tmp_path / "c.toml", accept=True))
     assert list(tmp_path.iterdir()) == []
