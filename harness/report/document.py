@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from cutheal.bundle_files import PRIVATE
 from cutheal.clock import Pace
 from cutheal.harness.checkers import Operation
 from cutheal.harness.checkers.eventual.checker import describe_value
@@ -50,7 +51,8 @@ MAX_TEXT_LENGTH = 2_000
 
 MAX_MESSAGE_LENGTH = 120
 
-PACKETS_FILE = "packets.pcapng"
+PACKETS_FILES = (f"{PRIVATE}/packets.pcapng", "packets.pcapng")
+"""The second is the place of the capture up to release 0.15."""
 
 Document = dict[str, Any]
 Row = list[Any]
@@ -119,7 +121,7 @@ def build_document(path: Path, model: str | None = None, budget_real_s: float = 
         "faultCount": sum(not span.is_inherited for span in timeline.faults),
         "messages": [_message_row(message, timeline) for message in messages],
         "requests": [_request_row(request, timeline) for request in requests],
-        "packets": PACKETS_FILE if (path / PACKETS_FILE).exists() else "",
+        "packets": next((name for name in PACKETS_FILES if (path / name).exists()), ""),
         "logs": _log_rows(bundle, timeline, omitted),
         "loads": _load_charts(bundle.loads, timeline),
         "leftOut": omitted,
