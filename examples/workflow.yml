@@ -38,4 +38,7 @@ jobs:
         if: failure()
         with:
           name: failures # open index.html
-          path: failures
+          # A bundle's directory `private` has what cannot be masked, such as packets and data files.
+          path: |
+            failures
+            !failures/**/private/**

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from cutheal.bundle_files import PRIVATE
 from cutheal.clock import monotonic
 from cutheal.harness import checkers
 from cutheal.harness.checkers import MODELS, BadOperation, Conclusion, Finding, Operation
@@ -12,6 +13,7 @@ from cutheal.harness.checkers.eventual.checker import check_eventual
 from cutheal.harness.checkers.history import History
 from cutheal.harness.checkers.transactions import ISOLATIONS
 from cutheal.harness.checkers.verdict import conclude
+from cutheal.masking import PSEUDONYM
 
 BUDGET_REAL_S = 60.0
 """The default time limit for a linearizability search."""
@@ -178,3 +180,12 @@ def check_history(
 def supporting_models(operations: Sequence[Operation]) -> list[str]:
     """Return the names of the linearizability models that support all of these operations."""
     return [name for name, model in MODELS.items() if not any(map(model.objection, operations))]
+
+
+def why_masking_prevents(model: str, history: History) -> str | None:
+    """Return why a bundle's history cannot be checked. Only "text" needs more of values than equality."""
+    if model != "text" or not any(operation.f == "append" for operation in history.operations):
+        return None
+    if any(PSEUDONYM.search(f"{operation.value} {operation.result}") for operation in history.operations):
+        return f"secrets in the values are masked; check the original in the bundle's directory {PRIVATE}/"
+    return None

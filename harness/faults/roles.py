@@ -35,7 +35,7 @@ class Targeted(Protocol):
         """The nodes and roles that it names."""
 
 
-class FaultStart(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class FaultStart(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """How a fault of a schedule began in one run. Bundles store this, so the field names must not change.
 
     Args:

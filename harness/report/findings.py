@@ -84,7 +84,7 @@ class ReportFinding:
 
 @dataclass(frozen=True, slots=True)
 class Anomalies:
-    """The findings in one history, and a sentence about the part that the time limit left unchecked."""
+    """The findings in one history, and a sentence about the part that could not be checked."""
 
     findings: Sequence[ReportFinding] = ()
     incomplete: str | None = None
@@ -105,6 +105,8 @@ def find_anomalies(history: History, model: str | None, budget_real_s: float) ->
 
 
 def _check(model: str, history: History, budget_real_s: float) -> Anomalies:
+    if problem := model_registry.why_masking_prevents(model, history):
+        return Anomalies(incomplete=problem)
     deadline = monotonic() + budget_real_s
     result = model_registry.check_history(model, history, budget_real_s=budget_real_s)
     if isinstance(result, checkers.AcknowledgedResult):

@@ -4,6 +4,7 @@ Text from tests and logs is untrusted and must stay text. Jinja2 escapes it, the
 without any "<", and the scripts only ever assign `textContent`.
 """
 
+import errno
 import os
 from collections.abc import Iterable, Sequence
 from html import escape
@@ -12,16 +13,21 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
+from cutheal import bundle_files
 from cutheal.excerpt import printable
 from cutheal.harness.faults.cut import kinds_between_nodes
 from cutheal.harness.report.document import Document
 from cutheal.harness.report.svg_layout import SvgLayout
 from cutheal.harness.report.templates import ASSETS, environment
+from cutheal.own_files import is_foreign, replaceable
 from cutheal.workflow_commands import MAX_SUMMARY_BYTES
 
 PAGE_FILE = "report.html"
 PICTURE_FILE = "report.svg"
 INDEX_FILE = "index.html"
+
+_OWN_PAGE = rb" - cutheal</title>|\.info \{ fill: #\w+ \} \.found \{"
+"""What the beginning of a report, an index or an image of every release has."""
 
 _STYLES = ("colors.css", "page.css")
 _SCRIPTS = (
@@ -66,16 +72,28 @@ def write_page(document: Document, bundle: Path, target: Path | None = None) -> 
         document: The content of the report.
         bundle: The bundle directory, or a file of load results.
         target: The file to write, which gets the image if its name ends in ".svg". By default both the HTML
-            report and the image are written into the bundle.
+            report and the image are written into the bundle, with a number if a name is taken.
+
+    Raises:
+        FileExistsError: The target is a file that cutheal has not written.
     """
+    if target and is_foreign(target, _OWN_PAGE):
+        raise FileExistsError(errno.EEXIST, "the file exists and is no report; choose another", str(target))
     directory = bundle if bundle.is_dir() else bundle.parent
-    targets = [target] if target else [directory / PAGE_FILE, directory / PICTURE_FILE]
+    targets = (
+        [target]
+        if target
+        else [replaceable(directory / name, _OWN_PAGE) for name in (PAGE_FILE, PICTURE_FILE)]
+    )
     for path in targets:
         if path.suffix.lower() == ".svg":
             text = environment().get_template("picture.svg").render(SvgLayout(document).template_context())
         else:
             text = _render_html(document, _SCRIPTS)
-        path.write_text(text, encoding="utf-8", errors="backslashreplace")
+        if target:
+            path.write_text(text, encoding="utf-8", errors="backslashreplace")
+        else:
+            bundle_files.write_text(directory, path.name, text)
     return targets[0]
 
 
@@ -101,9 +119,9 @@ def write_index(directory: Path, failures: Sequence[Failed]) -> Path:
     for failure in failures:
         page = Path(os.path.relpath(failure.page, directory))
         rows.append(failure._asdict() | {"page": page, "picture": page.with_name(PICTURE_FILE)})
-    path = directory / INDEX_FILE
+    path = replaceable(directory / INDEX_FILE, _OWN_PAGE)
     text = environment().get_template(INDEX_FILE).render(failures=rows)
-    path.write_text(text, encoding="utf-8", errors="backslashreplace")
+    bundle_files.write_text(directory, path.name, text)
     return path
 
 

@@ -14,6 +14,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from cutheal.bundle_files import writing
 from cutheal.clock import Pace, monotonic_ns, wall_ns
 from cutheal.failure_facts import FailureFacts, NodeExit, TimedOutWait, attached_facts
 from cutheal.harness.checkers import Inconclusive
@@ -176,7 +177,7 @@ class CrashPointRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class SecretPlace(NamedTuple):
-    """Where a raw file of the bundle has a secret, in bytes."""
+    """Where a log or a history of release 0.15, which did not mask them, has a secret, in bytes."""
 
     file: str
     offset: int
@@ -317,7 +318,8 @@ def masked_record(record: RunRecord) -> RunRecord:
 
 def write_record(bundle: Path, record: RunRecord) -> None:
     """Write `run.json` into a bundle."""
-    (bundle / RUN_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(record)) + b"\n")
+    with writing(bundle, RUN_FILE) as path:
+        path.write_bytes(msgspec.json.format(msgspec.json.encode(record)) + b"\n")
 
 
 def read_record(bundle: Path) -> RunRecord | None:

@@ -5,18 +5,19 @@ files in a shared directory, and this module is also the program that the guest 
 """
 
 import os
-import secrets
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from itertools import islice
 from math import inf
 from pathlib import Path
+from secrets import token_hex
 from typing import Self
 from zlib import crc32
 
-from msgspec import DecodeError, Struct, field, json
+from msgspec import DecodeError, Struct, convert, field, json, to_builtins
 
+from cutheal import bundle_files
 from cutheal.clock import monotonic
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
 from cutheal.harness.machine.deterministic.kernel import (
@@ -30,6 +31,7 @@ from cutheal.harness.machine.deterministic.kernel import (
 from cutheal.harness.machine.processes.run_directories import temporary_directory
 from cutheal.harness.search.pytest_runner import CannotRun, PytestRunner
 from cutheal.harness.search.replay_case import ReplayCase
+from cutheal.harness.search.replay_secrets import ReplaySecrets
 from cutheal.harness.search.run_protocol import DEFAULT_BUNDLES_DIR, RunReport
 from cutheal.text_files import UnreadableFile, read_json_text
 
@@ -63,8 +65,8 @@ def recorded_task(bundle: Path, case: ReplayCase) -> GuestTask | None:
     been seen to change a run under heavy load.
     """
     try:
-        text = read_json_text(bundle / RECORDED_TASK_FILE)
-        task, recorded_case = json.decode(text, type=tuple[GuestTask, ReplayCase])
+        stored = json.decode(read_json_text(bundle / RECORDED_TASK_FILE))
+        task, recorded_case = convert(ReplaySecrets(bundle).restore(stored), tuple[GuestTask, ReplayCase])
     except (UnreadableFile, DecodeError):
         return None
     inputs = ("arguments", "blocks", "client_seed", "age")
@@ -136,7 +138,7 @@ class DeterministicRunner:
         task = GuestTask(arguments=self._arguments, seed=seed, request=request)
         with temporary_directory("exact") as shared_dir:
             (shared_dir / TASK_FILE).write_bytes(json.encode(task))
-            unique_name = f"exact-{seed}-{secrets.token_hex(4)}"  # A later search must not overwrite it.
+            unique_name = f"exact-{seed}-{token_hex(4)}"  # A later search must not overwrite it.
             (shared_dir / BUNDLES_LINK).symlink_to(self._bundles_dir.absolute() / unique_name)
             job = Job(
                 argv=(sys.executable, "-P", "-m", __name__),
@@ -149,9 +151,15 @@ class DeterministicRunner:
                 run(job, seed, shared_dir, output, is_wanted=lambda: not self._is_closed)
             report = _read_report(shared_dir)
             if report.bundle:
-                bundle = Path(report.bundle)
-                (bundle / RECORDED_TASK_FILE).write_bytes(json.encode((task, ReplayCase.read(bundle))))
+                _record_task(Path(report.bundle), task)
             return report
+
+
+def _record_task(bundle: Path, task: GuestTask) -> None:
+    secrets = ReplaySecrets(bundle)
+    stored = json.encode((secrets.hide(to_builtins(task)), ReplayCase.read(bundle).hidden(secrets)))
+    secrets.save()
+    bundle_files.write_text(bundle, RECORDED_TASK_FILE, stored.decode())
 
 
 def _read_report(shared_dir: Path) -> RunReport:

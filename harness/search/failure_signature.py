@@ -3,16 +3,18 @@
 Error messages contain ports, durations and values that differ in every run, so they cannot be compared.
 """
 
+import glob
 import linecache
 import re
 import traceback
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Self
 
 import cutheal
 from cutheal.harness.search.syntax_trees import statement_at
-from cutheal.masking import masked
+from cutheal.masking import MASK, PSEUDONYM, masked
 
 _INSTALLED_PACKAGE = re.compile(r"[/\\](site-packages|lib/python[^/\\]*)[/\\]")
 _CUTHEAL_DIR = Path(cutheal.__file__).parent
@@ -63,12 +65,19 @@ class FailureSignature:
 
     def matches(self, other: "FailureSignature") -> bool:
         """Return whether two signatures describe the same failure, whichever releases recorded them."""
-        return _with_current_names(self.key) == _with_current_names(other.key)
+        own, others = _with_current_names(self.key), _with_current_names(other.key)
+        return own == others or _is_masked_form(own, others) or _is_masked_form(others, own)
 
     def has_same_error_type(self, other: "FailureSignature") -> bool:
         """Return whether the same exception was raised, possibly by different statements."""
         error_types = {_with_current_names(self.error_type), _with_current_names(other.error_type)}
         return len(error_types) == 1 or error_types <= CRASH_ERRORS
+
+
+def _is_masked_form(shown: str, key: str) -> bool:
+    """Return whether a key from the published part of a bundle may stand for another one."""
+    pattern = "*".join(map(glob.escape, PSEUDONYM.sub(MASK, shown).split(MASK)))
+    return MASK in shown and fnmatchcase(key, pattern)
 
 
 def _with_current_names(text: str) -> str:

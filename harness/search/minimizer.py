@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from importlib.util import decode_source
 from pathlib import Path
 from typing import NamedTuple
 
@@ -105,7 +106,7 @@ class Minimizer:
 
     def minimize(self) -> ShrinkResult:
         """Shrink the test, or raise `NotReproduced` if it no longer fails."""
-        source = Path(self._location.file).read_text(encoding="utf-8")
+        source = decode_source(Path(self._location.file).read_bytes())
         if self._case.age is not None and (result := self._shrink_aged_failure(source, self._case.age)):
             return result
         try:

@@ -26,6 +26,7 @@ from cutheal.harness.machine.sockets.socket_paths import short_socket_path
 from cutheal.harness.search import run_protocol
 from cutheal.harness.search.run_protocol import RunReport
 from cutheal.harness.search.run_throttle import RunThrottle
+from cutheal.masking import learn_environment
 
 SHUTDOWN_GRACE_REAL_S = 3.0
 """How long pytest gets to exit before it receives SIGTERM, and again before it receives SIGKILL."""
@@ -90,6 +91,7 @@ class PytestRunner:
         throttle: Callable[[Sequence[RunReport]], int] | None = None,
         start_by: float = inf,
     ) -> None:
+        learn_environment()  # The commands quote pytest's errors and the test's failing statement.
         self.workers = workers
         self._start_by = start_by
         self._directory = directory

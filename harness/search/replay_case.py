@@ -1,23 +1,27 @@
 """Reads and writes a bundle's `schedule.json`, which records a failed test and the faults that it ran under.
 
 The file holds everything that is needed to rerun the test from any directory: where pytest was started, its
-arguments, and the schedule of each `cluster.nemesis()` block.
+arguments, and the schedule of each `cluster.nemesis()` block. Only its secrets are in another file.
 """
 
+import json
 import os
 from collections.abc import Iterable
 from hashlib import sha256
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 import msgspec
 
+from cutheal import bundle_files
 from cutheal.errors import CuthealError
 from cutheal.harness.cluster.reuse.age import ClusterAge, EarlierRun, age_or_none
 from cutheal.harness.faults import schedule
 from cutheal.harness.faults.roles import FaultStart
 from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.search.failure_signature import FailureSignature
+from cutheal.harness.search.replay_secrets import SECRETS_FILE, ReplaySecrets
+from cutheal.masking import MASK, masked_data
 from cutheal.text_files import UnreadableFile, read_json_text
 
 SCHEDULE_FILE = "schedule.json"
@@ -32,7 +36,7 @@ class InvalidBundle(CuthealError, ValueError):
     """A path is not a bundle that can be replayed or minimized. The message says why, in one line."""
 
 
-class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
+class ReplayCase(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A failed test and its faults. Where the JSON name of a field differs, it is pinned below.
 
     Args:
@@ -56,6 +60,7 @@ class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
         speed: The factor by which a search had accelerated the cluster.
         deterministic_seed: The kernel's seed, if the test failed in a deterministic run.
         fingerprint: A hash of the logs, histories and outcome of that deterministic run.
+        masked: The strings that have `***` in place of a secret. After `read`, only the lacking ones.
 
     """
 
@@ -74,21 +79,40 @@ class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
     speed: float = 1.0
     deterministic_seed: int | None = msgspec.field(default=None, name="exact")
     fingerprint: str = ""
+    masked: tuple[str, ...] = ()
 
     @classmethod
     def read(cls, bundle: Path) -> Self:
         """Read a case from a bundle directory or from the file itself, or raise `InvalidBundle`."""
         path = bundle / SCHEDULE_FILE if bundle.is_dir() else bundle
+        if bundle.is_dir() and not os.access(bundle, os.X_OK):
+            raise InvalidBundle(f"{bundle} cannot be read; a bundle is private to the user who ran the test")
         if not path.exists():
             raise InvalidBundle(f"{path} does not exist; pass the bundle directory of a failed test")
         try:
-            case = schedule.from_json(read_json_text(path), cls)
+            case = schedule.from_json(_with_secrets(read_json_text(path), path.parent), cls)
             _check_limits(case)
         except UnreadableFile as error:
             raise InvalidBundle(str(error)) from None
         except ValueError as error:
             raise InvalidBundle(f"{path}: {error}") from None
         return case
+
+    def write(self, bundle: Path, name: str = SCHEDULE_FILE) -> None:
+        """Write the case into a bundle, and its secrets into the bundle's private part."""
+        secrets = ReplaySecrets(bundle)
+        text = json.dumps(self.hidden(secrets), indent=2, ensure_ascii=False) + "\n"
+        secrets.save()
+        bundle_files.write_text(bundle, name, text)
+
+    def hidden(self, secrets: ReplaySecrets) -> dict[str, Any]:
+        """Return the case as JSON data without secrets. The test's ID and the directory stay readable."""
+        stored: dict[str, Any] = json.loads(self.to_json())
+        readable = {name: stored[name] for name in ("test", "folder")}
+        test, options = stored["arguments"][:1], stored["arguments"][1:]
+        shown = secrets.hide(stored | dict.fromkeys([*readable, "masked"]) | {"arguments": options})
+        masked = list(dict.fromkeys([*self.masked, *secrets.used]))
+        return shown | readable | {"arguments": test + shown["arguments"], "masked": masked}
 
     @property
     def signature(self) -> FailureSignature | None:
@@ -106,18 +130,6 @@ class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
         """How the cluster differed from a new one when the failed run began, or None if it did not."""
         return age_or_none(self.earlier, self.speed)
 
-    @property
-    def working_directory(self) -> Path:
-        """The directory in which to start pytest.
-
-        For a bundle from another machine, this is the current directory, provided that it has the test.
-        """
-        recorded = Path(self.directory)
-        test_file = Path(self.test.partition("::")[0])
-        if not recorded.is_dir() and test_file.exists():
-            return Path.cwd()
-        return recorded
-
     def starts_of(self, block: int) -> tuple[FaultStart, ...]:
         """Return how the faults of a block began. Bundles of earlier releases do not record that."""
         return self.starts[block] if block < len(self.starts) else ()
@@ -128,6 +140,28 @@ class ReplayCase(msgspec.Struct, frozen=True, kw_only=True):
         directory = os.fsencode(self.directory).decode("utf-8", "backslashreplace")
         encoded = msgspec.json.encode(msgspec.structs.replace(self, directory=directory))
         return msgspec.json.format(encoded, indent=2).decode() + "\n"
+
+
+def _with_secrets(text: str, bundle: Path) -> str:
+    """Put the secrets back into the JSON of a case. Raises ValueError if a fault of a replay lacks one.
+
+    This comes before the validation, because a pattern with `***` is no regular expression.
+    """
+    stored = json.loads(text)
+    if not isinstance(stored, dict) or not isinstance(stored.get("masked"), list) or not stored["masked"]:
+        return text
+    secrets = ReplaySecrets(bundle)
+    lacking = [shown for shown in stored["masked"] if isinstance(shown, str) and shown not in secrets]
+    played = json.dumps([stored.get("blocks"), stored.get("earlier")])
+    if pattern := next((shown for shown in lacking if json.dumps(shown) in played), None):
+        raise ValueError(
+            f"a fault lacks the secret in {pattern!r}, because {SECRETS_FILE} is not here; fill it in"
+        )
+    # These faults are not played, so any valid pattern will do.
+    done = masked_data(
+        stored.get("done", []), lambda shown: shown.replace(MASK, "_") if shown in lacking else shown
+    )
+    return json.dumps(secrets.restore(stored | {"done": done}) | {"masked": lacking})
 
 
 def _check_limits(case: ReplayCase) -> None:

@@ -77,7 +77,7 @@ def test_a_passed_test_gets_a_report_that_replaces_no_failure(inner: InnerRun, p
     result = inner("--cutheal-bundles=kept", "--cutheal-report-passed", "-n1")
     [path] = map(Path, re.findall(r"report: (\S+)", result.stdout.str()))
     assert len(list(kept.glob("*/report.html"))) == 2
-    assert {"s1.log", "s2.log", "packets.pcapng"} <= {file.name for file in path.parent.iterdir()}
+    assert all((path.parent / name).exists() for name in ("s1.log", "s2.log", "private/packets.pcapng"))
     document = build_document(path.parent)
     assert document["failed"] is None
     assert [node for _, _, node, _ in document["leaders"]] == ["s2"]

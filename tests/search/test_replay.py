@@ -1,7 +1,9 @@
 """`cutheal replay` reruns a failed test under the same faults, and rejects invalid bundles."""
 
 import json
+import shutil
 import sys
+from contextlib import chdir
 from pathlib import Path
 
 import msgspec
@@ -11,10 +13,11 @@ from msgspec.structs import replace
 from cutheal.harness import cli
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.cluster.nemesis.run_request import RunRequest
-from cutheal.harness.faults.schedule import Schedule, SchedulePlan
+from cutheal.harness.faults.schedule import OnLog, Schedule, SchedulePlan
 from cutheal.harness.machine.deterministic.kernel import VARIABLE, platform_problem
 from cutheal.harness.search.deterministic_runner import RECORDED_TASK_FILE, DeterministicRunner, GuestTask
 from cutheal.harness.search.replay_case import InvalidBundle, ReplayCase, fingerprint
+from cutheal.harness.search.replay_project import in_current_project
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from tests.fixtures.conftest import InnerRun
 
@@ -162,11 +165,80 @@ def test_a_missing_test_or_directory_is_reported(tmp_path: Path, capsys: pytest.
     assert "/no directory" in capsys.readouterr().err
 
 
-def test_a_bundle_from_another_machine_is_replayed_in_the_current_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("started_in", "argument", "current", "expected"),
+    [
+        ("shop", "tests/test_it.py", ".", (".", "tests/test_it.py")),
+        ("shop", "tests/test_it.py", "tests", (".", "tests/test_it.py")),
+        ("shop/tests", "test_it.py", ".", ("tests", "test_it.py")),
+        ("shop/tests", "test_it.py", "tests", ("tests", "test_it.py")),
+        (".", "shop/tests/test_it.py", ".", (".", "tests/test_it.py")),
+        ("other", "../shop/tests/test_it.py", ".", (".", "tests/test_it.py")),
+    ],
+)
+def test_the_current_project_is_found_from_any_of_its_directories(
+    tmp_path: Path, started_in: str, argument: str, current: str, expected: tuple[str, str]
 ) -> None:
-    case = ReplayCase(test="test_shop.py::test_orders", arguments=(), directory="/builds/17")
-    monkeypatch.chdir(tmp_path)
-    assert case.working_directory == Path("/builds/17")
-    (tmp_path / "test_shop.py").touch()
-    assert case.working_directory == tmp_path
+    for checkout in ("shop", "fixed"):
+        (tmp_path / checkout / ".git").mkdir(parents=True)
+        (tmp_path / checkout / "tests").mkdir()
+        (tmp_path / checkout / "tests/test_it.py").touch()
+    recorded = ReplayCase(
+        test="tests/test_it.py::test_it",
+        arguments=(f"{argument}::test_it",),
+        directory=str(tmp_path / started_in),
+    )
+    with chdir(tmp_path / "fixed" / current):
+        case = in_current_project(recorded)
+    assert case is not None
+    assert (Path(case.directory), case.arguments) == (
+        tmp_path / "fixed" / expected[0],
+        (f"{expected[1]}::test_it",),
+    )
+
+
+def test_a_fixed_checkout_is_replayed_instead_of_the_recorded_one(
+    inner: InnerRun, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    inner("--cutheal-bundles=kept", test=CUT_OFF).assert_outcomes(failed=1)
+    [bundle] = inner.pytester.path.glob("kept/*/")
+    (fixed := tmp_path / "fixed").mkdir()
+    capsys.readouterr()
+    with chdir(fixed):
+        assert cli.main(["replay", str(bundle), "--runs=1"]) == ExitCode.FAILED
+        assert f"ran in {inner.pytester.path}" in capsys.readouterr().out
+        source = (inner.pytester.path / "test_inner.py").read_text().replace("assert not ", "")
+        Path("test_inner.py").write_text("\ufeff" + source, encoding="utf-8", newline="\r\n")
+        assert cli.main(["replay", str(bundle), "--runs=1"]) == ExitCode.OK
+        assert f" in {fixed}\n" in capsys.readouterr().err
+        Path("test_inner.py").write_text("")
+        assert cli.main(["minimize", str(bundle), "-n1"]) == ExitCode.USAGE_ERROR
+        assert f" in {fixed}\n" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("command", ["replay", "minimize"])
+@pytest.mark.parametrize(
+    "fields",
+    [{"blokcs": []}, {"earlier": [{"blokcs": []}]}, {"starts": [[{"index": 0, "at_s": 1, "blokcs": 1}]]}],
+)
+def test_a_misspelled_field_is_refused_in_one_line(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str, fields: dict[str, object]
+) -> None:
+    case = {"test": "test_it.py", "arguments": ["test_it.py"], "folder": str(tmp_path), **fields}
+    (tmp_path / "schedule.json").write_text(json.dumps(case))
+    assert cli.main([command, str(tmp_path)]) == ExitCode.USAGE_ERROR
+    [line] = capsys.readouterr().err.splitlines()
+    assert "blokcs" in line
+
+
+def test_the_secrets_of_a_case_are_only_in_the_private_part(tmp_path: Path) -> None:
+    trigger = OnLog(pattern="token=abc1", action="kill", at_s=0, for_s=5)
+    blocks = (Schedule(nodes=("s1",), faults=(trigger,), for_s=5),)
+    arguments = ("test_it.py", "--url=redis://:abc1@db", "--url=redis://:abc2@db")
+    case = ReplayCase(test="test_it.py", arguments=arguments, directory="/", blocks=blocks, applied=blocks)
+    case.write(tmp_path)
+    assert "abc" not in (tmp_path / "schedule.json").read_text()
+    assert ReplayCase.read(tmp_path) == case
+    shutil.rmtree(tmp_path / "private")
+    with pytest.raises(InvalidBundle, match=r"token=.*private/"):
+        ReplayCase.read(tmp_path)

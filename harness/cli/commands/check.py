@@ -33,6 +33,7 @@ from cutheal.harness.checkers.model_registry import (
     PROPERTY_MODELS,
     PropertyModel,
     supporting_models,
+    why_masking_prevents,
 )
 from cutheal.harness.checkers.verdict import explain_finding
 from cutheal.harness.cli.commands import output
@@ -151,9 +152,7 @@ def _check(arguments: argparse.Namespace) -> int:
             history = reader.read_history(_find_history(arguments.history), watch_reading)
             verdict, document, text = _check_history(arguments, history, is_out_of_time)
         except BudgetSpentError as error:
-            empty = LinearizabilityResult(verdict=Verdict.UNKNOWN, operations=0, keys=0, states=0)
-            verdict, document, _ = _linearizability_output(empty, history)
-            text = f"inconclusive: {error}; try a larger --budget"
+            verdict, document, text = _unchecked_output(f"{error}; try a larger --budget", history)
     if history.is_torn:
         text += "\nthe last line is incomplete and was ignored; its writer was probably killed"
     header = {"verdict": verdict, "model": arguments.model, "faults": len(history.faults)}
@@ -178,6 +177,8 @@ def _find_history(path: Path) -> Path:
 def _check_history(
     arguments: argparse.Namespace, history: History, is_out_of_time: Callable[[], bool]
 ) -> _Output:
+    if problem := why_masking_prevents(arguments.model, history):
+        return _unchecked_output(problem, history)
     try:
         if arguments.model == ACKNOWLEDGED:
             return _acknowledged_output(checkers.check_acknowledged(history.operations))
@@ -197,6 +198,11 @@ def _check_history(
         advice = f"; try --model {' or '.join(alternatives)}" if alternatives else ""
         raise BadHistory(f"{arguments.history}: {error}{advice}") from None
     return _linearizability_output(result, history)
+
+
+def _unchecked_output(reason: str, history: History) -> _Output:
+    empty = LinearizabilityResult(verdict=Verdict.UNKNOWN, operations=0, keys=0, states=0)
+    return _linearizability_output(empty, history)._replace(text=f"inconclusive: {reason}")
 
 
 def _linearizability_output(result: LinearizabilityResult, history: History) -> _Output:

@@ -15,16 +15,17 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import redirect_stderr, redirect_stdout, suppress
+from itertools import count
 from math import inf
 from pathlib import Path
 from queue import Empty
 from typing import Any
-from zipfile import ZIP_DEFLATED, ZipFile
 
 import execnet
 import msgspec
 from msgspec.structs import replace
 
+from cutheal.bundle_files import pack_bundle, unpack_bundle
 from cutheal.clock import monotonic
 from cutheal.harness.cli.commands.output import ExitCode
 from cutheal.harness.search.replay_case import SCHEDULE_FILE, ReplayCase
@@ -85,7 +86,7 @@ class PeerChannel:
 
     def report_violation(self, document: dict[str, Any]) -> None:
         """Send a violation and its bundle at once, so that they survive the loss of this machine."""
-        self._channel.send({"document": document, "bundle": _zip_bundle(document["bundle"])})
+        self._channel.send({"document": document, "bundle": _packed(document["bundle"])})
 
 
 def search_here(channel: execnet.Channel, search: Callable[[Sequence[str], PeerChannel], int]) -> None:
@@ -97,20 +98,15 @@ def search_here(channel: execnet.Channel, search: Callable[[Sequence[str], PeerC
     document = json.loads(stdout.getvalue() or "{}")
     error_lines = stderr.getvalue().strip().splitlines()
     last_error = error_lines[-1] if error_lines else ""
-    archive = _zip_bundle(document.get("bundle", ""))
+    archive = _packed(document.get("bundle", ""))
     set_aside_paths = [path for cause in document.get("set_aside", ()) for path in cause["bundles"]]
-    set_aside_archives = {path: _zip_bundle(path) for path in set_aside_paths}
+    set_aside_archives = {path: _packed(path) for path in set_aside_paths}
     channel.send((exit_code, document, last_error, archive, set_aside_archives))
 
 
-def _zip_bundle(bundle: str) -> bytes:
-    """Return a bundle as a zip archive, or no bytes if there is no bundle."""
-    buffer = io.BytesIO()
-    if bundle:
-        with ZipFile(buffer, "w", ZIP_DEFLATED, strict_timestamps=False) as archive:
-            for file in Path(bundle).rglob("*"):
-                archive.write(file, file.relative_to(bundle))
-    return buffer.getvalue()
+def _packed(bundle: str) -> bytes:
+    """Return a bundle as an archive, or no bytes if there is no bundle."""
+    return pack_bundle(Path(bundle)) if bundle else b""
 
 
 def search_on(
@@ -250,16 +246,10 @@ def _why_lost(channel: execnet.Channel) -> str:
 
 def _extract_bundle(archive: bytes, machine: str) -> Path:
     """Extract a bundle into a new local directory, and adapt it so that it can be replayed from here."""
-    bundles_dir = Path(DEFAULT_BUNDLES_DIR)
-    bundles_dir.mkdir(parents=True, exist_ok=True)
     host = machine.rpartition("=")[2]
     safe_name = "".join(character if character.isalnum() else "-" for character in host)
-    number = 1
-    while (directory := bundles_dir / f"{safe_name}-{number}").exists():
-        number += 1
-    with ZipFile(io.BytesIO(archive)) as zip_file:  # zipfile never writes outside the target directory.
-        zip_file.extractall(directory)
+    paths = (Path(DEFAULT_BUNDLES_DIR, f"{safe_name}-{number}") for number in count(1))
+    directory = unpack_bundle(archive, next(path for path in paths if not path.exists()))
     if (directory / SCHEDULE_FILE).exists():
-        case = replace(ReplayCase.read(directory), directory=str(Path.cwd()))
-        (directory / SCHEDULE_FILE).write_text(case.to_json(), encoding="utf-8")
+        replace(ReplayCase.read(directory), directory=str(Path.cwd())).write(directory)
     return directory

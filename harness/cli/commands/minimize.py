@@ -1,6 +1,7 @@
 """`cutheal minimize BUNDLE`: shrinks a failed test to a short one that fails the same way."""
 
 import argparse
+import os
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import repeat
@@ -9,10 +10,12 @@ from shlex import quote
 
 from msgspec.structs import replace
 
+from cutheal.bundle_files import MINIMIZE_RUNS, is_own_file
 from cutheal.clock import monotonic
 from cutheal.excerpt import pluralize
 from cutheal.harness.cli.commands import output
 from cutheal.harness.cli.commands.output import ExitCode
+from cutheal.harness.cli.commands.recorded_test import prepare_to_run
 from cutheal.harness.cli.commands.search_arguments import (
     add_bundle,
     add_workers,
@@ -29,6 +32,7 @@ from cutheal.harness.search.replay_case import InvalidBundle, ReplayCase
 from cutheal.harness.search.run_protocol import RunOutcome, RunReport
 from cutheal.harness.search.schedule_shrinker import count_faults
 from cutheal.harness.search.shrink_oracle import ACCEPTABLE_RATE, ShrinkOracle
+from cutheal.own_files import numbered
 
 DEFAULT_BUDGET_REAL_S = 600.0
 DEFAULT_FINAL_RUNS = 10
@@ -71,23 +75,23 @@ def _run(arguments: argparse.Namespace) -> int:
 
 def _read_case(arguments: argparse.Namespace) -> ReplayCase:
     """Read the bundle, and reject at once any argument that would otherwise fail after minutes of work."""
-    if arguments.out is not None and arguments.out.exists():
+    if arguments.out is not None and os.path.lexists(arguments.out):
         raise InvalidBundle(f"{arguments.out}: the file already exists; choose another --out")
     if arguments.out is not None and not arguments.out.parent.is_dir():
         raise InvalidBundle(f"{arguments.out}: its directory does not exist")
     case = ReplayCase.read(arguments.bundle)
     if case.age is None and not count_faults(case.blocks + case.applied):
         raise InvalidBundle(f"{case.test} failed without any fault, so there is nothing to minimize")
-    return case
+    return prepare_to_run(case, arguments.bundle)
 
 
 def _minimize(arguments: argparse.Namespace, case: ReplayCase) -> int:
     started = monotonic()
     deadline = started + arguments.budget
-    bundles_dir = bundle_directory(arguments.bundle) / "minimize"
+    bundles_dir = bundle_directory(arguments.bundle) / MINIMIZE_RUNS
     open_runner = partial(
         throttled_runner,
-        directory=case.working_directory,
+        directory=Path(case.directory),
         workers=arguments.workers,
         max_per_core=MAX_WORKERS_PER_CORE,
     )
@@ -130,6 +134,7 @@ def _minimize(arguments: argparse.Namespace, case: ReplayCase) -> int:
     source, rate = choose_test(sources, write, measure, deadline)
     reason = oracle.signature.key if oracle.signature else ""
     document = {"file": str(path), "failed": rate.failed, "runs": rate.runs, "reason": reason}
+    document["directory"] = case.directory
     overall = FailureRate(sum(part.failed for part in all_rates), sum(part.runs for part in all_rates))
     document["reproduced"] = overall.failed > 0
     lines = [source, f"{path}: {_describe(result, source, rate)}", _reproduction_line(overall)]
@@ -170,7 +175,7 @@ def _unused_path(test_file: Path) -> Path:
     """Return an unused file name next to the test."""
     suffixes = ["", *map(str, range(2, 1000))]
     paths = (test_file.with_name(f"{test_file.stem}_minimized{suffix}.py") for suffix in suffixes)
-    return next(path for path in paths if not path.exists())
+    return next(path for path in paths if not os.path.lexists(path))
 
 
 def choose_test(
@@ -215,10 +220,12 @@ def _write_schedule(
         output.print_diagnostic(f"the budget ran out before {case.test} failed again")
         output.print_diagnostic(_reproduction_line(oracle.reproductions))
         return ExitCode.INCONCLUSIVE
-    path = bundle_directory(arguments.bundle) / "minimized.json"
+    bundle = bundle_directory(arguments.bundle)
+    paths = numbered(bundle / "minimized.json", ".json")
+    path = next(path for path in paths if not os.path.lexists(path) or is_own_file(bundle, path.name))
     age = result.age or ClusterAge()
     smaller = replace(case, blocks=result.schedules, earlier=age.earlier, speed=age.speed, applied=())
-    path.write_text(smaller.to_json(), encoding="utf-8")
+    smaller.write(bundle, path.name)
     document = {
         "schedule": str(path),
         "reason": case.reason,

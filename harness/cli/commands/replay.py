@@ -4,10 +4,13 @@ import argparse
 from collections import Counter
 from collections.abc import Sequence
 from itertools import repeat, takewhile
+from pathlib import Path
 
 import msgspec
 
+from cutheal.bundle_files import REPLAYS
 from cutheal.harness.cli.commands.output import ExitCode, add_integer_option, add_json, print_result
+from cutheal.harness.cli.commands.recorded_test import prepare_to_run
 from cutheal.harness.cli.commands.search_arguments import (
     add_bundle,
     add_deterministic,
@@ -48,9 +51,9 @@ def add_command(commands: "argparse._SubParsersAction[argparse.ArgumentParser]")
 def _open_runner(
     arguments: argparse.Namespace, case: ReplayCase, pytest_arguments: Sequence[str]
 ) -> PytestRunner | DeterministicRunner:
-    directory = case.working_directory
+    directory = Path(case.directory)
     workers = min(arguments.workers, arguments.runs)
-    bundles_dir = bundle_directory(arguments.bundle) / "replay"
+    bundles_dir = bundle_directory(arguments.bundle) / REPLAYS
     if not arguments.deterministic:
         return PytestRunner(pytest_arguments, directory, workers=workers, bundles_dir=bundles_dir)
     seed = 1 if case.deterministic_seed is None else case.deterministic_seed
@@ -79,7 +82,7 @@ def _is_recorded_failure(signature: FailureSignature, case: ReplayCase) -> bool:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    case = ReplayCase.read(arguments.bundle)
+    case = prepare_to_run(ReplayCase.read(arguments.bundle), arguments.bundle)
     runs = _replay(arguments, case)
     inconclusive = [run for run in runs if not run.is_conclusive]
     failed = [run for run in runs if run.outcome is RunOutcome.FAILED]
@@ -89,6 +92,7 @@ def _run(arguments: argparse.Namespace) -> int:
     for run in inconclusive:
         set_aside.add(run.message or run.outcome, run.bundle)
     document = {
+        "directory": case.directory,
         "runs": len(runs),
         "failed": len(failed),
         "unproved": len(inconclusive),
@@ -104,6 +108,8 @@ def _run(arguments: argparse.Namespace) -> int:
     for signature, count in signature_counts:
         remark = " (the failure in the bundle)" if _is_recorded_failure(signature, case) else ""
         lines.append(f"  {count} x {signature.key}{remark}")
+    if Path(case.directory) != Path.cwd():
+        lines.append(f"  the test ran in {case.directory}")
     lines += set_aside_lines(set_aside.causes)
     if arguments.deterministic:
         fingerprints = Counter(run.fingerprint for run in runs)

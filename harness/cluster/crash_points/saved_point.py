@@ -56,7 +56,10 @@ def read_saved_point(directory: Path) -> SavedPoint:
     """Read the description in the directory of a point. Raises ValueError."""
     path = directory / DESCRIPTION_FILE
     if not path.is_file():
-        raise ValueError(f"expected the directory crash-point of a bundle, but there is no {path}")
+        raise ValueError(
+            f"expected the directory private/crash-point of a bundle, but there is no {path}; "
+            "a published bundle lacks it"
+        )
     try:
         point = msgspec.json.decode(read_json_text(path, max_mib=DESCRIPTION_MAX_MIB), type=SavedPoint)
     except msgspec.MsgspecError as error:

@@ -15,7 +15,7 @@ from cutheal.harness.faults.schedule import Schedule
 from cutheal.harness.faults.scheduled import ScheduledFault
 
 
-class EarlierRun(Struct, frozen=True, kw_only=True):
+class EarlierRun(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A run of the test that passed on a cluster which was then reused.
 
     Args:

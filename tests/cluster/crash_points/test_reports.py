@@ -40,8 +40,8 @@ def run_shop(inner, save, power_loss=False, body=NO_LOSS):
 
 
 def bundle_of(inner):
-    (point,) = inner.pytester.path.glob("bundles/*/crash-point")
-    return point.parent
+    (point,) = inner.pytester.path.glob("bundles/*/private/crash-point")
+    return point.parents[1]
 
 
 def headline_of(result):
@@ -67,8 +67,8 @@ def test_a_node_that_does_not_start_is_named_with_its_steps_and_last_words(inner
     assert "JSONDecodeError" in headline
     assert_one_traceback_and_no_supervisor(result)
     assert "s2 does not start after a crash" in (bundle / "report.html").read_text()
-    assert (bundle / "crash-point/s2" / shop.FILE).read_bytes() == b""
-    assert json.loads((bundle / "crash-point/s1" / shop.FILE).read_text()) == []
+    assert (bundle / "private/crash-point/s2" / shop.FILE).read_bytes() == b""
+    assert json.loads((bundle / "private/crash-point/s1" / shop.FILE).read_text()) == []
 
     inner.may_leave_directories = True  # The command keeps the cluster.
     again = start_from_files(inner, result)
@@ -82,7 +82,7 @@ def test_a_node_that_does_not_start_is_named_with_its_steps_and_last_words(inner
 def test_a_failed_assertion_names_its_point_and_the_bundle_has_the_files_from_before_the_start(inner):
     result = run_shop(inner, "synced", power_loss=True, body='cluster["s2"].api.post("/new"); assert False')
     assert "a power loss of all nodes, with s2 before creating `orders.new`" in headline_of(result)
-    assert json.loads((bundle_of(inner) / "crash-point/s2" / shop.FILE).read_text()) == []
+    assert json.loads((bundle_of(inner) / "private/crash-point/s2" / shop.FILE).read_text()) == []
 
 
 def test_a_failure_lists_the_steps_on_both_sides_of_its_point_in_their_order(inner):
@@ -137,7 +137,7 @@ def test_servers_that_store_addresses_start_from_the_files_in_a_bundle(inner, ke
     if "skipped" in result.parseoutcomes():
         pytest.skip(next(line for line in result.outlines if line.startswith("SKIPPED")).split(": ", 1)[1])
     assert headline_of(result).startswith("ZeroDivisionError")
-    again = inner(f"--cutheal-crash-point={bundle_of(inner)}/crash-point")
+    again = inner(f"--cutheal-crash-point={bundle_of(inner)}/private/crash-point")
     again.assert_outcomes(failed=1)
     assert headline_of(again).startswith("all nodes are ready")
 
