@@ -50,7 +50,9 @@ def main() -> None:
         chromium() as browser,
         live_page(browser, client.url, animated=True) as page,
     ):
+        wait_for("a full timeline", lambda: page.evaluate("lastMs > LIVE_RANGE_MS"), bool, 60)
         isolate_leader(page)
+        wait_for("room for the labels", lambda: page.evaluate("lastMs > faults[0].begin + 4000"), bool, 60)
         page.wait_for_selector(".line.warning")
         page.screenshot(path=SCREENSHOT)
     print(SCREENSHOT)
